@@ -26,6 +26,10 @@ TEMP=.harmony-install
 # The files in $CONFIG.
 SECRETS='nats-password nats-token nats.creds zitadel-key.json oidc-key.json'
 SETTINGS="$SECRETS ca.pem artifact-ca.pem agent.json updater.json"
+# The agent's own files on a device that joins.
+JOIN_TOKEN=$STATE/agent/join-token
+DEVICE_KEY=$STATE/agent/device-key
+MEMBERSHIP=$STATE/agent/membership.json
 # What root has granted to containers. The agent reads the list, and accepts no more than DEVICES_MAX lines.
 DEVICES_LIST=$CONFIG/allowed-devices
 DEVICES_MAX=32
@@ -50,7 +54,8 @@ USER_SECONDS=100
 
 usage() {
   cat <<'EOF'
-usage: install.sh [--from DIR|URL] --device-id ID --nats-server URL [OPTIONS]     set up or repair a device
+usage: install.sh [--from DIR|URL] --join FILE [OPTIONS]                          set up or repair a device
+       install.sh [--from DIR|URL] --device-id ID --nats-server URL [OPTIONS]     the same, with a login of its own
        install.sh [--from DIR|URL] [OPTIONS]                                      upgrade the updater
        install.sh --uninstall [--purge]                                           remove programs and units
        install.sh --control-plane --host NAME [OPTIONS]                           set up or upgrade the control plane
@@ -67,7 +72,8 @@ release:
   --switch-agent             replace the device's current agent with this release's
 
 configuration (any of these rewrites the whole configuration; omit them all to keep it):
-  --device-id ID             name of the device
+  --join FILE                join with the file of fleetctl token create; --nats-server and --ca-file override it
+  --device-id ID             name of a device that does not join
   --nats-server URL          tls://host:4222 or nats://host:4222; may be repeated
   --nats-user NAME           log in as this user, with --nats-password-file FILE
   --token-file FILE          log in with a token
@@ -106,7 +112,7 @@ other:
   --help                     show this help
 
 exit codes: 0 success, 1 refused or failed, 4 an upgrade is in progress, 64 usage error,
-            75 installed, but the agent is waiting for the network, NATS or the clock, and keeps retrying
+            75 installed, but the agent is waiting for the network, NATS, the clock or approval, and keeps retrying
 EOF
 }
 
@@ -132,7 +138,7 @@ parse() {
   switch_agent=no dry=no start=yes live=no purge=no interrupted=no
   device_id='' servers='' user='' password_file='' token_file='' creds_file='' ca_file='' artifact_ca_file=''
   podman='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
-  oidc_key='' oidc_issuer='' oidc_scopes=''
+  oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port=''
   control=no nats_binary='' init_options=''
   while [ $# -gt 0 ]; do
@@ -158,7 +164,7 @@ parse() {
         --nats-password-file | --token-file | --creds-file | --ca-file | --artifact-ca-file | --agent-config | \
         --updater-config | --zitadel-key | --zitadel-url | --zitadel-project | --nats-binary | --host | --fleet-size | \
         --admin | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
-        --oidc-audience | --oidc-claim | --oidc-device-claim | --allow-device | --lowest-port)
+        --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
         shift
@@ -178,6 +184,7 @@ parse_value() {
     --deno) deno_given=$2 ;;
     --root) root=$2 ;;
     --arch) arch=$2 ;;
+    --join) join_file=$2 ;;
     --device-id) device_id=$2 ;;
     --nats-server)
       matches "$2" '(nats|tls)://(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?/?' ||
@@ -259,7 +266,7 @@ check_command_line() {
   fi
   configured=no
   [ -z "$device_id$servers$user$password_file$token_file$creds_file$ca_file$artifact_ca_file$podman" ] || configured=yes
-  [ -z "$agent_config$updater_config$zitadel_key$oidc_key" ] || configured=yes
+  [ -z "$agent_config$updater_config$zitadel_key$oidc_key$join_file" ] || configured=yes
   [ "$allowed_devices$lowest_port/$keep_devices" = /yes ] || [ "$control/$action" = no/install ] ||
     usage_error '--allow-device and --lowest-port cannot be combined with --control-plane or --uninstall'
   if [ "$control" = yes ]; then
@@ -278,11 +285,17 @@ check_command_line() {
 
 check_configuration() {
   for check_file in "$password_file" "$token_file" "$creds_file" "$ca_file" "$artifact_ca_file" "$agent_config" \
-    "$updater_config" "$zitadel_key" "$oidc_key"; do
+    "$updater_config" "$zitadel_key" "$oidc_key" "$join_file"; do
     [ -z "$check_file" ] || { [ -r "$check_file" ] && [ ! -d "$check_file" ]; } || die "cannot read $check_file"
   done
+  if [ -n "$join_file" ]; then
+    [ -z "$device_id$user$password_file$token_file$creds_file$zitadel_key$oidc_key$agent_config" ] ||
+      usage_error '--join cannot be combined with --device-id, --agent-config or another login'
+    read_join_file
+    return 0
+  fi
   if [ -z "$agent_config" ] || [ -z "$updater_config" ]; then
-    [ -n "$device_id" ] || usage_error 'the configuration needs --device-id'
+    [ -n "$device_id" ] || usage_error 'the configuration needs --device-id, or --join'
     matches "$device_id" '[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?' ||
       usage_error "--device-id: \"$device_id\" must be 1 to 63 of a-z, 0-9 and -, with a letter or digit at both ends"
   fi
@@ -321,6 +334,31 @@ check_issuer() {
   matches "$3" '(https://[A-Za-z0-9._-]+|http://(127\.0\.0\.1|localhost))(:[0-9]{1,5})?(/[A-Za-z0-9._~%/-]*)?' ||
     usage_error "$1 needs $2, such as https://id.example.com"
 }
+
+# Sets fleet_id, join_token, and unless options have, join_ca and servers. No program of the release can read the file
+# for us, because an image may be of another architecture.
+read_join_file() {
+  # Printable ASCII is all that counts, whatever the encoding, the line ends and the indentation.
+  join_text=$(head -c 1048576 -- "$join_file" | tr -cd ' -~' | sed 's,\\/,/,g; s/\\u002[bB]/+/g')
+  join_token=$(join_field token) fleet_id=$(join_field fleetId)
+  [ -n "$join_token$fleet_id" ] ||
+    die "cannot use $join_file: it is not JSON, with straight quotes, as fleetctl token create writes it"
+  matches "$join_text" '.*"schema" *: *1 *[,}].*' || die "cannot use $join_file: schema: must be 1; use a newer release"
+  matches "$join_token" '[0-9a-f]{8}\.[0-9a-f]{64}' || die "cannot use $join_file: token: is missing or damaged"
+  matches "$fleet_id" '[0-9a-f]{32}' || die "cannot use $join_file: fleetId: is missing or damaged"
+  if [ -z "$ca_file" ] && matches "$join_text" '.*"ca" *:.*'; then
+    join_ca=$(join_field ca | sed 's/\\r//g; s/\\n/\n/g')
+    printf '%s\n' "$join_ca" | grep -qx -e '-----END CERTIFICATE-----' || die "cannot use $join_file: ca: is damaged"
+  fi
+  [ -z "$servers" ] || return 0
+  servers=$(printf '%s\n' "$join_text" | sed -En 's/.*"servers" *: *\[(( *"[^"]*" *,?)+) *\].*/\1/p' | tr '",' '  ')
+  matches "$servers" '.*[^ ].*' || die "cannot use $join_file: servers: is missing or damaged"
+  # Do not glob IPv6 addresses in brackets.
+  (set -f && for join_server in $servers; do parse_value --nats-server "$join_server"; done) 2>/dev/null ||
+    die "cannot use $join_file: servers: each must be a URL such as tls://host:4222"
+}
+
+join_field() { printf '%s\n' "$join_text" | sed -n 's/.*"'"$1"'" *: *"\([^"]*\)".*/\1/p'; }
 
 # ---- The system ----
 
@@ -693,9 +731,9 @@ remove() {
 
 remove_leftovers() {
   [ "$dry" = no ] || return 0
-  for leftover_folder in "$LIBRARY" "$CONFIG" "$UNITS" /usr/local/bin /usr/local/sbin "${DEVICES_RULES%/*}" \
+  for leftover_folder in "$LIBRARY" "$CONFIG" "$STATE" "$UNITS" /usr/local/bin /usr/local/sbin "${DEVICES_RULES%/*}" \
     "${PORTS_FILE%/*}"; do
-    rm -f -- "$root$leftover_folder/$TEMP".*
+    rm -rf -- "$root$leftover_folder/$TEMP".*
   done
 }
 
@@ -778,8 +816,10 @@ install() {
   open_release
   check_package
   if [ "$configured" = no ] && ! { [ -f "$root$CONFIG/agent.json" ] && [ -f "$root$CONFIG/updater.json" ]; }; then
-    usage_error 'this device has no configuration yet: --device-id and --nats-server are required'
+    usage_error 'this device has no configuration yet: --device-id and --nats-server are required, or --join'
   fi
+  [ -z "$join_file" ] || [ "$live" = yes ] || [ ! -e "$root$DEVICE_KEY" ] ||
+    die 'refused: this image has booted, and all its copies would share one key; first run --uninstall --purge with --root'
   list_devices
   remove_leftovers
   # Check before downloading. If the installed updater is too old to answer, we ask the new one below.
@@ -992,10 +1032,44 @@ put_configuration() {
   put_secret "$creds_file" nats.creds
   put_secret "$zitadel_key" zitadel-key.json
   put_secret "$oidc_key" oidc-key.json
+  put_joining
   [ -z "$ca_file" ] || put_setting "$ca_file" ca.pem agent
   [ -z "$artifact_ca_file" ] || put_setting "$artifact_ca_file" artifact-ca.pem updater
   put_document "$agent_config" agent.json agent agent_document
   put_document "$updater_config" updater.json updater updater_document
+}
+
+put_joining() {
+  if [ -z "$join_file" ]; then
+    [ -n "$agent_config" ] || remove "$JOIN_TOKEN"
+    return 0
+  fi
+  if [ -n "$join_ca" ]; then
+    ca_file=$work/ca.pem
+    printf '%s\n' "$join_ca" >"$ca_file"
+  fi
+  has_joined || put_join_token
+  [ "$live" = no ] || return 0
+  # systemd gives each copy of the image a machine ID of its own if this file is empty.
+  [ ! -s "$root/etc/machine-id" ] || [ -L "$root/etc/machine-id" ] || put_file /dev/null /etc/machine-id 444 root:root ''
+  [ -L "$root/var/lib/dbus/machine-id" ] || remove /var/lib/dbus/machine-id
+}
+
+has_joined() { [ -f "$root$DEVICE_KEY" ] && [ -f "$root$MEMBERSHIP" ] && grep -qs "\"$fleet_id\"" "$root$MEMBERSHIP"; }
+
+# The token goes where the agent can delete it. That directory keeps others out, so the file needs no owner, which an
+# image does not have yet. It is staged elsewhere, because the agent's user could leave a link in its way.
+put_join_token() {
+  [ ! -f "$root$JOIN_TOKEN" ] || ! printf '%s\n' "$join_token" | cmp -s - "$root$JOIN_TOKEN" || return 0
+  changed "write $JOIN_TOKEN"
+  [ "$dry" = no ] || return 0
+  mark agent
+  token_folder=$(temp_of "$STATE/join")
+  (umask 077 && mkdir -- "$token_folder")
+  printf '%s\n' "$join_token" >"$token_folder/token"
+  flush "$token_folder/token"
+  mv -f -T -- "$token_folder/token" "$root$JOIN_TOKEN"
+  flush "$root${JOIN_TOKEN%/*}"
 }
 
 put_secret() {
@@ -1033,7 +1107,7 @@ accept_settings() {
 
 # An earlier run may have left files on trial, and the agent may have become READY with them since.
 accept_proven_settings() {
-  [ "$live" = yes ] && [ "$dry" = no ] && [ -n "$(settings_on_trial)" ] && is_active fleet-agent.service || return 0
+  [ "$live" = yes ] && [ "$dry" = no ] && [ -n "$(settings_on_trial)" ] && agent_is_ready || return 0
   [ -s "$root$STATE/setup-invocation" ] && [ "$(property InvocationID)" != "$(cat "$root$STATE/setup-invocation")" ] || return 0
   ! key_works || accept_settings
 }
@@ -1108,7 +1182,12 @@ put_document() {
 
 # All values were validated, so none needs JSON escaping.
 agent_document() {
-  printf '{\n  "deviceId": "%s",\n  "nats": {\n    "servers": [' "$device_id"
+  if [ -n "$join_file" ]; then
+    printf '{\n  "join": { "fleetId": "%s" },' "$fleet_id"
+  else
+    printf '{\n  "deviceId": "%s",' "$device_id"
+  fi
+  printf '\n  "nats": {\n    "servers": ['
   document_separator=''
   # Do not glob IPv6 addresses in brackets.
   set -f
@@ -1133,7 +1212,9 @@ agent_document() {
 }
 
 updater_document() {
-  printf '{\n  "deviceId": "%s",\n  "services": { "kind": "systemd" },\n' "$device_id"
+  printf '{\n'
+  [ -z "$device_id" ] || printf '  "deviceId": "%s",\n' "$device_id"
+  printf '  "services": { "kind": "systemd" },\n'
   printf '  "agentUser": "%s",\n  "socketGroup": "%s"' "$ACCOUNT" "$ACCOUNT"
   [ -z "$artifact_ca_file" ] || printf ',\n  "tls": { "caFile": "%s" }' "$CONFIG/artifact-ca.pem"
   printf '\n}\n'
@@ -1522,8 +1603,11 @@ settle() {
 
 property() { property_of fleet-agent.service "$1" | printable; }
 
+# An agent that waits to join lets the boot finish, so systemd calls it active. Its status then names a startup step.
+agent_is_ready() { is_active fleet-agent.service && ! matches "$(property StatusText)" '\[.*'; }
+
 wait_for_agent() {
-  if ! marked agent && is_active fleet-agent.service; then
+  if ! marked agent && agent_is_ready; then
     settle
     accept_settings
     say "fleet-agent is running: $(property StatusText)"
@@ -1549,7 +1633,7 @@ restart_agent() {
   systemctl restart --no-block fleet-agent.service || die 'cannot start fleet-agent'
 }
 
-# Prints each new status until the agent is READY, exits or times out.
+# Prints each new status until the agent is READY, exits, is kept out or times out.
 wait_until_ready() {
   wait_seconds=0 wait_last_status=''
   while [ "$wait_seconds" -lt "$READY_SECONDS" ]; do
@@ -1563,9 +1647,10 @@ wait_until_ready() {
     # Until the job starts, the properties describe the previous process.
     if [ "$(property InvocationID)" != "$invocation_before" ]; then
       case $(property ActiveState)/$(property SubState) in
-        active/*) return 0 ;;
+        active/*) ! agent_is_ready || return 0 ;;
         */auto-restart* | failed/*) return 1 ;;
       esac
+      case $(property StatusText) in *'] Cannot join'*) return 1 ;; esac
     fi
     sleep 1
     wait_seconds=$((wait_seconds + 1))
@@ -1575,9 +1660,18 @@ wait_until_ready() {
 
 not_ready() {
   not_ready_code=$(property ExecMainStatus)
-  show_log fleet-agent.service
-  warn "fleet-agent is not READY: ${wait_last_status:-no status} ($(property Result), exit code $not_ready_code)"
-  [ "$wait_seconds" -lt "$READY_SECONDS" ] || not_ready_code=$EXIT_ENVIRONMENT
+  not_ready_status=$(property StatusText)
+  case $not_ready_status in
+    *'] Cannot join'*)
+      warn "fleet-agent is not READY: ${not_ready_status#*] }"
+      case $not_ready_status in *'] Cannot join yet'*) not_ready_code=$EXIT_ENVIRONMENT ;; *) not_ready_code=1 ;; esac
+      ;;
+    *)
+      show_log fleet-agent.service
+      warn "fleet-agent is not READY: ${wait_last_status:-no status} ($(property Result), exit code $not_ready_code)"
+      [ "$wait_seconds" -lt "$READY_SECONDS" ] || not_ready_code=$EXIT_ENVIRONMENT
+      ;;
+  esac
   fall_back
   if [ "$not_ready_code" = "$EXIT_ENVIRONMENT" ]; then
     warn 'everything is installed, and the agent keeps retrying; follow it with: journalctl -fu fleet-agent'

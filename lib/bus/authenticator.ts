@@ -47,6 +47,9 @@ function readAuthenticator(auth: BusAuth): Authenticator {
       return tokenAuthenticator(readSecret(auth.token));
     case "token-source":
       return tokenAuthenticator(auth.source.token);
+    case "key":
+      // A server without a nonce admits no key, so it gets no token either.
+      return (nonce) => nonce ? auth.key.login(auth.fleetId, auth.credential, nonce) : undefined;
     case "credentials": {
       const [jwt, seed] = credentialsBlocks(readSecret(auth.credentials));
       if (jwt === undefined || seed === undefined) {

@@ -16,6 +16,7 @@ import {
 } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { absolutePath, shortText } from "../../contracts/formats.ts";
+import type { Credential } from "../../contracts/joining.ts";
 import { NATS_CONNECT_TIMEOUT_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
 import {
@@ -26,6 +27,7 @@ import {
   READ_ONLY_USER,
 } from "../../contracts/subjects.ts";
 import type { BackoffOptions } from "../deadline.ts";
+import type { DeviceKey } from "./device_key.ts";
 
 /** First interval between connection attempts, in ms. */
 export const NATS_RECONNECT_MIN_MS = 500;
@@ -105,13 +107,26 @@ export function natsSecretFiles(settings: NatsSettings, field = "nats"): SecretF
 /** A file is reread for each connection, so the secret can be rotated in place. */
 export type Secret = { readonly file: string } | { readonly value: string };
 
-/** Supplies tokens that expire. */
-export interface TokenSource {
-  readonly token: string;
-  /** Awaited before each connection attempt, within its timeout. @throws {BusConnectError} without a valid token */
+/** Lets the owner of a login prepare it, or hold it back. */
+export interface LoginHooks {
+  /** Awaited before each connection attempt, within its timeout. @throws {BusConnectError} to skip the attempt */
   beforeLogin(): Promise<void>;
-  /** The server has refused the token. */
+  /** The server has refused the login. */
   onRefusal(): void;
+}
+
+/** Supplies tokens that expire. */
+export interface TokenSource extends LoginHooks {
+  readonly token: string;
+}
+
+/** A device's own key, which the auth callout verifies. */
+export interface KeyAuth {
+  readonly kind: "key";
+  readonly key: DeviceKey;
+  readonly fleetId: string;
+  readonly credential: Credential;
+  readonly source?: LoginHooks;
 }
 
 export type BusAuth =
@@ -119,6 +134,7 @@ export type BusAuth =
   | { readonly kind: "password"; readonly user: string; readonly password: Secret }
   | { readonly kind: "token"; readonly token: Secret }
   | { readonly kind: "token-source"; readonly source: TokenSource }
+  | KeyAuth
   /** A NATS credentials file: a user JWT and its nkey seed. */
   | { readonly kind: "credentials"; readonly credentials: Secret };
 
