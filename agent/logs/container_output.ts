@@ -1,22 +1,24 @@
 /**
- * Reads what the agent's containers have printed, through Podman's API, and hides the values of secrets in it.
+ * Reads what the agent's containers have printed, and hides the values of secrets in it.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
 import { join } from "node:path";
 import { decodeBytes, type Decoded, integer, map, nullable, object, optional } from "../../contracts/codec.ts";
-import type { LogLine } from "../../contracts/logs.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { REDACTED } from "../../lib/printable.ts";
 import { engineError, refusalOf } from "../podman/engine_error.ts";
 import { anyString, refusalText } from "../podman/podman_answers.ts";
 import { PODMAN_ANSWER_MAX_BYTES, PodmanHttp } from "../podman/podman_http.ts";
 import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
-import { LogFrames } from "./log_frames.ts";
+import { type LogEnd, readLogFile } from "./log_file.ts";
 
 /** Shorter lines of a secret are not hidden, in characters: a `}` would turn up everywhere. */
 const SECRET_LINE_MIN_CHARS = 4;
+
+/** Two names for one format. */
+const FILE_DRIVERS = ["k8s-file", "json-file"];
 
 const inspected = object({
   Id: anyString,
@@ -25,7 +27,7 @@ const inspected = object({
   StaticDir: anyString,
   State: object({ StartedAt: anyString, ExitCode: integer(Number.MIN_SAFE_INTEGER) }),
   Config: object({ Labels: optional(nullable(map(anyString, anyString, 4_096))) }),
-  HostConfig: object({ LogConfig: object({ Type: anyString }) }),
+  HostConfig: object({ LogConfig: object({ Type: anyString, Path: optional(anyString) }) }),
 });
 
 export interface OwnContainer {
@@ -33,17 +35,14 @@ export interface OwnContainer {
   readonly owner: Ownership;
   readonly hasRun: boolean;
   readonly exitCode: number;
-  /** Whether Podman writes its output to the journal, which a system user may not read unless root allows it. */
-  readonly usesJournal: boolean;
-  /** Passes on its last `tail` lines, oldest first. It may leave out those up to `afterUs`. */
-  read(tail: number, afterUs: number, onLine: (line: LogLine) => void): Promise<void>;
+  /** Its last `tail` lines after `afterUs`. Null unless it logs to a file: a system user may not read the journal. */
+  read(tail: number, afterUs: number): Promise<LogEnd | null>;
 }
 
 export interface ContainerOutput {
   /**
    * Null if there is no such container, or it is not this agent's.
    *
-   * @param signal Also ends its reads
    * @throws {FleetError} `E_ENGINE_*`
    */
   open(nameOrId: string, signal: AbortSignal): Promise<OwnContainer | null>;
@@ -77,28 +76,17 @@ export class PodmanOutput implements ContainerOutput {
       owner,
       hasRun: Date.parse(found.State.StartedAt) > 0,
       exitCode: found.State.ExitCode,
-      usesJournal: found.HostConfig.LogConfig.Type === "journald",
-      read: (tail, afterUs, onLine) => this.#read(found, { tail, afterUs, onLine, signal }),
+      read: (tail, afterUs) => this.#read(found, tail, afterUs),
     };
   }
 
-  async #read(
-    { Id, Name, StaticDir }: Decoded<typeof inspected>,
-    wanted: { tail: number; afterUs: number; onLine: (line: LogLine) => void; signal: AbortSignal },
-  ): Promise<void> {
-    const { afterUs, onLine, signal, tail } = wanted;
-    const what = `read the log of ${Name}`;
-    const secrets = await this.#secretLines(join(StaticDir, "../../.."));
-    const frames = new LogFrames(({ atUs, text }) =>
-      onLine({ atUs, text: secrets.reduce((shown, secret) => shown.replaceAll(secret, REDACTED), text) })
-    );
-    // With a tail, Podman reads the file from its end.
-    const since = new Date(Math.max(0, afterUs) / 1_000).toISOString();
-    const query = { stdout: "true", stderr: "true", timestamps: "true", tail: String(tail), since };
-    const request = { what, method: "GET", path: `/libpod/containers/${Id}/logs`, query, signal } as const;
-    const status = await this.#http.chunks(request, (chunk) => frames.add(chunk));
-    if (status !== 200) throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman returned ${status}`);
-    frames.end();
+  async #read(found: Decoded<typeof inspected>, tail: number, afterUs: number): Promise<LogEnd | null> {
+    const { Path, Type } = found.HostConfig.LogConfig;
+    if (!Path || !FILE_DRIVERS.includes(Type)) return null;
+    const { isCut, lines } = await readLogFile(Path, tail, afterUs);
+    const secrets = lines.length === 0 ? [] : await this.#secretLines(join(found.StaticDir, "../../.."));
+    const hidden = (text: string) => secrets.reduce((shown, secret) => shown.replaceAll(secret, REDACTED), text);
+    return { isCut, lines: lines.map(({ atUs, text }) => ({ atUs, text: hidden(text) })) };
   }
 
   /** The lines of all of Podman's secrets, longest first. They come from its file: the API of 4.3 reveals no value. */

@@ -65,12 +65,12 @@ export class LastWords {
     const { clock, output } = this.#options;
     const container = await output.open(id, signal);
     if (!container?.hasRun) return;
-    const { exitCode, owner, usesJournal } = container;
+    const { exitCode, owner } = container;
+    const log = await container.read(SAVED_LINES_MAX, 0);
     const newest = new NewestLines(SAVED_LINES_MAX, SAVED_MAX_BYTES);
-    await container.read(SAVED_LINES_MAX, 0, (line) => newest.add(line))
-      .catch((error) => usesJournal ? undefined : Promise.reject(error));
+    for (const line of log?.lines ?? []) newest.add(line);
     const origin = `generation ${owner.generation}, which exited with code ${exitCode} and was removed at ` +
-      new Date(clock.nowMs()).toISOString() + (usesJournal ? "; it logged to the device's journal" : "");
+      new Date(clock.nowMs()).toISOString() + (log === null ? "; it logged to the device's journal" : "");
     await this.#write({ deployment: owner.deployment, name: owner.container }, { origin, lines: newest.lines });
   }
 

@@ -9,7 +9,6 @@ import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import {
-  type ContainerPath,
   LOG_ANSWER_MAX_BYTES,
   LOG_REQUEST_MAX_BYTES,
   type LogAnswer,
@@ -25,7 +24,7 @@ import type { Logger } from "../../lib/log.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { podmanName, successorName } from "../workloads/container_labels.ts";
 import type { AgentLines } from "./agent_lines.ts";
-import type { ContainerOutput, OwnContainer } from "./container_output.ts";
+import type { ContainerOutput } from "./container_output.ts";
 import type { LastWords } from "./last_words.ts";
 import { NewestLines } from "./newest_lines.ts";
 
@@ -43,6 +42,12 @@ interface LogServiceOptions {
   readonly containers: { readonly output: ContainerOutput; readonly lastWords: Pick<LastWords, "read"> } | null;
   readonly clock: Clock;
   readonly log: Logger;
+}
+
+interface Found {
+  readonly lines: readonly LogLine[];
+  readonly isCut?: boolean;
+  readonly origin?: string;
 }
 
 export class LogService {
@@ -88,57 +93,40 @@ export class LogService {
   }
 
   async #read(request: LogRequest, signal: AbortSignal): Promise<LogAnswer> {
-    const { agent, clock, containers } = this.#options;
-    const { container, previous, sinceS, tail } = request;
-    const nowUs = 1_000 * clock.nowMs();
+    const { sinceS, tail } = request;
+    const nowUs = 1_000 * this.#options.clock.nowMs();
     const afterUs = Math.max(request.afterUs ?? 0, sinceS === undefined ? 0 : nowUs - 1e6 * sinceS);
+    const { isCut, lines, origin } = await this.#find(request, afterUs, signal);
+    const wanted = lines.filter(({ atUs }) => atUs > afterUs);
     const newest = new NewestLines(tail, LINES_MAX_BYTES);
-    let latestUs = 0;
-    const onLine = (line: LogLine) => {
-      if (line.atUs <= afterUs) return;
-      newest.add(line);
-      latestUs = Math.max(latestUs, line.atUs);
-    };
-    let origin: string | undefined;
-    if (container === undefined) agent.lines.forEach(onLine);
-    else if (containers === null) throw notFound("it runs no containers, because Podman is not enabled");
-    else if (previous) {
-      const saved = await containers.lastWords.read(container);
-      if (saved === null) throw notFound(`it has no lines of an earlier ${container.deployment}/${container.name}`);
-      saved.lines.forEach(onLine);
-      origin = saved.origin;
-    } else await readContainer(containers.output, container, { tail, afterUs, onLine }, signal);
-    const cursorUs = latestUs || (request.afterUs ?? nowUs);
-    return defined({ schema: LOGS_SCHEMA, lines: newest.lines, cursorUs, cut: newest.isCut || undefined, origin });
+    for (const line of wanted) newest.add(line);
+    const cursorUs = Math.max(0, ...wanted.map(({ atUs }) => atUs)) || (request.afterUs ?? nowUs);
+    const cut = isCut || newest.isCut || undefined;
+    return defined({ schema: LOGS_SCHEMA, lines: newest.lines, cursorUs, cut, origin });
   }
-}
 
-async function readContainer(
-  output: ContainerOutput,
-  { deployment, name }: ContainerPath,
-  { afterUs, onLine, tail }: { tail: number; afterUs: number; onLine: (line: LogLine) => void },
-  signal: AbortSignal,
-): Promise<void> {
-  const slot = { deployment, container: name };
-  // During a trial, the replacement is the one that runs.
-  const successor = await output.open(successorName(slot), signal);
-  const container = successor?.hasRun ? successor : await output.open(podmanName(slot), signal);
-  if (container === null) throw notFound(`it has no container ${deployment}/${name}`);
-  if (!container.hasRun) return;
-  if (container.usesJournal && !await hasLines(container)) {
-    const message = `${deployment}/${name} logs to the journal until it is next replaced; on the device, as root: ` +
-      shell`journalctl CONTAINER_ID=${container.id.slice(0, 12)}`;
+  async #find({ container, previous, tail }: LogRequest, afterUs: number, signal: AbortSignal): Promise<Found> {
+    const { agent, containers } = this.#options;
+    if (container === undefined) return { lines: agent.lines };
+    if (containers === null) throw notFound("it runs no containers, because Podman is not enabled");
+    const path = `${container.deployment}/${container.name}`;
+    if (previous) {
+      const saved = await containers.lastWords.read(container);
+      if (saved === null) throw notFound(`it has no lines of an earlier ${path}`);
+      return saved;
+    }
+    const slot = { deployment: container.deployment, container: container.name };
+    // During a trial, the replacement is the one that runs.
+    const successor = await containers.output.open(successorName(slot), signal);
+    const present = successor?.hasRun ? successor : await containers.output.open(podmanName(slot), signal);
+    if (present === null) throw notFound(`it has no container ${path}`);
+    // Even with no line wanted, the last one sets the cursor.
+    const log = await present.read(Math.max(1, tail), afterUs);
+    if (log !== null) return log;
+    const command = shell`journalctl CONTAINER_ID=${present.id.slice(0, 12)}`;
+    const message = `${path} logs to the journal until it is next replaced; on the device, as root: ${command}`;
     throw new FleetError(message, { code: "E_LOGS_IN_JOURNAL" });
   }
-  // Even with no line wanted, the last one sets the cursor.
-  await container.read(Math.max(1, tail), afterUs, onLine);
-}
-
-/** Without access to the journal, Podman 4 fails and Podman 5 finds nothing. */
-async function hasLines(container: OwnContainer): Promise<boolean> {
-  let found = false;
-  await container.read(1, 0, () => found = true).catch(() => {});
-  return found;
 }
 
 function notFound(message: string): FleetError {

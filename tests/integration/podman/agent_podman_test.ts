@@ -5,7 +5,9 @@ import type { EngineContainer } from "../../../agent/podman/port.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
-import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
+import { OPERATOR, ProcessDevice } from "../../../testing/agent/agent_process.ts";
+import { succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
@@ -133,15 +135,20 @@ podmanTest(
   },
 );
 
-podmanTest("a change that fails to run leaves the previous container running", async ({ desired, fixture, list }) => {
-  await desired.write([entryDocument(1, [app()])]);
+podmanTest("a change that fails to run leaves the previous container running, and its last words", async (setting) => {
+  const { desired, fixture, list, podman } = setting;
+  await Deno.writeTextFile(`${podman.directory}/secret`, "hunter2\n");
+  await podman.podman("secret", "create", "key", `${podman.directory}/secret`);
+  const words = "echo wrong password $(cat /run/secrets/key); printf '%020000d\\n' 0; printf fatal; exit 3";
+  const dying = { command: ["/bin/sh", "-c", words], secrets: [{ name: "key" }] };
+  await desired.write([entryDocument(1, [app({ command: ["/bin/sh", "-c", `echo one; echo two; ${LONG[2]}`] })])]);
   const agent = await fixture.startReady();
   await untilReported(fixture.operator, ["web-1 1 ready"]);
   const before = (await list()).map(({ labels }) => labels);
   const broken = [
     { reason: "StartFailed", error: "/bin/srve", changes: { command: ["/bin/srve"] } },
     { reason: "StartFailed", error: "nobody-here", changes: { user: "nobody-here" } },
-    { reason: "ContainerFailed", error: "code 3", changes: { command: ["/bin/sh", "-c", "exit 3"] } },
+    { reason: "ContainerFailed", error: "code 3", changes: dying },
   ];
   for (const [index, { changes, error, reason }] of broken.entries()) {
     await desired.write([entryDocument(1, [app({ ...changes, restartPolicy: "no" })], index + 2)]);
@@ -152,6 +159,13 @@ podmanTest("a change that fails to run leaves the previous container running", a
       before.map((labels) => [labels, "running"]),
     );
   }
+  await Deno.writeTextFile(`${fixture.root}/login`, OPERATOR.password, { mode: 0o600 });
+  const logs = `--server ${fixture.nats.url} --user operator --password-file ${fixture.root}/login logs ${DEVICE_ID}`;
+  assertEquals(await succeeds(`${logs} web-1/app -p`), `wrong password [redacted]\n${"0".repeat(4_095)}…\nfatal\n`);
+  await waitUntil("the output", async () => await succeeds(`${logs} web-1/app --since 1h`) === "one\ntwo\n");
+  assertEquals(await succeeds(`${logs} web-1/app --tail 1`), "two\n");
+  assertEquals(await succeeds(`${logs} web-1/app --since 0`), "");
+  assert((await succeeds(logs)).includes("new container failed, rolled back"));
   assertEquals(await agent.stop(), 0);
 });
 

@@ -1,0 +1,121 @@
+/** `fleetctl logs` against a real server. `podman/agent_podman_test.ts` covers the output of containers. */
+import { assert, assertEquals, assertMatch } from "@std/assert";
+import { agentConfig } from "../../../agent/config.ts";
+import { deviceLogs } from "../../../agent/logs/device_logs.ts";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { fleetAccounts } from "../../../fleetctl/nats/accounts.ts";
+import { runFleetctl } from "../../../fleetctl/run_fleetctl.ts";
+import { systemClock } from "../../../lib/deadline.ts";
+import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
+import { memoryWorld } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+
+const INFO = JSON.parse(await Deno.readTextFile(new URL("../../golden/wire/device_info.json", import.meta.url)));
+const ACCOUNTS = fleetAccounts({
+  programs: [{ user: "admin", password: "x" }],
+  devices: [{ deviceId: "d", password: "x" }],
+});
+
+/** A server, and the log service of the device `d`. Without accounts, it is a development server. */
+async function startFleet(accounts?: string) {
+  await using stack = new AsyncDisposableStack();
+  const config = accounts === undefined ? "" : `accounts: ${accounts}\n`;
+  const server = stack.adopt(await startNatsServer({ config }), (started) => started.stop());
+  const auth = (user: string) => ({ kind: "password", user, password: { value: "x" } } as const);
+  const admin = stack.adopt(await openTestBus(server, { auth: auth("admin") }), (bus) => bus.close());
+  await admin.ensureBuckets(BUCKET_SPECS.filter(({ name }) => name === BUCKETS.deviceInfo), 1, 1);
+  const report = async (logs?: boolean) =>
+    await (await admin.bucket(BUCKETS.deviceInfo)).put("d", bytesOf({ ...INFO, logs }));
+  await report(true);
+  const bus = stack.adopt(await openTestBus(server, { auth: auth("d"), deviceId: "d" }), (opened) => opened.close());
+  const statuses: unknown[] = [];
+  bus.onStatus((status) => statuses.push(status));
+  const settings = agentConfig({ deviceId: "d", nats: { servers: [server.url] } }, "");
+  const { log, service } = deviceLogs(settings, null, { clock: systemClock, fileSystem: osFileSystem, log: silentLogger });
+  async function serve(): Promise<AsyncDisposable> {
+    const ending = new AbortController();
+    const serving = service?.serve(bus, ending.signal);
+    await bus.flush(30_000);
+    return { [Symbol.asyncDispose]: async () => await (ending.abort(), serving) };
+  }
+  const file = stack.adopt(await Deno.makeTempFile(), (path) => Deno.remove(path));
+  await Deno.writeTextFile(file, "x");
+  const owned = stack.move();
+  return {
+    logs: `--server ${server.url} --user admin --password-file ${file} logs`,
+    connection: { servers: [server.url], serversFrom: "--server", auth: auth("admin"), timeoutMs: 30_000 } as const,
+    log,
+    report,
+    serve,
+    statuses,
+    [Symbol.asyncDispose]: () => owned.disposeAsync(),
+  };
+}
+
+Deno.test("fleetctl logs", async (t) => {
+  await using fleet = await startFleet(JSON.stringify(ACCOUNTS));
+  const { log, logs } = fleet;
+  log.info("first");
+  log.warn("second");
+
+  await t.step("prints the agent's lines with their times", async () => {
+    await using _ = await fleet.serve();
+    assertMatch(await succeeds(`${logs} d`), /^\S+Z INFO {2}first\n\S+Z WARN {2}second\n$/);
+    assertMatch(await succeeds(`${logs} d --tail 1 --since 1h`), /^\S+Z WARN {2}second\n$/);
+    await fails(`${logs} d web/app`, 3, "Podman is not enabled");
+  });
+  await t.step("follows a log through an outage, and repeats no line", async () => {
+    const [terminal, ending] = [new MemoryTerminal(), new AbortController()];
+    const changes = { signal: ending.signal, resolveConnection: () => Promise.resolve(fleet.connection) };
+    const online = await fleet.serve();
+    const following = runFleetctl(["logs", "d", "-f"], memoryWorld(await MemoryFleet.open(), terminal, changes));
+    await waitUntil("the first lines", () => terminal.stdout !== "");
+    await online[Symbol.asyncDispose]();
+    log.info("third");
+    await waitUntil("the outage", () => terminal.stderr.includes("it is offline; still trying"));
+    await using _ = await fleet.serve();
+    await waitUntil("the new line", () => terminal.stdout.includes("third"));
+    ending.abort();
+    assert(await following.catch((error) => error === ending.signal.reason));
+    assertEquals(terminal.stdout.match(/\w+$/gm), ["first", "second", "third"]);
+  });
+  await t.step("says why a device cannot answer", async () => {
+    await fails(`${logs} d`, 5, "Cannot read the logs of d: it is offline\n");
+    await fails(`${logs} other`, 3, "no agent has reported");
+    await fleet.report(false);
+    await fails(`${logs} d`, 6, "switched off");
+    await fleet.report();
+    await fails(`${logs} d`, 1, "too old");
+  });
+  await t.step("refuses a wrong command line", async () => {
+    for (const words of ["web", "web/a/b", "web/A", "--previous", "web/a -p -f", "--tail 2001", "--since today"]) {
+      await fails(`${logs} d ${words}`, 2);
+    }
+  });
+});
+
+Deno.test("fleetctl logs names a server with earlier accounts, on which the agent meets no error", async () => {
+  const earlier = JSON.stringify(ACCOUNTS, (key, value) => {
+    if (key === "fleet.probe.answers") return undefined;
+    const isList = ["allow", "imports", "exports"].includes(key);
+    return isList ? value.filter((item: unknown) => !JSON.stringify(item).includes("fleet.answer")) : value;
+  });
+  await using fleet = await startFleet(earlier);
+  await using _ = await fleet.serve();
+  await fails(`${fleet.logs} d`, 1, "an earlier release configured the NATS server");
+  assertEquals(fleet.statuses, []);
+});
+
+Deno.test("fleetctl logs works on a server without accounts", async () => {
+  await using fleet = await startFleet();
+  await using _ = await fleet.serve();
+  fleet.log.info("ready");
+  assertMatch(await succeeds(`${fleet.logs} d`), /INFO {2}ready\n$/);
+});
