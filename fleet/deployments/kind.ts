@@ -228,6 +228,7 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
     steps: [
       `list them: ${shell`fleetctl deployment devices ${name} --phase failed`}`,
       "find the cause: fleetctl describe device NAME",
+      `read a container's output: ${shell`fleetctl logs DEVICE ${name}/CONTAINER`}`,
       "fix the image, registry or device (the agent retries, except after RolledBack), or apply a corrected spec",
       ...canUndo ? [`or go back: ${shell`fleetctl deployment undo ${name}`}`] : [],
     ],

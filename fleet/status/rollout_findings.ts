@@ -10,6 +10,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, kebab, someNames } from "../display/format.ts";
+import { logsCommand } from "../logs_command.ts";
 import { problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
@@ -155,7 +156,10 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   // Failures count while other devices are still being placed, as they do for the alert.
   if (status === undefined || ["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return;
   const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
-  const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
+  const [logs] = (tally?.reasons() ?? [])
+    .flatMap(({ deviceId = "DEVICE", ...failure }) => logsCommand(deviceId, name, failure) ?? []);
+  const output = logs === undefined ? [] : [`See what it printed: ${logs}`];
+  const why = status.failed === 0 ? [] : [...failureLines(tally, status.lastError), ...output];
   const hold = holdFinding(deployment, view, why);
   if (hold !== undefined) yield hold;
   const rolledBack = Math.min(status.failed, tally?.failedWith("RolledBack") ?? 0);

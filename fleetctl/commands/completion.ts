@@ -174,7 +174,7 @@ async function operandValues(at: Position, typed: string, list: ListResources): 
   if (argument.name().startsWith("kind") && word === undefined) {
     return RESOURCE_KINDS.map((kind) => `${KINDS[kind].plural}\t${KINDS[kind].summary}`);
   }
-  const kind = word === undefined ? kindAt(at) : findKind(word);
+  const kind = argument.name() === "device" ? "Device" : word === undefined ? kindAt(at) : findKind(word);
   const resources = kind === undefined ? [] : await list(kind);
   const names = resources.map(({ metadata }) => prefix + metadata.name).filter((name) => !operands.includes(name));
   const hasName = operands.length > (word === undefined ? 1 : 0);

@@ -1,0 +1,30 @@
+/**
+ * The `fleetctl logs` command that shows why a deployment has failed on a device.
+ *
+ * @module
+ */
+import type { DeploymentReason } from "../contracts/fleet_deployment.ts";
+import { shell, type ShellCommand } from "../lib/shell_command.ts";
+
+/** After any other failure, the program has not run and so has printed nothing. */
+const REASONS_WITH_OUTPUT: readonly string[] = [
+  "ContainerFailed",
+  "ContainerRestarts",
+  "ContainerUnhealthy",
+  "RolledBack",
+] satisfies DeploymentReason[];
+
+/** Undefined if no container's output would explain the failure. */
+export function logsCommand(
+  device: string,
+  deployment: string,
+  { error = "", reason = "" }: { readonly error?: string | undefined; readonly reason?: string | undefined },
+): ShellCommand | undefined {
+  // An agent starts the error with the container's name.
+  const [, container] = /^([a-z0-9-]+): /.exec(error) ?? [];
+  if (container === undefined || !REASONS_WITH_OUTPUT.includes(reason)) return undefined;
+  const path = `${deployment}/${container}`;
+  return error.includes("rolled back to the previous")
+    ? shell`fleetctl logs ${device} ${path} --previous`
+    : shell`fleetctl logs ${device} ${path}`;
+}
