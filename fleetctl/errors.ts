@@ -7,6 +7,7 @@ import { errorText, type FleetError, isFleetError } from "../contracts/errors.ts
 import { joined } from "../fleet/display/format.ts";
 import { BusConnectError, type ConnectStep, ServerStorageError } from "../lib/bus/bus_error.ts";
 import type { BusAuth } from "../lib/bus/nats_settings.ts";
+import { ReadOnlyError } from "../lib/bus/read_only.ts";
 import { EXIT_CODES } from "../lib/program.ts";
 import { type ConnectionSettings, secretFileOf } from "./connection/settings.ts";
 
@@ -117,10 +118,18 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
 
 /** `settings` is undefined if the error came before the connection settings were resolved. */
 export function explainError(error: unknown, settings?: ConnectionSettings) {
+  const readOnly = readOnlyCause(error);
+  if (readOnly !== undefined) return { message: readOnly.message, hints: [], exitCode: EXIT.refused };
   const message = errorText(error);
   if (!isFleetError(error)) return { message, hints: [], exitCode: EXIT.error };
   const [exitCode, ...hints] = BY_CODE[error.code] ?? [otherExitCode(error)];
   return { message, hints: connectionHints(error, settings) ?? hints, exitCode };
+}
+
+/** Whatever a command has made of such a refusal, only another login helps. */
+function readOnlyCause(error: unknown): ReadOnlyError | undefined {
+  if (error instanceof ReadOnlyError) return error;
+  return error instanceof Error ? readOnlyCause(error.cause) : undefined;
 }
 
 function otherExitCode({ code, failureClass }: FleetError): ExitCode {

@@ -25,7 +25,9 @@ Deno.test("readLogFile() joins the parts of each stream's lines, and skips what 
 });
 
 Deno.test("readLogFile() reads as far back as it must, and says where it gives up", async () => {
-  const content = Array.from({ length: 300 }, (_, index) => record(index + 1, `stdout F ${"x".repeat(4_000)}`)).join("");
+  const content = Array.from({ length: 300 }, (_, index) => record(index + 1, `stdout F ${"x".repeat(4_000)}`)).join(
+    "",
+  );
   const sizeOf = ({ isCut, lines }: { isCut: boolean; lines: string[] }) => [lines.length, isCut];
   assertEquals(sizeOf(await read(content, 100)), [100, false]);
   assertEquals(sizeOf(await read(content, 2_000, 250)), [50, false]);

@@ -73,6 +73,8 @@ export function addInit(nats: Command, runner: CommandRunner): void {
       wholeNumber,
     )
     .option("--admin <name>", `an administrator; repeat to list all (default: ${PLAN_DEFAULTS.admin})`, collect)
+    .option("--viewer <name>", "a person who may only read; repeat to list all", collect)
+    .addOption(new Option("--no-viewers", "remove all viewers").implies({ viewer: [] }))
     .option("--tls-cert <file>", "your own certificate chain (default: from a generated CA)")
     .option("--tls-key <file>", "its key")
     .option("--tls-ca <file>", "its CA, unless clients already trust it")
@@ -127,6 +129,8 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
     ...problems.map((problem) => `warning: ${problem}`),
     ...kept.map((host) => `enrolled devices still connect to ${host}, so it must keep leading to this control plane`),
     ...removed.map((name) => `${name} is no longer an administrator; --admin must list all who stay`),
+    ...before.viewers.filter((name) => !plan.viewer?.includes(name))
+      .map((name) => `${name} is no longer a viewer; --viewer must list all who stay`),
     ...expiryWarnings((await validity(after.chain))?.endMs, nowMs),
     ...isRestartDue ? ["restart the services that use these files, nats-server first"] : [],
     ...!options.dryRun && isBackupDue(folder, before, after) ? [backupDue(folder)] : [],

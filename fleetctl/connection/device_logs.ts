@@ -14,6 +14,7 @@ import { age } from "../../fleet/display/format.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
 import { measureClockSkewMs } from "../../lib/bus/nats_bus.ts";
+import { ReadOnlyError, readOnlyUser } from "../../lib/bus/read_only.ts";
 import { ACCOUNTS } from "../nats/accounts.ts";
 
 function logsError(device: string, code: string, problem: string): FleetError {
@@ -23,6 +24,8 @@ function logsError(device: string, code: string, problem: string): FleetError {
 /** @throws {FleetError} unless this login, the server and the device all allow a request */
 export async function requireLogs(core: BusCore, device: string): Promise<void> {
   const refuse = (code: string, problem: string) => logsError(device, code, problem);
+  const viewer = readOnlyUser(core.options.auth);
+  if (viewer !== undefined) throw new ReadOnlyError(`read the logs of ${device}`, viewer);
   const entry = await new NatsBucket(core, BUCKETS.deviceInfo).get(deviceKey(device));
   if (entry === null) throw refuse("E_NOT_FOUND", "no agent has reported under this name");
   const { agentVersion, logs } = decodeBytes(deviceInfo, entry.value, documentMaxBytes(BUCKETS.deviceInfo));

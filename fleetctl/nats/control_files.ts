@@ -9,6 +9,7 @@ import { accepts } from "../../contracts/codec.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
 import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/callout_settings.ts";
 import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/callout_keys.ts";
+import { viewerUser } from "../../lib/bus/read_only.ts";
 import { REGISTRY_USER, USERS } from "./accounts.ts";
 import { certificateProblem, certify, needsRenewal, newKey, validity } from "./certificates.ts";
 import type { Folder } from "./folder.ts";
@@ -54,14 +55,25 @@ export function passwordDevices(folder: Folder): string[] {
     .filter((name) => accepts(deviceIdFormat, name) && folder.read(`devices/${name}/password`) !== null);
 }
 
-const adminUser = (name: string) => `${name}@admins`;
+/** The people who get a login, by the folder that holds theirs. */
+function peopleOf({ admin, viewer = [] }: Plan) {
+  return {
+    admins: { names: admin, userOf: (name: string) => `${name}@admins` },
+    viewers: { names: viewer, userOf: viewerUser },
+  };
+}
 
 function secretsOf(folder: Folder, plan: Plan): ServerSecrets {
   const passwords = Object.fromEntries(Object.keys(USERS).map((role) => [role, passwordOf(folder, role)]));
+  const logins = (role: "admins" | "viewers") => {
+    const { names, userOf } = peopleOf(plan)[role];
+    return names.map((name) => ({ user: userOf(name), password: passwordOf(folder, `${role}/${name}`) }));
+  };
   return {
     passwords: passwords as ServerSecrets["passwords"],
     registry: hasCallout(plan) ? folder.secret(REGISTRY_PASSWORD, newSecret) : undefined,
-    admins: plan.admin.map((name) => ({ user: adminUser(name), password: passwordOf(folder, `admins/${name}`) })),
+    admins: logins("admins"),
+    viewers: logins("viewers"),
     devices: passwordDevices(folder).map((deviceId) => ({
       deviceId,
       password: passwordOf(folder, `devices/${deviceId}`),
@@ -87,9 +99,11 @@ export async function writeControlFiles(folder: Folder, plan: Plan, nowMs: numbe
   const trusted = await writeCertificates(folder, plan, nowMs);
   writeServerConfigs(folder, plan);
   writeClientConfigs(folder, plan, folder.write(CA_FILE, trusted));
-  for (const name of folder.list("admins")) {
-    const isGenerated = folder.read(`admins/${name}/fleetctl.json`)?.includes(adminUser(name));
-    if (isGenerated && !plan.admin.includes(name)) folder.remove(`admins/${name}`);
+  for (const [role, { names, userOf }] of Object.entries(peopleOf(plan))) {
+    for (const name of folder.list(role)) {
+      const isGenerated = folder.read(`${role}/${name}/fleetctl.json`)?.includes(userOf(name));
+      if (isGenerated && !names.includes(name)) folder.remove(`${role}/${name}`);
+    }
   }
 }
 
@@ -168,7 +182,9 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
   }
   forService("dashboard", {});
   forFleetctl("dashboard", USERS.dashboard);
-  for (const name of plan.admin) forFleetctl(`admins/${name}`, adminUser(name));
+  for (const [role, { names, userOf }] of Object.entries(peopleOf(plan))) {
+    for (const name of names) forFleetctl(`${role}/${name}`, userOf(name));
+  }
 }
 
 /** @param before The callout's settings so far, which a person may have edited */

@@ -55,6 +55,7 @@ export function servedBy(folder: Folder) {
     authority: certificatesIn(trusted)[0] ?? "",
     hasAuthorityKey: folder.read(AUTHORITY.key) !== null,
     admins: plan?.admin ?? [],
+    viewers: plan?.viewer ?? [],
     logins: String(config.match(/"(?:user|password)": .*/g)),
   };
 }

@@ -23,7 +23,7 @@ import { grantedClaimName, type TokenSettings, zitadelTokenSettings } from "../.
 import { TOKEN_SCOPES_MAX } from "../../lib/identity/identity_settings.ts";
 import { identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
 
-/** Administrators of one control plane; each is a line in every server's configuration. */
+/** Administrators of one control plane, and as many viewers; each is a line in every server's configuration. */
 const ADMINISTRATORS_MAX = 100;
 
 /** Where `install.sh --control-plane` keeps the files. */
@@ -94,6 +94,7 @@ const planShape = object({
   listen: list(host, 3, 1),
   fleetSize: integer(1, FLEET_SIZE_MAX),
   admin: list(name, ADMINISTRATORS_MAX, 1),
+  viewer: optional(list(name, ADMINISTRATORS_MAX)),
   dataDir: absolutePath,
   targetDir: absolutePath,
   joinTokens: optional(flag),
@@ -109,8 +110,9 @@ const planShape = object({
 export type Plan = Decoded<typeof planShape>;
 
 export const plan = refined(planShape, (value) => {
-  for (const field of ["host", "admin"] as const) {
-    if (new Set(value[field]).size < value[field].length) throw decodeError(field, "must not repeat a name");
+  for (const field of ["host", "admin", "viewer"] as const) {
+    const names = value[field] ?? [];
+    if (new Set(names).size < names.length) throw decodeError(field, "must not repeat a name");
   }
   if (value.host.length === 2) throw decodeError("host", "must be given once, or three times for a cluster");
   if (value.listen.length > 1 && value.listen.length !== value.host.length) {

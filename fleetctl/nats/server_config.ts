@@ -32,6 +32,7 @@ export interface ServerSecrets {
   /** The password of the callout's second login. Undefined without a callout. */
   readonly registry: string | undefined;
   readonly admins: readonly ServerUser[];
+  readonly viewers?: readonly ServerUser[];
   readonly devices: FleetUsers["devices"];
   /** The public halves of the callout's signing and encryption keys. */
   readonly callout: { readonly issuer: string; readonly xkey: string };
@@ -88,7 +89,9 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
   };
 }
 
-function allAccounts({ passwords, registry, admins, devices }: ServerSecrets): Record<string, ServerAccount> {
+function allAccounts(
+  { passwords, registry, admins, viewers = [], devices }: ServerSecrets,
+): Record<string, ServerAccount> {
   const login = (role: keyof typeof USERS) => ({ user: USERS[role], password: passwords[role] });
   const registryUsers = registry === undefined
     ? []
@@ -99,7 +102,7 @@ function allAccounts({ passwords, registry, admins, devices }: ServerSecrets): R
     ...(registry !== undefined && { [ACCOUNTS.joining]: { users: [NONCE_USER] } }),
     ...fleetAccounts({
       programs: [...admins, { ...login("operator"), permissions: operatorPermissions() }, ...registryUsers],
-      viewers: [login("dashboard")],
+      viewers: [login("dashboard"), ...viewers],
       devices,
     }),
   };

@@ -38,7 +38,11 @@ async function startFleet(accounts?: string) {
   const statuses: unknown[] = [];
   bus.onStatus((status) => statuses.push(status));
   const settings = agentConfig({ deviceId: "d", nats: { servers: [server.url] } }, "");
-  const { log, service } = deviceLogs(settings, null, { clock: systemClock, fileSystem: osFileSystem, log: silentLogger });
+  const { log, service } = deviceLogs(settings, null, {
+    clock: systemClock,
+    fileSystem: osFileSystem,
+    log: silentLogger,
+  });
   async function serve(): Promise<AsyncDisposable> {
     const ending = new AbortController();
     const serving = service?.serve(bus, ending.signal);

@@ -1,0 +1,41 @@
+/**
+ * Read-only logins, as a client sees them. The server enforces their limits; this only makes a refusal quick and clear.
+ *
+ * @module
+ */
+import { BUCKET_SPECS } from "../../contracts/buckets.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { API_PREFIX, READ_ONLY_USER, streamName } from "../../contracts/subjects.ts";
+
+const READ_REGEXP =
+  /^\$JS\.API\.(?:DIRECT\.GET|STREAM\.MSG\.GET|STREAM\.INFO|CONSUMER\.CREATE|CONSUMER\.DELETE)\.([^.]+)/;
+
+/** The login of a person who may only read. */
+export function viewerUser(name: string): string {
+  return `${name}@viewers`;
+}
+
+/** The user's name if the login is read-only. */
+export function readOnlyUser({ user }: { readonly kind: string; readonly user?: string }): string | undefined {
+  return user === READ_ONLY_USER || user?.endsWith(viewerUser("")) ? user : undefined;
+}
+
+/**
+ * Whether a read-only login's request would only time out. Its account maps the JetStream API to another prefix, and
+ * the server's refusal names the mapped subject, so the client cannot match it to the request.
+ */
+export function isRefusedSilently(subject: string): boolean {
+  const [, stream] = READ_REGEXP.exec(subject) ?? [];
+  return subject.startsWith(`${API_PREFIX}.`) &&
+    !BUCKET_SPECS.some(({ confidential, name }) => !confidential && streamName(name) === stream);
+}
+
+export class ReadOnlyError extends FleetError {
+  constructor(what: string, user: string) {
+    super(`Cannot ${what}: permission denied, because ${user} is a read-only login`, {
+      code: "E_BUS_AUTH",
+      retry: "transient",
+      failureClass: "environment",
+    });
+  }
+}
