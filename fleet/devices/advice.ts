@@ -10,13 +10,14 @@ import type { SystemUpgradeReason } from "../../contracts/system_upgrade.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
-import { age, ageOf, byteSize, duration, joined, withDetail } from "../display/format.ts";
+import { age, ageOf, byteSize, duration, joined, withCause, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
 import { fullDisks, isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
-import { type DeviceDetails, isReportOutdated } from "./sections.ts";
+import type { DeviceDetails } from "./sections.ts";
+import { workloadAdvice } from "./workload_advice.ts";
 
 /**
  * How long an online device may leave an intent unanswered before `fleetctl` warns, in ms: it normally reacts at once.
@@ -59,7 +60,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
       ])
     ),
     silence(status, details),
-    startup(status),
+    startup(status, name),
     restarting(status),
     failedUpgrade(status),
     rollback(status, details),
@@ -74,6 +75,11 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
 
 function advise(code: string, problem: string, steps: readonly string[] = []): Advice {
   return { code, problem, steps };
+}
+
+/** The journal is for a device that sends no logs. */
+function agentLogSteps(name: string): string[] {
+  return [`read the agent's log: ${shell`fleetctl logs ${name}`}`, `or ${CHECK_AGENT_LOG}`];
 }
 
 function quarantine({ quarantined, upgrade }: DeviceStatus): Advice | undefined {
@@ -142,16 +148,16 @@ const STARTUP_STEPS: Readonly<Partial<Record<ReadinessStep, readonly string[]>>>
   snapshot: ["NATS is responding slowly, so check the server's load; the agent retries automatically"],
 };
 
-function startup({ step, blocked, updaterVersion }: DeviceStatus): Advice | undefined {
+function startup({ step, blocked, updaterVersion }: DeviceStatus, name: string): Advice | undefined {
   if (step === undefined || step === "ready") {
     if (blocked === undefined) return undefined;
-    const steps = updaterVersion === undefined ? CHECK_UPDATER : [CHECK_AGENT_LOG];
+    const steps = updaterVersion === undefined ? CHECK_UPDATER : agentLogSteps(name);
     return advise("Blocked", `The agent is running but blocked: ${blocked}`, steps);
   }
   return advise(
     step === "updater" ? "UpdaterUnavailable" : "NotReady",
     withCause(`The agent is not ready; it is waiting at step ${step}`, blocked),
-    STARTUP_STEPS[step] ?? [CHECK_AGENT_LOG],
+    STARTUP_STEPS[step] ?? agentLogSteps(name),
   );
 }
 
@@ -280,65 +286,11 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
   }
 }
 
-function ignoredIntent({ upgradeIntent, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
+function ignoredIntent({ device, upgradeIntent, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
   if (upgradeIntent.kind !== "value" || reportedValue(heartbeat)?.deferred !== undefined) return undefined;
   const waitedMs = nowMs - upgradeIntent.receivedAtMs;
   if (waitedMs < INTENT_PENDING_WARNING_MS) return undefined;
-  return advise("Pending", `The device is online but has not started an upgrade sent ${age(waitedMs)} ago`, [
-    CHECK_AGENT_LOG,
-  ]);
-}
-
-interface WorkloadHelp {
-  readonly steps: readonly string[];
-  readonly retries?: true;
-}
-
-const INSPECT_CONTAINERS: WorkloadHelp = {
-  steps: ["on the device, as the agent's user: podman ps --all; podman logs NAME"],
-  retries: true,
-};
-
-const NOT_A_TARGET = "or change the deployment so that it does not target this device";
-
-/** Reasons for which inspecting the containers would not help. */
-const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
-  PodmanDisabled: {
-    steps: [
-      `on the device: set "podman": {"enabled": true} in ${AGENT_CONFIG}, then systemctl restart fleet-agent`,
-      NOT_A_TARGET,
-    ],
-  },
-  NotGranted: { steps: ["on the device, as root: run install.sh with those options", NOT_A_TARGET] },
-  PackageMissing: { steps: ["on the device, as root: install those packages", NOT_A_TARGET] },
-  HardwareMissing: { steps: ["plug the hardware in, or correct its path in the manifest"], retries: true },
-  LabelMissing: { steps: ["give the device that label, or the variable a default"] },
-  UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
-  InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
-  RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
-  SecretMissing: {
-    steps: [
-      "deliver it: fleetctl secret set --help",
-      "or on the device, as the agent's user: podman secret create NAME FILE",
-    ],
-    retries: true,
-  },
-};
-
-export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
-  return deployments.found.flatMap((found) => {
-    const { deploymentId, desired, status } = found;
-    if (status.kind !== "value" || status.value.phase !== "failed" || isReportOutdated(found)) return [];
-    const { containers, error, name = deploymentId, reason } = status.value;
-    const failed = containers.filter(({ state }) => state === "failed").map((container) => container.name);
-    const { steps, retries } = WORKLOAD_HELP[reason ?? ""] ?? INSPECT_CONTAINERS;
-    const problem = `The device cannot run ${withDetail(name, joined(failed))}${retries ? " and keeps retrying" : ""}`;
-    const compare = `see whether other devices fail too: ${shell`fleetctl describe deployment ${name}`}`;
-    return advise("DeploymentFailed", withCause(problem, error ?? reason), [
-      ...desired.kind === "absent" ? [] : [compare],
-      ...steps,
-    ]);
-  });
+  return advise("Pending", `The device is online but has not started an upgrade sent ${age(waitedMs)} ago`, agentLogSteps(device.metadata.name));
 }
 
 const FIX_PACKAGES = "wait for a fixed package, or repair it on the device, as root: apt-get --fix-broken install";
@@ -405,8 +357,4 @@ function* vitalsAdvice({ heartbeat, nowMs }: DeviceDetails): Iterable<Advice> {
 
 export function clockSkewText(skewMs: number): string {
   return `${duration(Math.abs(skewMs))} ${skewMs < 0 ? "behind" : "ahead of"} the server`;
-}
-
-function withCause(problem: string, cause: string | undefined): string {
-  return cause === undefined ? problem : `${problem}: ${cause}`;
 }

@@ -6,8 +6,9 @@ import { READINESS_STEPS } from "../../contracts/readiness.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
-import { CREDENTIALS_EXPIRY_WARNING_MS, deviceAdvice, INTENT_PENDING_WARNING_MS, workloadAdvice } from "./advice.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS, deviceAdvice, INTENT_PENDING_WARNING_MS } from "./advice.ts";
 import type { DeviceDetails } from "./sections.ts";
+import { workloadAdvice } from "./workload_advice.ts";
 
 function view(status: Partial<DeviceStatus> | null, changes: Partial<DeviceDetails> = {}): DeviceDetails {
   const device: Device = {
@@ -173,7 +174,10 @@ Deno.test("deviceAdvice() reports a device without a status", () => {
 const UID = "3f1d7a52-1f0e-4c77-9f5e-6d6a4f0c9b11";
 
 /** What is advised about one deployment that failed for a reason. */
-function adviceFor(reason: DeploymentReason): { readonly problem: string; readonly step: string | undefined } {
+function adviceFor(
+  reason: DeploymentReason,
+  error?: string,
+): { readonly problem: string; readonly step: string | undefined } {
   const value = {
     schema: 1,
     deviceId: "d1",
@@ -181,6 +185,7 @@ function adviceFor(reason: DeploymentReason): { readonly problem: string; readon
     name: "web",
     phase: "failed",
     reason,
+    error,
     containers: [],
     since: ago(1_000),
     updatedAt: ago(1_000),
@@ -210,4 +215,13 @@ Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix"
     const { problem, step: first } = adviceFor(reason);
     assertEquals([first, problem.includes("keeps retrying")], [step, triesAgain], reason);
   }
+});
+
+Deno.test("workloadAdvice() points to the output of the container that failed, or was rolled back", () => {
+  const step = (reason: DeploymentReason, error: string) => adviceFor(reason, error).step;
+  const logs = "see what it printed: fleetctl logs d1 web/app";
+  assertEquals(step("ContainerRestarts", "app: exited with code 1"), logs);
+  assertEquals(step("ContainerFailed", "app: rolled back to the previous container: exited"), `${logs} --previous`);
+  assertEquals(step("RolledBack", "app: kept crashing; rolled back to the previous workload"), `${logs} --previous`);
+  assert(!step("StartFailed", "app: no such program")?.includes("fleetctl logs"));
 });

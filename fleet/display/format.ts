@@ -81,3 +81,7 @@ export function kebab(name: string): string {
 export function someNames(names: readonly string[]): string {
   return partialList(names.slice(0, NAMED_DEVICES_MAX), names.length);
 }
+
+export function withCause(problem: string, cause: string | undefined): string {
+  return cause === undefined ? problem : `${problem}: ${cause}`;
+}

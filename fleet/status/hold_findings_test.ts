@@ -11,13 +11,13 @@ const READY = { targets: 3, ready: 3, failed: 0, pending: 0, observedGeneration:
 const FAILED = { ...READY, ready: 0, failed: 3, conditions: [conditionSince("Degraded", "True", 20)] };
 
 /** @param reason Why each of the deployment's failed devices has failed */
-async function reportOn(status: FleetDeploymentStatus, reason = "ContainerFailed") {
+async function reportOn(status: FleetDeploymentStatus, reason = "ContainerFailed", error = "") {
   const fleet = await MemoryFleet.open();
   await fleet.deployment("web", {}, status);
   const { view } = await readFleetView(fleet.access);
   const tally = new DeploymentTally();
   for (let index = 0; index < status.failed; index++) {
-    tally.add(`d${index}`, { outcome: { kind: "failed", atMs: 1, reason } });
+    tally.add(`d${index}`, { outcome: { kind: "failed", atMs: 1, reason, error } });
   }
   for (const { metadata } of view.deployments.values()) {
     view.deploymentTallies.set(resourceIdentity(metadata).uid, tally);
@@ -56,6 +56,11 @@ Deno.test("a held deployment is not urgent unless containers are down on many de
 
 Deno.test("status reports devices that have gone back to the previous workload, but not as urgent", async () => {
   assertEquals((await reportOn(FAILED, "RolledBack")).codes, ["DeploymentRolledBack"]);
+});
+
+Deno.test("status names the command that shows what a failed container printed", async () => {
+  const { findings } = await reportOn(FAILED, "ContainerFailed", "app: exited with code 1");
+  assertEquals(findings[0]?.why.at(-1), "See what it printed: fleetctl logs d0 web/app");
 });
 
 Deno.test("a deployment is under way while devices wait for it", async () => {

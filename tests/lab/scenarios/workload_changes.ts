@@ -22,7 +22,7 @@ import { ensureBuckets, WORKLOAD_OPTIONS } from "./workloads.ts";
 const PORTS = [8081, 8082] as const;
 
 /** Serves `/name`, the name of its image. In an image named `bad` it crashes, a while after its trial. */
-const SERVER = `/bin/busybox httpd -p 80 -h /; trap 'exit 0' TERM
+const SERVER = `echo $(cat /name) $KEY; /bin/busybox httpd -p 80 -h /; trap 'exit 0' TERM
   if [ "$(cat /name)" = bad ]; then sleep 10 & wait; exit 1; fi; while :; do sleep 1; done`;
 
 async function publish({ device }: LabFleet, registry: ImageRegistry, name: string): Promise<string> {
@@ -62,7 +62,8 @@ const badImage: Scenario = {
       };
       const ready = () => fleetctl("wait", "deployment/web", "--for", "condition=Ready", "--timeout", "120s");
       const rollOut = async (name: string, soakSeconds: number) => {
-        const podmanV0 = { containers: [server("app", await publish(lab, registry, name), PORTS[0])] };
+        const app = server("app", await publish(lab, registry, name), PORTS[0]);
+        const podmanV0 = { containers: [{ ...app, secrets: [{ name: "key", env: "KEY" }] }] };
         await apply("FleetDeployment", "web", { allowedGroups: [GROUP], targetSelector: {}, podmanV0, soakSeconds });
         await ready();
       };
@@ -73,6 +74,8 @@ const badImage: Scenario = {
         const stopping = new AbortController();
         stack.adopt(part.run(stopping.signal), (running) => (stopping.abort(), running.catch(() => {})));
       }
+      await lab.device.write("/root/key", "hunter2");
+      await askPodman(lab.device, "POST /libpod/secrets/create?name=key", "/root/key");
       await rollOut("good", 3);
       await untilServed(lab, "good");
       assertEquals(other.running, ["web 1"]);
@@ -86,6 +89,9 @@ const badImage: Scenario = {
       await untilServed(lab, "good");
       assertEquals([await names(lab), registry.requests.length], [["web.app"], requests]);
       assertEquals([other.running, other.history], [["web 1"], ["+web"]]);
+      const logs = (...options: string[]) => fleetctl("logs", DEVICE_ID, "web/app", "--tail", "1", ...options);
+      assertEquals([await logs(), await logs("--previous")], ["good [redacted]\n", "bad [redacted]\n"]);
+      assertStringIncludes(await fleetctl("describe", "device", DEVICE_ID), "web/app --previous");
 
       await fleetctl("deployment", "undo", "web", "--yes");
       await ready();

@@ -1,0 +1,66 @@
+/**
+ * What to do about the deployments that a device cannot run.
+ *
+ * @module
+ */
+import { managedPaths } from "../../contracts/managed_paths.ts";
+import { shell } from "../../lib/shell_command.ts";
+import type { Advice } from "../display/blocks.ts";
+import { joined, withCause, withDetail } from "../display/format.ts";
+import { logsCommand } from "../logs_command.ts";
+import { type DeviceDetails, isReportOutdated } from "./sections.ts";
+
+interface WorkloadHelp {
+  readonly steps: readonly string[];
+  readonly retries?: true;
+}
+
+const INSPECT_CONTAINERS: WorkloadHelp = {
+  steps: ["on the device, as the agent's user: podman ps --all; podman logs NAME"],
+  retries: true,
+};
+
+const AGENT_CONFIG = managedPaths().agentConfig;
+const NOT_A_TARGET = "or change the deployment so that it does not target this device";
+
+/** Reasons for which inspecting the containers would not help. */
+const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
+  PodmanDisabled: {
+    steps: [
+      `on the device: set "podman": {"enabled": true} in ${AGENT_CONFIG}, then systemctl restart fleet-agent`,
+      NOT_A_TARGET,
+    ],
+  },
+  NotGranted: { steps: ["on the device, as root: run install.sh with those options", NOT_A_TARGET] },
+  PackageMissing: { steps: ["on the device, as root: install those packages", NOT_A_TARGET] },
+  HardwareMissing: { steps: ["plug the hardware in, or correct its path in the manifest"], retries: true },
+  LabelMissing: { steps: ["give the device that label, or the variable a default"] },
+  UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
+  InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
+  RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
+  SecretMissing: {
+    steps: [
+      "deliver it: fleetctl secret set --help",
+      "or on the device, as the agent's user: podman secret create NAME FILE",
+    ],
+    retries: true,
+  },
+};
+
+export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
+  return deployments.found.flatMap((found) => {
+    const { deploymentId, desired, deviceId, status } = found;
+    if (status.kind !== "value" || status.value.phase !== "failed" || isReportOutdated(found)) return [];
+    const { containers, error, name = deploymentId, reason } = status.value;
+    const failed = containers.filter(({ state }) => state === "failed").map((container) => container.name);
+    const { steps, retries } = WORKLOAD_HELP[reason ?? ""] ?? INSPECT_CONTAINERS;
+    const problem = `The device cannot run ${withDetail(name, joined(failed))}${retries ? " and keeps retrying" : ""}`;
+    const compare = `see whether other devices fail too: ${shell`fleetctl describe deployment ${name}`}`;
+    const logs = logsCommand(deviceId, name, status.value);
+    return {
+      code: "DeploymentFailed",
+      problem: withCause(problem, error ?? reason),
+      steps: [...logs ? [`see what it printed: ${logs}`] : [], ...desired.kind === "absent" ? [] : [compare], ...steps],
+    };
+  });
+}
