@@ -83,6 +83,7 @@ configuration (any of these rewrites the whole configuration; omit them all to k
   --ca-file FILE             extra CA certificates (PEM) for NATS
   --artifact-ca-file FILE    extra CA certificates (PEM) for artifact hosts
   --podman                   let the agent run deployments with rootless Podman
+  --no-logs                  do not let fleetctl logs read this device
   --agent-config FILE        a complete agent.json, instead of the NATS and Podman options
   --updater-config FILE      a complete updater.json
 
@@ -97,7 +98,8 @@ control plane (NATS, operator and auth callout on this machine; options are reme
   --zitadel-url URL          admit devices with tokens from this issuer, with --zitadel-project ID
   --oidc-issuer URL          or from another OpenID issuer, with --oidc-audience NAME and --oidc-claim NAME=VALUE
   --oidc-device-claim NAME, --oidc-scope SCOPE,
-  --fleet-size N, --admin NAME, --listen ADDRESS, --port N, --tls-cert FILE, --tls-key FILE, --tls-ca FILE
+  --fleet-size N, --admin NAME, --viewer NAME, --no-viewers, --listen ADDRESS, --port N,
+  --tls-cert FILE, --tls-key FILE, --tls-ca FILE
                              see fleetctl nats init --help
   --allow-lockout            make a change even if it cuts off enrolled devices
 
@@ -137,7 +139,7 @@ parse() {
   root='' from='' sums_sha256='' form=auto deno_given='' arch='' action=install
   switch_agent=no dry=no start=yes live=no purge=no interrupted=no
   device_id='' servers='' user='' password_file='' token_file='' creds_file='' ca_file='' artifact_ca_file=''
-  podman='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
+  podman='' no_logs='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port=''
   control=no nats_binary='' init_options=''
@@ -148,9 +150,10 @@ parse() {
       --live) live=yes ;;
       --switch-agent) switch_agent=yes ;;
       --podman) podman=yes ;;
+      --no-logs) no_logs=yes ;;
       --uninstall) action=uninstall ;;
       --control-plane) control=yes ;;
-      --allow-lockout) init_options=$(printf '%s\n' "$init_options" "$1") ;;
+      --allow-lockout | --no-viewers) init_options=$(printf '%s\n' "$init_options" "$1") ;;
       --purge) purge=yes ;;
       -h | --help) usage && exit 0 ;;
       --*=*)
@@ -163,7 +166,7 @@ parse() {
       --from | --sums-sha256 | --form | --deno | --root | --arch | --device-id | --nats-server | --nats-user | \
         --nats-password-file | --token-file | --creds-file | --ca-file | --artifact-ca-file | --agent-config | \
         --updater-config | --zitadel-key | --zitadel-url | --zitadel-project | --nats-binary | --host | --fleet-size | \
-        --admin | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
+        --admin | --viewer | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
         --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
@@ -265,7 +268,7 @@ check_command_line() {
     [ -n "$root" ] || live=yes
   fi
   configured=no
-  [ -z "$device_id$servers$user$password_file$token_file$creds_file$ca_file$artifact_ca_file$podman" ] || configured=yes
+  [ -z "$device_id$servers$user$password_file$token_file$creds_file$ca_file$artifact_ca_file$podman$no_logs" ] || configured=yes
   [ -z "$agent_config$updater_config$zitadel_key$oidc_key$join_file" ] || configured=yes
   [ "$allowed_devices$lowest_port/$keep_devices" = /yes ] || [ "$control/$action" = no/install ] ||
     usage_error '--allow-device and --lowest-port cannot be combined with --control-plane or --uninstall'
@@ -300,8 +303,8 @@ check_configuration() {
       usage_error "--device-id: \"$device_id\" must be 1 to 63 of a-z, 0-9 and -, with a letter or digit at both ends"
   fi
   if [ -n "$agent_config" ]; then
-    [ -z "$servers$user$password_file$token_file$creds_file$ca_file$podman$zitadel_key$oidc_key" ] ||
-      usage_error '--agent-config cannot be combined with the NATS and Podman options'
+    [ -z "$servers$user$password_file$token_file$creds_file$ca_file$podman$no_logs$zitadel_key$oidc_key" ] ||
+      usage_error '--agent-config cannot be combined with the NATS and Podman options, or --no-logs'
     return 0
   fi
   [ -n "$servers" ] || usage_error 'the configuration needs --nats-server'
@@ -1208,6 +1211,7 @@ agent_document() {
     printf ',\n  "identity": { "issuer": "%s", "grant": "client-credentials", "scopes": ["%s"], "keyFile": "%s" }' \
       "$oidc_issuer" "$(printf '%s' "${oidc_scopes:- openid}" | sed 's/^ //; s/ /", "/g')" "$CONFIG/oidc-key.json"
   [ -z "$podman" ] || printf ',\n  "podman": { "enabled": true }'
+  [ -z "$no_logs" ] || printf ',\n  "logs": { "enabled": false }'
   printf '\n}\n'
 }
 

@@ -290,7 +290,11 @@ function ignoredIntent({ device, upgradeIntent, heartbeat, nowMs }: DeviceDetail
   if (upgradeIntent.kind !== "value" || reportedValue(heartbeat)?.deferred !== undefined) return undefined;
   const waitedMs = nowMs - upgradeIntent.receivedAtMs;
   if (waitedMs < INTENT_PENDING_WARNING_MS) return undefined;
-  return advise("Pending", `The device is online but has not started an upgrade sent ${age(waitedMs)} ago`, agentLogSteps(device.metadata.name));
+  return advise(
+    "Pending",
+    `The device is online but has not started an upgrade sent ${age(waitedMs)} ago`,
+    agentLogSteps(device.metadata.name),
+  );
 }
 
 const FIX_PACKAGES = "wait for a fixed package, or repair it on the device, as root: apt-get --fix-broken install";

@@ -240,11 +240,13 @@ Deno.test("install.sh sets up rootless Podman for the agent's user if Podman is 
     assert(orders.includes("systemctl --user enable --now podman.socket"));
     assert(orders.includes("systemctl --user enable podman-restart.service"));
     // Having Podman is one thing; to be asked to use it is another.
-    const config = async () =>
-      JSON.parse(await Deno.readTextFile(world.device("/etc/harmony-fleet/agent.json"))).podman;
-    assertEquals(await config(), undefined);
-    assertEquals((await world.live([...firstInstall(world, release), "--podman"])).code, 0);
-    assertEquals(await config(), { enabled: true });
+    const config = async () => {
+      const { logs, podman } = JSON.parse(await Deno.readTextFile(world.device("/etc/harmony-fleet/agent.json")));
+      return [podman, logs];
+    };
+    assertEquals(await config(), [undefined, undefined]);
+    assertEquals((await world.live([...firstInstall(world, release), "--podman", "--no-logs"])).code, 0);
+    assertEquals(await config(), [{ enabled: true }, { enabled: false }]);
   }));
 
 Deno.test("install.sh --root gives an image subordinate IDs, and leaves lingering and the socket to its boot", () =>
