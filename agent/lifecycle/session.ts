@@ -4,8 +4,10 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
+import type { WorkloadSupport } from "../../contracts/device.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
+import { deviceSecretKey } from "../../contracts/secrets.ts";
 import type { Bus, BusStatus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
@@ -20,14 +22,17 @@ import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
 import { OutageReporter } from "../reporting/outage_reporter.ts";
 import { ClockSkew, credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "../reporting/vitals.ts";
+import { SupportProbe } from "../reporting/workload_support.ts";
 import type { LastDrain } from "../upgrade/agent_rules.ts";
 import { AgentUpgrades, InstallSpace } from "../upgrade/agent_upgrades.ts";
 import { IntentLoop } from "../upgrade/intent_loop.ts";
 import { SystemUpgrades } from "../upgrade/system_upgrades.ts";
 import { type UpdaterClient, UpdaterMonitor } from "../upgrade/updater_client.ts";
 import { viewsWithoutEngine } from "../workloads/deployment_view.ts";
+import { NOTHING_HELD } from "../workloads/desired_state.ts";
 import { DesiredStateFollower } from "../workloads/desired_state_follower.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
+import { plainState } from "../workloads/plain_workload.ts";
 import { StatusPublisher } from "../workloads/status_publisher.ts";
 import { WorkloadLoop } from "../workloads/workload_loop.ts";
 import type { AgentBuckets, Connector } from "./connect_nats.ts";
@@ -101,6 +106,10 @@ export class Session {
   readonly #clockSkew: ClockSkew;
   readonly #outage: OutageReporter;
   readonly #closed = Promise.withResolvers<never>();
+  readonly #probe: SupportProbe;
+  #support: WorkloadSupport | undefined;
+  /** The desired state as it applies to this device. */
+  #plain = NOTHING_HELD;
   #binarySha256: string | undefined;
   #isForwardingFirst = false;
 
@@ -116,11 +125,10 @@ export class Session {
       if (this.gate.isOpen) void ports.notifier.notify({ status: text });
     });
     const servesLogs = ports.logs !== undefined;
-    const runsContainers = ports.engine !== null;
+    this.#probe = new SupportProbe(options.config, ports.engine);
     this.#deviceInfo = new DeviceInfoPublisher({
       ...common,
       facts,
-      runsContainers,
       servesLogs,
       bucket: buckets.deviceInfo,
     });
@@ -163,7 +171,9 @@ export class Session {
 
   /** @throws {FleetError} `E_BUS_*` */
   async publishInfo(): Promise<void> {
+    await this.#readSupport();
     await this.#deviceInfo.publish({
+      workloads: this.#support,
       step: this.#options.reporter.state.step,
       blocked: this.#blocked(),
       binarySha256: this.#binarySha256,
@@ -226,18 +236,31 @@ export class Session {
     return this.#options.reporter.state.blocked ?? this.#blockers.text();
   }
 
+  async #readSupport(): Promise<void> {
+    const support = await this.#probe.read();
+    if (JSON.stringify(support) === JSON.stringify(this.#support)) return;
+    this.#support = support;
+    if (this.desired.held !== NOTHING_HELD) this.#desiredChanged();
+  }
+
   #desiredChanged(): void {
+    this.#plain = plainState(this.desired.held, this.#options.config.deviceId, this.#support);
     if (this.workloads === null) this.statuses.show(viewsWithoutEngine(this.desired.held), this.desired.held.whole);
     else this.workloads.wake();
   }
 
   #workloadLoop(): WorkloadLoop | null {
-    const { config, ports } = this.#options;
+    const { bus, config, ports } = this.#options;
     if (ports.engine === null) return null;
     return new WorkloadLoop({
       ...deviceOptions(config, ports, ports.engine),
       gate: this.gate,
-      held: () => this.desired.held,
+      held: () => this.#plain,
+      readDelivered: async (version) => {
+        const bucket = await bus.bucket(BUCKETS.deviceSecrets);
+        const entry = await bucket.get(deviceSecretKey(config.deviceId, version));
+        return entry === null || entry.deleted ? null : entry.value;
+      },
       statuses: this.statuses,
       blockers: this.#blockers,
       onProgress: () => this.progress.record("workloads"),

@@ -9,7 +9,6 @@ import { BUILD_FORM, BUILD_VERSION } from "../../contracts/build_info.ts";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { defined } from "../../contracts/defined.ts";
 import { DEVICE_SCHEMA, type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
-import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
 import { type Architecture, architecture, bounded } from "../../contracts/formats.ts";
 import { DEVICE_DOCUMENT_MAX_BYTES, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import type { ReadinessStep } from "../../contracts/readiness.ts";
@@ -88,6 +87,7 @@ interface DeviceInfoState {
   readonly step: ReadinessStep;
   readonly blocked?: string | undefined;
   readonly updater?: DeviceInfo["updater"];
+  readonly workloads?: DeviceInfo["workloads"];
   readonly hold?: DeviceInfo["hold"];
   readonly binarySha256?: string | undefined;
 }
@@ -95,7 +95,6 @@ interface DeviceInfoState {
 interface DeviceInfoOptions {
   readonly deviceId: string;
   readonly facts: DeviceFacts;
-  readonly runsContainers: boolean;
   readonly bucket: KvBucket;
   readonly servesLogs?: boolean;
   readonly clock: Clock;
@@ -139,8 +138,8 @@ export class DeviceInfoPublisher {
     await this.#document.write({ ...info, updatedAt: new Date(this.#options.clock.nowMs()).toISOString() });
   }
 
-  #info({ step, binarySha256, blocked, hold, updater }: DeviceInfoState, updatedAt: string): DeviceInfo {
-    const { deviceId, facts, runsContainers } = this.#options;
+  #info({ step, binarySha256, blocked, hold, updater, workloads }: DeviceInfoState, updatedAt: string): DeviceInfo {
+    const { deviceId, facts } = this.#options;
     return {
       schema: DEVICE_SCHEMA,
       deviceId,
@@ -148,9 +147,8 @@ export class DeviceInfoPublisher {
       form: facts.form,
       arch: facts.arch,
       os: facts.os,
-      workloads: { enabled: runsContainers, schema: DESIRED_ENTRY_SCHEMA_NEWEST },
       step,
-      ...defined({ updater, binarySha256, blocked, hold }),
+      ...defined({ updater, workloads, binarySha256, blocked, hold }),
       logs: this.#options.servesLogs ?? false,
       bootId: facts.bootId,
       startedAt: this.#startedAt,

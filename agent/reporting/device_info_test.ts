@@ -31,7 +31,7 @@ Deno.test("a restarted agent keeps reporting a hold until its updater says that 
   const bucket = await (await MemoryFleet.open()).bus.bucket(BUCKETS.deviceInfo);
   const { deviceId, updater } = info;
   const facts = { ...info, version: "1.0.0", form: "script", arch: "x86_64" } as const;
-  const options = { deviceId, facts, runsContainers: false, bucket, clock, rereadMs: 1 };
+  const options = { deviceId, facts, bucket, clock, rereadMs: 1 };
   const hold = { reason: "disk", until: info.updatedAt };
   for (const [state, expected] of [[{ updater, hold }, hold], [{}, hold], [{ updater }, undefined]] as const) {
     await new DeviceInfoPublisher(options).publish({ step: "ready", ...state });
