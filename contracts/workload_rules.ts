@@ -1,10 +1,11 @@
 /**
- * Checks made when a workload is applied: protected paths and overlapping ports. They are not part of the decoder, so
+ * Checks made when a workload is applied: protected paths, addresses and overlapping ports. They are not part of the decoder, so
  * that stored workloads stay readable.
  *
  * @module
  */
 import { decodeError } from "./codec.ts";
+import { HOST_GATEWAY } from "./container_settings.ts";
 import type { FleetError } from "./errors.ts";
 import { managedPaths } from "./managed_paths.ts";
 import type { PodmanV0 } from "./podman_workload.ts";
@@ -18,7 +19,7 @@ const EVERY = "every address";
  * @param path Dotted path of the value
  */
 export function workloadProblems(workload: PodmanV0, path: string): FleetError[] {
-  return [...volumeProblems(workload, path), ...portProblems(workload, path)];
+  return [...volumeProblems(workload, path), ...portProblems(workload, path), ...hostProblems(workload, path)];
 }
 
 /** Finds volumes that would expose the fleet's or Podman's files to a container. */
@@ -35,6 +36,17 @@ export function volumeProblems({ containers }: PodmanV0, path: string): FleetErr
 export function exposureText(source: string, exposed: string): string {
   const where = source === exposed ? source : `${source} shows ${exposed}`;
   return `${where}, which no container may mount: it exposes the device's login or sockets`;
+}
+
+function hostProblems({ containers }: PodmanV0, path: string): FleetError[] {
+  return containers.flatMap(({ extraHosts = [] }, container) =>
+    extraHosts.flatMap(({ address }, host) => {
+      if (address === HOST_GATEWAY || canonicalIp(address) !== undefined) return [];
+      return [
+        decodeError(`${path}.containers[${container}].extraHosts[${host}].address`, `${address} is not an IP address`),
+      ];
+    })
+  );
 }
 
 function portProblems({ containers }: PodmanV0, path: string): FleetError[] {

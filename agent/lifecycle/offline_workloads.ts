@@ -1,8 +1,8 @@
 /**
  * Runs the workload loop while an agent that has just started cannot reach NATS. Without a desired state the loop only
- * sees through what the device has begun: it ends an interrupted switch, and takes back a recent change that keeps
- * crashing. Either may be the very reason why the network is down. A candidate that the updater has yet to commit does
- * neither: rolling it back must leave the device as it was.
+ * sees through what the device has begun: it ends an interrupted switch, takes back a recent change that keeps crashing,
+ * starts containers in their order after a boot, and restarts those that started without a name server. Any of these may
+ * be the very reason why the network is down. A candidate that the updater has yet to commit does none of it: rolling it back must leave the device as it was.
  *
  * @module
  */
@@ -83,7 +83,7 @@ async function runOffline(
 ): Promise<void> {
   try {
     const { deployments = [] } = await options.kept.read();
-    if (!deployments.some(({ switching, watch }) => switching ?? watch)) return;
+    if (deployments.length === 0) return;
     if (await isCandidate(client, signal) || signal.aborted) return;
     const gate = new MutationGate();
     gate.open();

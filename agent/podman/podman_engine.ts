@@ -4,14 +4,15 @@
  * @module
  */
 import { statfs } from "node:fs/promises";
-import { type Decoded, type Decoder, integer, list, object } from "../../contracts/codec.ts";
+import { type Decoded, integer, list, object } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
-import { engineError, pullFailure, refusalOf } from "./engine_error.ts";
+import { ContainerFiles } from "./container_files.ts";
+import { engineError, pullFailure } from "./engine_error.ts";
 import {
   anyString,
   containerOf,
@@ -24,9 +25,10 @@ import {
   listedVolumes,
   type PullEnd,
   pullEnds,
-  refusalText,
 } from "./podman_answers.ts";
-import { PODMAN_REQUEST_TIMEOUT_MS, type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
+import { containerPath, decoded, PodmanApi } from "./podman_api.ts";
+import { PODMAN_REQUEST_TIMEOUT_MS } from "./podman_http.ts";
+import { PodmanNetworking } from "./podman_networking.ts";
 import { PodmanSecrets } from "./podman_secrets.ts";
 import {
   hasStrayDamagedLayer,
@@ -67,7 +69,9 @@ interface PodmanEngineOptions {
 
 export class PodmanEngine implements ContainerEngine {
   readonly secretStore: PodmanSecrets;
-  readonly #http: PodmanHttp;
+  readonly networking: PodmanNetworking;
+  readonly #api: PodmanApi;
+  readonly #files: ContainerFiles;
   readonly #pullTimeoutMs: number;
   readonly #logSettings: LogSettings;
   readonly #registryAuthFile: string | undefined;
@@ -80,19 +84,22 @@ export class PodmanEngine implements ContainerEngine {
   #storage: StorageLocation | undefined;
 
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
-    this.#http = new PodmanHttp(socketPath, options.requestTimeoutMs);
-    this.secretStore = new PodmanSecrets(this.#http, () => this.#trySync());
+    this.#api = new PodmanApi(socketPath, options.requestTimeoutMs);
+    this.secretStore = new PodmanSecrets(this.#api, () => this.#trySync());
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
     this.#lastWords = options.lastWords;
     const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
     this.#logSettings = { size, ...options.lastWords && { driver: "k8s-file" } };
     this.#registryAuthFile = options.registryAuthFile;
     this.#machineRoot = options.machineRoot ?? "";
+    this.networking = new PodmanNetworking(this.#api, this.#machineRoot);
+    // One sync follows the whole creation.
+    this.#files = new ContainerFiles(new PodmanSecrets(this.#api, () => Promise.resolve()));
   }
 
   async version(signal?: AbortSignal): Promise<string> {
     const request = { what: "reach Podman", path: "/libpod/version" };
-    return (await this.#get(request, object({ Version: anyString }), signal)).Version;
+    return (await this.#api.get(request, object({ Version: anyString }), signal)).Version;
   }
 
   async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {
@@ -120,20 +127,20 @@ export class PodmanEngine implements ContainerEngine {
   /** Null if the container is gone or damaged. */
   async #runsOf(id: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedRuns> | null> {
     const what = `inspect ${id.slice(0, 12)}`;
-    const answer = await this.#http.ask({ what, method: "GET", path: `${container(id)}/json`, signal });
-    return answer.status === 200 ? this.#decoded(what, inspectedRuns, answer) : null;
+    const answer = await this.#api.ask({ what, method: "GET", path: `${containerPath(id)}/json`, signal });
+    return answer.status === 200 ? decoded(what, inspectedRuns, answer) : null;
   }
 
   #listed(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {
     const query = { all: "true", filters: JSON.stringify(filters) };
     const request = { what: "list containers", path: "/libpod/containers/json", query };
-    return this.#get(request, list(listed, Number.MAX_SAFE_INTEGER), signal);
+    return this.#api.get(request, list(listed, Number.MAX_SAFE_INTEGER), signal);
   }
 
   async inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails> {
-    const request = { what: `inspect ${id.slice(0, 12)}`, path: `${container(id)}/json` };
+    const request = { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
     try {
-      const mounts = (await this.#get(request, inspectedContainer, signal)).Mounts ?? [];
+      const mounts = (await this.#api.get(request, inspectedContainer, signal)).Mounts ?? [];
       const volumes = mounts.flatMap(({ Destination: target, Name: name }) => name ? [{ name, target }] : []);
       const anonymous = volumes.length === 0 ? [] : await this.#anonymousVolumes(signal);
       return { volumes: volumes.filter(({ name }) => anonymous.includes(name)), isDamaged: false };
@@ -145,7 +152,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async #anonymousVolumes(signal?: AbortSignal): Promise<string[]> {
-    const volumes = await this.#get({ what: "list volumes", path: "/libpod/volumes/json" }, listedVolumes, signal);
+    const volumes = await this.#api.get({ what: "list volumes", path: "/libpod/volumes/json" }, listedVolumes, signal);
     return volumes.filter(({ Anonymous }) => Anonymous).map(({ Name }) => Name);
   }
 
@@ -195,8 +202,8 @@ export class PodmanEngine implements ContainerEngine {
     const what = `look for ${image}`;
     const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
     try {
-      const answer = await this.#ask({ what, method: "GET", path }, [200, 404], signal);
-      return answer.status === 404 ? null : this.#decoded(what, inspectedImage, answer);
+      const answer = await this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
+      return answer.status === 404 ? null : decoded(what, inspectedImage, answer);
     } catch (error) {
       if (isFleetError(error, "E_ENGINE_DAMAGED")) return null;
       throw error;
@@ -207,7 +214,7 @@ export class PodmanEngine implements ContainerEngine {
   async #locateStorage(signal?: AbortSignal): Promise<StorageLocation | undefined> {
     if (this.#storage !== undefined) return this.#storage;
     try {
-      const { store } = await this.#get({ what: "locate Podman's storage", path: "/libpod/info" }, info, signal);
+      const { store } = await this.#api.get({ what: "locate Podman's storage", path: "/libpod/info" }, info, signal);
       return this.#storage = { root: this.#machineRoot + store.graphRoot, driver: store.graphDriverName };
     } catch (error) {
       if (signal?.aborted || !isFleetError(error)) throw error;
@@ -242,7 +249,7 @@ export class PodmanEngine implements ContainerEngine {
       signal,
     } as const;
     const onLine = (line: string) => void ends.push(...pullEnds(line));
-    const status = await this.#http.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES);
+    const status = await this.#api.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES);
     const end = ends.at(-1) ?? noResult;
     if ("error" in end) throw pullFailure(image, end.error);
     if (status !== 200) throw engineError("E_ENGINE_PULL", `Cannot ${what}: Podman returned ${status}`);
@@ -266,7 +273,7 @@ export class PodmanEngine implements ContainerEngine {
     const query = { quick: "true", repair: "true", unreferenced_layer_max_age: "0s" };
     const request = { what: "remove damaged layers", method: "POST", path: "/libpod/system/check", query } as const;
     // Whatever the answer, the pull may not need those layers.
-    await this.#http.ask({ ...request, timeoutMs: this.#pullTimeoutMs, signal });
+    await this.#api.ask({ ...request, timeoutMs: this.#pullTimeoutMs, signal });
   }
 
   async freeBytes(): Promise<number | null> {
@@ -280,26 +287,27 @@ export class PodmanEngine implements ContainerEngine {
     const query = { images: id, force: "false", noprune: "true" };
     // Exit codes of podman rmi: 1 if there is no such image, 2 if it is in use, 125 if it has several names.
     const remove = async () => {
-      const answer = await this.#ask({ what, method: "DELETE", path: "/libpod/images/remove", query }, [200]);
-      return this.#decoded(what, object({ ExitCode: integer(0) }), answer).ExitCode;
+      const answer = await this.#api.expect({ what, method: "DELETE", path: "/libpod/images/remove", query }, [200]);
+      return decoded(what, object({ ExitCode: integer(0) }), answer).ExitCode;
     };
     const code = await remove();
     if (code <= 2 || await this.imageId(id) !== null) return code <= 1;
     // Forcing the removal would also remove containers, whoever owns them.
-    await this.#ask({ what, method: "POST", path: `/libpod/images/${encodeURIComponent(id)}/untag` }, [201]);
+    await this.#api.expect({ what, method: "POST", path: `/libpod/images/${encodeURIComponent(id)}/untag` }, [201]);
     return await remove() <= 1;
   }
 
-  async create(spec: ContainerSpec): Promise<string> {
-    const what = `create ${spec.name}`;
-    const image = spec.inheritedVolumes?.length ? await this.#image(spec.image) : null;
-    const request = {
-      what,
-      method: "POST",
-      path: "/libpod/containers/create",
-      body: specGenerator(spec, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {})),
-    } as const;
-    const { Id } = this.#decoded(what, object({ Id: anyString }), await this.#ask(request, [201]));
+  async create(given: ContainerSpec): Promise<string> {
+    const what = `create ${given.name}`;
+    const image = given.inheritedVolumes?.length ? await this.#image(given.image) : null;
+    const spec = await this.networking.withGateway(given, () => this.version());
+    // A container whose network a power failure has lost would never start.
+    if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();
+    const answer = await this.#files.lend(spec, (files) => {
+      const body = specGenerator(spec, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
+      return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
+    });
+    const { Id } = decoded(what, object({ Id: anyString }), answer);
     this.#unstarted.add(Id);
     await this.#trySync();
     return Id;
@@ -307,29 +315,34 @@ export class PodmanEngine implements ContainerEngine {
 
   async start(id: string): Promise<void> {
     this.#restarts.delete(id);
-    await this.#ask({ what: `start ${id.slice(0, 12)}`, method: "POST", path: `${container(id)}/start` }, [204, 304]);
+    await this.#api.expect({ what: `start ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/start` }, [
+      204,
+      304,
+    ]);
     // The first start copies files of the image into new volumes, which no later pull would repair.
     if (this.#unstarted.delete(id)) await this.#trySync();
   }
 
   async rename(id: string, name: string): Promise<void> {
-    const path = `${container(id)}/rename`;
-    await this.#ask({ what: `rename ${id.slice(0, 12)} to ${name}`, method: "POST", path, query: { name } }, [204]);
+    const path = `${containerPath(id)}/rename`;
+    await this.#api.expect({ what: `rename ${id.slice(0, 12)} to ${name}`, method: "POST", path, query: { name } }, [
+      204,
+    ]);
   }
 
   async stop(id: string, kill = false): Promise<void> {
     const what = `stop ${id.slice(0, 12)}`;
     // Without a timeout parameter Podman uses the container's own.
     const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
-    const request = { what, method: "POST", path: `${container(id)}/stop`, timeoutMs } as const;
+    const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
     for (let tries = 0; tries < STOP_TRIES_MAX; tries++) {
       const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
-      if ((await this.#ask({ ...request, ...query }, [204, 304, 404])).status !== 304) return;
+      if ((await this.#api.expect({ ...request, ...query }, [204, 304, 404])).status !== 304) return;
       // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends nearly all its time.
       const runs = await this.#runsOf(id);
       if (runs === null || !keepsRunning(runs)) return;
       // This prepares the next run without starting it, and such a container can be stopped.
-      await this.#http.ask({ what, method: "POST", path: `${container(id)}/init` });
+      await this.#api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });
     }
     throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman keeps restarting it`);
   }
@@ -340,29 +353,6 @@ export class PodmanEngine implements ContainerEngine {
     this.#restarts.delete(id);
     const query = { force: "false", volumes: String(withVolumes), ignore: "true" };
     const what = `remove ${id.slice(0, 12)}`;
-    await this.#ask({ what, method: "DELETE", path: container(id), query }, [200, 204, 404]);
+    await this.#api.expect({ what, method: "DELETE", path: containerPath(id), query }, [200, 204, 404]);
   }
-
-  async #get<T>(request: Omit<PodmanRequest, "method">, decoder: Decoder<T>, signal?: AbortSignal): Promise<T> {
-    return this.#decoded(request.what, decoder, await this.#ask({ ...request, method: "GET" }, [200], signal));
-  }
-
-  async #ask(request: PodmanRequest, wanted: readonly number[], signal?: AbortSignal): Promise<PodmanAnswer> {
-    const answer = await this.#http.ask({ ...request, signal });
-    if (wanted.includes(answer.status)) return answer;
-    throw refusalOf(request.what, answer.status, refusalText(answer.body));
-  }
-
-  #decoded<T>(what: string, decoder: Decoder<T>, { body }: PodmanAnswer): T {
-    try {
-      return decoder(JSON.parse(body), "");
-    } catch (error) {
-      if (isFleetError(error, "E_ENGINE_ANSWER")) throw error;
-      throw engineError("E_ENGINE_ANSWER", `Cannot ${what}: unexpected response from Podman`, error);
-    }
-  }
-}
-
-function container(id: string): string {
-  return `/libpod/containers/${encodeURIComponent(id)}`;
 }

@@ -61,8 +61,18 @@ export interface AnonymousVolume {
   readonly target: string;
 }
 
+/** A network on which containers find each other by name. */
+export interface ContainerNetwork {
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+  /** The container's names on it. Containers that do not run may have the same ones. */
+  readonly names: readonly string[];
+}
+
 export interface ContainerSpec extends ContainerContent {
   readonly name: string;
+  /** For the network mode `deployment`. It is created if it is missing. */
+  readonly network?: ContainerNetwork;
   /** Used instead of new volumes, at the paths that the image declares and `volumes` leaves free. */
   readonly inheritedVolumes?: readonly AnonymousVolume[];
 }
@@ -83,7 +93,17 @@ export interface SecretStore {
   remove(name: string): Promise<void>;
 }
 
+export interface Networking {
+  /** Removes the networks that have all the labels and no container, whether running or not. */
+  prune(labels: Readonly<Record<string, string>>): Promise<void>;
+  /** The device's name servers, as far as every container can use them. */
+  nameServers(): Promise<string[]>;
+  /** Whether a running container started before the device had name servers, and would get them by a restart. */
+  lacksNameServers(id: string): Promise<boolean>;
+}
+
 export interface ContainerEngine {
+  readonly networking: Networking;
   readonly secretStore: SecretStore;
   /** Also serves as a reachability check. */
   version(signal?: AbortSignal): Promise<string>;

@@ -5,6 +5,7 @@
  */
 import { join } from "node:path";
 import type { ContentVolume } from "../../contracts/container_content.ts";
+import { STOP_SIGNALS } from "../../contracts/container_settings.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { AnonymousVolume, ContainerSpec } from "./port.ts";
 
@@ -18,7 +19,8 @@ const IMAGE_VOLUME_OPTIONS = ["rprivate", "rw", "nodev", "exec"];
 /** The inherited volumes that a container mounts. Any other would hide files of its image, or collide with a mount. */
 export function mountedVolumes(spec: ContainerSpec, declared: readonly string[]): AnonymousVolume[] {
   const clean = (path: string) => join("/", path, ".");
-  const free = new Set(declared.map(clean)).difference(new Set(spec.volumes.map(({ target }) => clean(target))));
+  const taken = [...spec.volumes, ...spec.tmpfs ?? []].map(({ target }) => clean(target));
+  const free = new Set(declared.map(clean)).difference(new Set(taken));
   return (spec.inheritedVolumes ?? []).filter(({ target }) => free.has(clean(target)));
 }
 
@@ -29,13 +31,25 @@ export interface LogSettings {
   readonly driver?: "k8s-file";
 }
 
-/** @param declared The paths of the image's `VOLUME`s */
+/** A secret as a file, in Podman's words. */
+export interface MountedSecret {
+  readonly Source: string;
+  readonly Target: string;
+  readonly UID: number;
+  readonly GID: number;
+  readonly Mode: number;
+}
+
+/**
+ * @param declared The paths of the image's `VOLUME`s
+ * @param files The secrets that hold the container's files
+ */
 export function specGenerator(
   spec: ContainerSpec,
   log: LogSettings,
   declared: readonly string[] = [],
+  files: readonly MountedSecret[] = [],
 ): Record<string, unknown> {
-  const binds = spec.volumes.filter(({ type }) => type === "bind");
   const volumes = [
     ...spec.volumes.filter(({ type }) => type === "named")
       .map((volume) => ({ Name: volume.source, Dest: volume.target, Options: mountOptions(volume) })),
@@ -52,10 +66,13 @@ export function specGenerator(
     stop_timeout: spec.stopTimeoutS,
     log_configuration: log,
     ...defined({ entrypoint: spec.entrypoint, command: spec.command, user: spec.user }),
-    ...(spec.networkMode === undefined ? {} : { netns: { nsmode: spec.networkMode } }),
+    ...networkOf(spec),
+    ...mountsOf(spec),
+    ...processOf(spec),
+    ...devicesOf(spec),
     ...limitsOf(spec),
     ...healthOf(spec),
-    ...secretsOf(spec),
+    ...secretsOf(spec, files),
     ...(spec.ports.length === 0 ? {} : {
       portmappings: spec.ports.map(({ containerPort, hostIp, hostPort, protocol }) => ({
         container_port: containerPort,
@@ -64,21 +81,72 @@ export function specGenerator(
         ...(hostIp === "" ? {} : { host_ip: hostIp }),
       })),
     }),
-    ...(binds.length === 0 ? {} : {
-      mounts: binds.map((volume) => ({
-        type: "bind",
-        source: volume.source,
-        destination: volume.target,
-        options: ["rbind", ...mountOptions(volume)],
-      })),
-    }),
     ...(volumes.length === 0 ? {} : { volumes }),
+  };
+}
+
+function networkOf({ extraHosts, hostname, network, networkMode, sysctls }: ContainerSpec): Record<string, unknown> {
+  const nsmode = network === undefined ? networkMode : "bridge";
+  return defined({
+    netns: nsmode && { nsmode },
+    Networks: network && { [network.name]: { aliases: network.names } },
+    hostname,
+    hostadd: extraHosts?.map(({ address, name }) => `${name}:${address}`),
+    sysctl: sysctls,
+  });
+}
+
+const MIB = 1_048_576;
+
+function mountsOf({ readOnlyRoot, shmSizeMiB, tmpfs = [], volumes }: ContainerSpec): Record<string, unknown> {
+  const mounts = [
+    ...volumes.filter(({ type }) => type === "bind").map((volume) => ({
+      type: "bind",
+      source: volume.source,
+      destination: volume.target,
+      options: ["rbind", ...mountOptions(volume)],
+    })),
+    ...tmpfs.map(({ mode, sizeMiB, target }) => ({
+      type: "tmpfs",
+      source: "tmpfs",
+      destination: target,
+      options: [...sizeMiB === undefined ? [] : [`size=${sizeMiB}m`], ...mode === undefined ? [] : [`mode=${mode}`]],
+    })),
+  ];
+  return defined({
+    mounts: mounts.length === 0 ? undefined : mounts,
+    shm_size: shmSizeMiB && shmSizeMiB * MIB,
+    read_only_filesystem: readOnlyRoot,
+    // Podman 5 would add a writable /tmp and /run, and Podman 4 would not.
+    read_write_tmpfs: readOnlyRoot && false,
+  });
+}
+
+function processOf(spec: ContainerSpec): Record<string, unknown> {
+  const { capabilities, noNewPrivileges, stopSignal, ulimits, workingDir } = spec;
+  return defined({
+    cap_add: capabilities?.add,
+    cap_drop: capabilities?.drop,
+    no_new_privileges: noNewPrivileges,
+    r_limits: ulimits?.map(({ hard, name, soft }) => ({ type: name, soft, hard })),
+    work_dir: workingDir,
+    create_working_dir: workingDir === undefined ? undefined : true,
+    stop_signal: stopSignal && STOP_SIGNALS[stopSignal],
+  });
+}
+
+function devicesOf({ devices }: ContainerSpec): Record<string, unknown> {
+  if (devices === undefined) return {};
+  return {
+    devices: devices.map(({ source, target = source }) => ({ path: `${source}:${target}` })),
+    // Hardware is granted to a group of Podman's user, which the container's user would otherwise lose.
+    annotations: { "run.oci.keep_original_groups": "1" },
   };
 }
 
 function limitsOf({ cpuPercent, memoryMiB }: ContainerSpec): Record<string, unknown> {
   if (cpuPercent === undefined && memoryMiB === undefined) return {};
-  const limit = (memoryMiB ?? 0) * 1_048_576;
+  const limit = (memoryMiB ?? 0) * MIB;
   const period = 100_000;
   return {
     resource_limits: {
@@ -108,13 +176,12 @@ function healthOf({ healthCheck }: ContainerSpec): Record<string, unknown> {
 /** Podman's default: readable by any user in the container. */
 const SECRET_MODE = 0o444;
 
-function secretsOf({ secrets = [] }: ContainerSpec): Record<string, unknown> {
-  const files = secrets.filter(({ env }) => env === "");
+function secretsOf({ secrets = [] }: ContainerSpec, files: readonly MountedSecret[]): Record<string, unknown> {
+  const mounted = secrets.filter(({ env }) => env === "")
+    .map(({ name, target = name }) => ({ Source: name, Target: target, UID: 0, GID: 0, Mode: SECRET_MODE }));
   const variables = secrets.filter(({ env }) => env !== "");
   return {
-    ...(files.length === 0
-      ? {}
-      : { secrets: files.map(({ name }) => ({ Source: name, Target: name, UID: 0, GID: 0, Mode: SECRET_MODE })) }),
+    ...(mounted.length + files.length === 0 ? {} : { secrets: [...mounted, ...files] }),
     ...(variables.length === 0
       ? {}
       : { secret_env: Object.fromEntries(variables.map(({ env, name }) => [env, name])) }),

@@ -25,9 +25,12 @@ import { LABELS, rehearsalOf, successorName } from "./container_labels.ts";
 import type { ChangePlan, Incoming, Outgoing } from "./plan_change.ts";
 import type { Problem } from "./plan_containers.ts";
 import { hasEnded, onlyRemoves, type SlotPlan } from "./plan_slots.ts";
+import { awaitedBy, presentIn } from "./start_order.ts";
 
 /** Interval between checks of new containers that have yet to prove themselves, in ms. */
 const CONTAINER_LOOK_MS = 1_000;
+/** Longest wait of a new container for its dependencies, in ms. A job that hangs must not keep the service down. */
+const DEPENDENCY_WAIT_MS = 60 * 60_000;
 /** How often a container is stopped before its removal counts as failed: Podman may be restarting it just then. */
 const REMOVE_TRIES_MAX = 3;
 /** Plans that it takes to finish or undo a switch: to remove, to restore, and one for a removal that fails. */
@@ -50,7 +53,7 @@ export interface ChangeOptions extends ApplyOptions {
   replan(containers: readonly EngineContainer[]): readonly SlotPlan[];
   /** Called when the new containers have started and only have to be verified. */
   readonly onStarted: () => void;
-  /** Undoes a switch whose new containers have not started yet or are waiting for a health check. */
+  /** Undoes a switch whose new containers have not started yet or are waiting for a health check or a job. */
   readonly cancelled: AbortSignal;
   /** Aborts when the loop ends. It undoes such a switch too, or leaves it to the next loop. */
   readonly signal: AbortSignal;
@@ -139,23 +142,27 @@ async function switchWorkload(
 }
 
 /**
- * Finishes or undoes a switch, by the upkeep of its slots. What fails here is left to later passes.
+ * Finishes or undoes a switch, by the upkeep of its slots. What fails here, or has to wait for a health check or a job,
+ * is left to later passes.
  *
  * @returns false if every container that it tried to start has failed
  */
 async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<boolean> {
   const keys = new Set(slots.map(({ key }) => key));
   const results: boolean[] = [];
-  for (let plans = 0; plans < SETTLE_PLANS_MAX; plans++) {
-    const due = options.replan(await list(options)).filter(({ key, steps }) => keys.has(key) && steps.length > 0);
+  for (let plans = 0; plans < SETTLE_PLANS_MAX + slots.length; plans++) {
+    const open = options.replan(await list(options)).filter(({ key }) => keys.has(key));
+    const due = open.filter(({ steps }) => steps.length > 0);
+    const resultsBefore = results.length;
     for (const slot of due) {
       const applied = await applySteps(slot, { ...options, gate: ADMITTED });
       if (applied.kind === "unreachable") throw applied.error;
-      if (onlyRemoves(slot)) continue;
+      if (onlyRemoves(slot) || slot.awaitsOthers) continue;
       keys.delete(slot.key);
       results.push(applied.kind !== "failed" || applied.failure.reason === "RemoveFailed");
     }
-    if (!due.some(onlyRemoves)) break;
+    const mayStartMore = results.length > resultsBefore && open.some(({ awaitsOthers }) => awaitsOthers);
+    if (!mayStartMore && !(due.some(onlyRemoves) && plans + 1 < SETTLE_PLANS_MAX)) break;
   }
   return results.length === 0 || results.includes(true);
 }
@@ -171,13 +178,13 @@ function list({ deviceId, engine }: ChangeOptions): Promise<EngineContainer[]> {
  * @returns false if it is to be undone, or the loop has ended before a health check had a result
  */
 async function tryOut(
-  { hasTrial, incoming, outgoing }: ChangePlan,
+  change: ChangePlan,
   isRemoved: (one: Outgoing) => boolean,
   created: Map<Incoming, string>,
   undone: AbortSignal,
   options: ChangeOptions,
 ): Promise<boolean> {
-  const { engine, onProgress } = options;
+  const { hasTrial, incoming, outgoing } = change;
   for (const slot of incoming) if (slot.started !== undefined) created.set(slot, slot.started.id);
   await all(outgoing.map(({ container, key }) => blaming(key, () => stop(container, options))));
   for (const { container, key } of outgoing.filter(isRemoved)) {
@@ -190,13 +197,7 @@ async function tryOut(
     created.set(slot, await blaming(slot.key, () => createContainer(slot, successorName(slot.owner), options)));
   }
   if (!hasTrial || incoming.length === 0) return true;
-  for (const [slot, id] of created) {
-    if (undone.aborted) return false;
-    onProgress();
-    if (slot.started === undefined) await blaming(slot.key, () => during("start", () => engine.start(id)));
-  }
-  options.onStarted();
-  return await areProven(created, options);
+  return await areProven(change, created, undone, options);
 }
 
 /** One that has exited is stopped too, or Podman would restart it by its policy. */
@@ -216,32 +217,64 @@ async function remove(container: EngineContainer, options: ApplyOptions): Promis
   await removing();
 }
 
+/** A new container that has been started. */
+interface Run {
+  /** When it was first listed, and how. */
+  readonly sinceMs: number;
+  readonly first: EngineContainer | undefined;
+}
+
 /**
- * Waits until each new container has run for `provenMs` and passed its health check, if any, or has completed its job.
+ * Starts each new container once its dependencies allow it, and waits until each has run for `provenMs` and passed its
+ * health check, if any, or has completed its job.
  *
- * @returns false if a signal aborted before a health check had a result
+ * @returns false if it is to be undone, or a signal aborted while it waited for a health check or a job
  * @throws {StepFailure} if a container fails
  */
-async function areProven(created: ReadonlyMap<Incoming, string>, options: ChangeOptions): Promise<boolean> {
-  const { clock, onProgress, provenMs } = options;
+async function areProven(
+  change: ChangePlan,
+  created: ReadonlyMap<Incoming, string>,
+  undone: AbortSignal,
+  options: ChangeOptions,
+): Promise<boolean> {
+  const { clock, engine, onProgress, provenMs } = options;
   const signal = AbortSignal.any([options.cancelled, options.signal]);
-  const sinceMs = clock.monotonicMs();
-  let first: EngineContainer[] | undefined;
+  const runs = new Map<Incoming, Run>();
+  let due = [...created].filter(([{ started, wanted }]) => started !== undefined || !wanted.dependsOn?.length);
+  let lastStartMs = clock.monotonicMs();
   while (true) {
+    for (const [{ key, started }, id] of due) {
+      if (undone.aborted) return false;
+      onProgress();
+      if (started === undefined) await blaming(key, () => during("start", () => engine.start(id)));
+      lastStartMs = clock.monotonicMs();
+    }
+    options.onStarted();
     onProgress();
     const containers = await list(options);
-    first ??= containers;
-    const runsMs = clock.monotonicMs() - sinceMs;
-    let isProven = true;
-    for (const [slot, id] of created) {
-      const [before, now] = [first, containers].map((found) => found.find((container) => container.id === id));
-      const verdict = verdictOn(slot, before, now, runsMs, provenMs);
+    const nowMs = clock.monotonicMs();
+    const listed = (slot: Incoming) => containers.find(({ id }) => id === created.get(slot));
+    for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: listed(slot) });
+    const verdicts = [...runs].map(([slot, { first, sinceMs }]) => {
+      const verdict = verdictOn(slot, first, listed(slot), nowMs - sinceMs, provenMs);
       if (typeof verdict === "object") throw new StepFailure(verdict.reason, verdict.error, slot.key);
-      isProven &&= verdict;
+      return verdict;
+    });
+    const waiting = [...created].filter(([slot]) => !runs.has(slot));
+    if (waiting.length === 0 && !verdicts.includes(false)) return true;
+    const own = waiting.length === 0 ? [] : [
+      ...presentIn(options.replan(containers)).filter(({ owner }) => owner.deploymentId === change.deploymentId),
+      ...[...runs.keys()].flatMap((slot) => [listed(slot) ?? []].flat().map((container) => ({ ...slot, container }))),
+    ];
+    const awaited = ({ wanted }: Incoming) => awaitedBy(wanted, change.workload, own);
+    due = waiting.filter(([slot]) => awaited(slot).length === 0);
+    if (due.length > 0) continue;
+    const [late] = waiting[0] ?? [];
+    if (late !== undefined && nowMs - lastStartMs > DEPENDENCY_WAIT_MS) {
+      throw new StepFailure("ContainerFailed", `waited an hour for ${awaited(late).join(", ")}`, late.key);
     }
-    if (isProven) return true;
-    if (runsMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
-    // A health check can take longer than a drain allows.
+    if (nowMs - lastStartMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
+    // A health check or a job can take longer than a drain allows.
     else if (signal.aborted) return false;
     else await pause(clock, WORKLOAD_SETTLE_MS, signal);
   }

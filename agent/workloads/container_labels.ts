@@ -14,8 +14,13 @@ import { containerContent } from "../../contracts/container_content.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { resourceName, uuid } from "../../contracts/formats.ts";
-import { containerName, OWN_LABEL_PREFIX, type WorkloadContainer } from "../../contracts/podman_workload.ts";
-import type { ContainerSpec } from "../podman/port.ts";
+import {
+  containerName,
+  OWN_LABEL_PREFIX,
+  type RestartPolicy,
+  type WorkloadContainer,
+} from "../../contracts/podman_workload.ts";
+import type { ContainerNetwork, ContainerSpec } from "../podman/port.ts";
 
 export const LABELS = {
   device: `${OWN_LABEL_PREFIX}device-id`,
@@ -119,5 +124,26 @@ export function matchesSpec(owner: Ownership, digests: Readonly<Record<string, s
 }
 
 export function containerSpec(container: WorkloadContainer, owner: Ownership, name: string): ContainerSpec {
-  return { ...containerContent(container), name, labels: { ...container.labels, ...labelsOf(owner) } };
+  return {
+    ...containerContent(container),
+    name,
+    labels: { ...container.labels, ...labelsOf(owner) },
+    restartPolicy: enginePolicyOf(container),
+    ...container.networkMode === "deployment" && { network: networkOf(container, owner) },
+  };
+}
+
+/** `unless-stopped` differs from `always` only in that a boot does not start it, which would ignore the start order. */
+export function enginePolicyOf({ dependsOn = [], restartPolicy = "always" }: WorkloadContainer): RestartPolicy {
+  return restartPolicy === "always" && dependsOn.length > 0 ? "unless-stopped" : restartPolicy;
+}
+
+/** A container answers to these names from its first start, whatever Podman calls it, and only while it runs. */
+function networkOf({ aliases = [], hostname, name }: WorkloadContainer, owner: Ownership): ContainerNetwork {
+  const { deployment, deploymentId, deviceId } = owner;
+  return {
+    name: `fleet-${deploymentId}`,
+    labels: { [LABELS.device]: deviceId, [LABELS.deploymentId]: deploymentId, [LABELS.deployment]: deployment },
+    names: [...new Set([name, hostname ?? name, ...aliases].map((one) => one.toLowerCase()))],
+  };
 }

@@ -283,7 +283,8 @@ function observationOf(slots: readonly SlotPlan[], restarts: Restarts): Observat
       ? [{ ...slot, wanted: slot.wanted, container: slot.state.container, failedRunS: restarts.failedRunOf(slot) }]
       : []
   );
-  const isSettled = present.length === slots.length && slots.every(({ steps }) => steps.length === 0);
+  const isSettled = present.length === slots.length &&
+    slots.every(({ awaitsOthers, steps }) => steps.length === 0 && !awaitsOthers);
   const isIll = slots.some((slot) => restarts.recentOf(slot) > 0) ||
     present.some(({ container, wanted }) =>
       hasEnded(container, wanted) ? !hasSucceeded(container) : wanted.healthCheck && container.health === "unhealthy"

@@ -121,6 +121,7 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
   const failure = facts.failureOf(slot);
   if (failure !== null) return { state: "failed", ...failure };
   if (wanted === undefined) return { state: "pending" };
+  if (slot.awaitsOthers && found.kind === "present") return { state: "pending", reason: "Waiting" };
   if (found.kind !== "present") return { state: facts.pulling(slot) ? "pulling" : "pending" };
   const { container } = found;
   const restarts = facts.restartsOf(slot);

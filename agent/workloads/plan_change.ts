@@ -6,6 +6,7 @@
 import { containerContent } from "../../contracts/container_content.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import type { EngineContainer } from "../podman/port.ts";
+import { enginePolicyOf } from "./container_labels.ts";
 import { belongsTo, containerOf, isNamed, revisionOf } from "./deployment_record.ts";
 import type { DeploymentRecord, Workload } from "./kept_workloads.ts";
 import {
@@ -19,6 +20,7 @@ import {
   slotOf,
   type SlotPlan,
 } from "./plan_slots.ts";
+import { awaitedBy, presentIn } from "./start_order.ts";
 
 /** A container that a change brings. Its steps fetch the image. */
 export interface Incoming extends SlotPlan {
@@ -56,17 +58,19 @@ export interface ChangePlan {
   readonly isGoingBack: boolean;
   /** Whether the switch has begun, and was interrupted. */
   readonly isResumed: boolean;
-  /** Whether it has to wait for a container that is busy, paused, or has yet to be renamed or removed. */
+  /** Whether it has to wait for a container that is busy, paused, not ready, or has yet to be renamed or removed. */
   readonly isBlocked: boolean;
   /** False if there is no service to restore: every container is a finished job or has never run. */
   readonly hasTrial: boolean;
 }
 
+/** @param serving The slots of the workload in service */
 export function planChange(
   deviceId: string,
   record: DeploymentRecord,
   workload: Workload,
   own: readonly Own[],
+  serving: readonly SlotPlan[],
 ): ChangePlan {
   const { current, deploymentId, switching, takenBack } = record;
   const isResumed = switching?.next !== undefined;
@@ -110,13 +114,28 @@ export function planChange(
       .flatMap(hostPortsOf),
     isGoingBack: takenBack !== undefined,
     isResumed,
-    isBlocked: !isResumed && leaving.some((one) => one.container.phase === "other" || !isNamed(one)),
+    isBlocked: !isResumed &&
+      (leaving.some((one) => one.container.phase === "other" || !isNamed(one)) ||
+        awaitsUnchanged(incoming, workload, serving)),
     hasTrial: switching !== undefined || own.some(({ container, owner }) => {
       const wanted = containerOf(current ?? workload, owner);
       if (container.phase === "created") return current?.wasHealthy;
       return container.phase === "running" || wanted !== undefined && !hasEnded(container, wanted);
     }),
   };
+}
+
+/**
+ * Whether a new container depends on an unchanged one that is not ready. Neither it nor the old one could start then. An
+ * unchanged one that is waiting itself does not count: the change may bring what it waits for.
+ */
+function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serving: readonly SlotPlan[]): boolean {
+  const unchanged = serving.filter(({ awaitsOthers, key }) =>
+    !awaitsOthers && incoming.every((slot) => slot.key !== key)
+  );
+  const present = presentIn(unchanged);
+  return incoming.flatMap(({ wanted }) => awaitedBy(wanted, workload, present))
+    .some((name) => unchanged.some(({ owner }) => owner.container === name));
 }
 
 /** Whether a change only waits for a container that Podman is busy with. */
@@ -147,7 +166,7 @@ function outgoingOf({ current }: DeploymentRecord, own: Own): Outgoing {
   const key = slotKey(owner.deploymentId, owner.container);
   if (!isNamed(own)) return { key, container, removal: "first" };
   const wanted = current !== undefined && belongsTo(current, own) ? containerOf(current, owner) : undefined;
-  if ((wanted?.restartPolicy ?? "always") !== "always") return { key, container, removal: "last" };
+  if (wanted !== undefined && enginePolicyOf(wanted) !== "always") return { key, container, removal: "last" };
   if (wanted === undefined || inspection?.damage) return { key, container, removal: "spared" };
   const rehearsal: SlotPlan = { key, owner, wanted, imageId: container.imageId, state: { kind: "stale" }, steps: [] };
   return { key, container, removal: "early", ...wanted.secrets?.length && { rehearsal } };

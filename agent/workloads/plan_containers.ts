@@ -17,6 +17,7 @@ import type { HeldState } from "./desired_state.ts";
 import type { DeploymentRecord, Workload } from "./kept_workloads.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
 import { type DamageFacts, onlyRemoves, type Own, planRemoval, planUpkeep, type SlotPlan } from "./plan_slots.ts";
+import { hasStartOrder, inStartOrder } from "./start_order.ts";
 
 /** Why something is not as desired. */
 export interface Problem {
@@ -94,16 +95,22 @@ function planDeployment(
 ): { deployment: DeploymentPlan; slots: SlotPlan[] } {
   const record = reviewed(kept, desired, own);
   const aim = aimOf(record, desired);
-  const change = aim && planChange(deviceId, record, aim, own);
+  const planned = planUpkeep(deviceId, record, aim, own, facts);
+  const ordering = record.switching?.next ?? record.current;
+  const slots = ordering === undefined ? planned : inStartOrder(planned, ordering, own);
+  const change = aim && planChange(deviceId, record, aim, own, slots);
   const isNew = own.length === 0 && record.switching === undefined;
   const deployment = { record, revision: desired && revisionOf(desired), isNew, change };
-  // Without an entry, the device only sees through a change that it has begun.
-  if ((desired ?? record.switching ?? record.watch) === undefined) return { deployment, slots: [] };
-  const slots = planUpkeep(deviceId, record, aim, own, facts);
+  if (desired === undefined && !isTendedWithoutEntry(record)) return { deployment, slots: [] };
   if (!change?.isResumed) return { deployment, slots };
   // The switch sees to everything but the containers that stay the same.
   const switched = new Set(change.slots.map(({ key }) => key));
   return { deployment, slots: slots.filter(({ key, wanted }) => wanted !== undefined && !switched.has(key)) };
+}
+
+/** Without an entry, the device only sees through a change that it has begun, and starts what a boot leaves to it. */
+function isTendedWithoutEntry({ current, switching, watch }: DeploymentRecord): boolean {
+  return (switching ?? watch) !== undefined || hasStartOrder(current);
 }
 
 /** Removal needs proof: a complete snapshot without the deployment. */

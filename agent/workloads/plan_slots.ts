@@ -45,6 +45,8 @@ export interface SlotPlan {
   readonly imageId?: string | undefined;
   readonly state: SlotState;
   readonly steps: readonly Step[];
+  /** Set if the container is to start once its dependencies allow it. */
+  readonly awaitsOthers?: true;
 }
 
 /** What inspecting a container has shown. */

@@ -188,6 +188,12 @@ export class Restarts {
     return state.kind === "present" ? this.#watched.get(state.container.id) : undefined;
   }
 
+  /** Does not count the next start of a container, which the agent is about to stop through no fault of its own. */
+  excuse(id: string): void {
+    const watched = this.#watched.get(id);
+    if (watched !== undefined) watched.look = { ...watched.look, isDown: true };
+  }
+
   /** Whether a slot's container is down and must not be started yet. */
   isBackingOff(slot: SlotPlan): boolean {
     const watched = this.#of(slot);

@@ -33,6 +33,7 @@ import { awaitsHealth } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { FetchedImages, ImagePuller } from "./images.ts";
 import { KEPT_WORKLOADS_SCHEMA, type KeptRestarts, type KeptWorkloadsStore } from "./kept_workloads.ts";
+import { LateDns } from "./late_dns.ts";
 import type { MutationGate } from "./mutation_gate.ts";
 import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
 import { type ContainerPlan, planContainers } from "./plan_containers.ts";
@@ -67,6 +68,7 @@ export class WorkloadLoop {
   readonly #options: WorkloadLoopOptions;
   readonly #history: SlotHistory;
   readonly #restarts: Restarts;
+  readonly #lateDns: LateDns;
   readonly #images: FetchedImages;
   readonly #puller: ImagePuller;
   readonly #secrets: DeliveredSecrets;
@@ -79,7 +81,7 @@ export class WorkloadLoop {
   #defect: { readonly error: unknown } | null = null;
   #dueMs = 0;
   #recheckMs = Number.POSITIVE_INFINITY;
-  /** Whether an image may have lost its last container. */
+  /** Whether an image or a network may have lost its last container. */
   #mustPrune = true;
   /** Consecutive passes that could not reach Podman. */
   #failedLists = 0;
@@ -89,6 +91,7 @@ export class WorkloadLoop {
     this.#wakeUp = new WakeUp(options.clock);
     this.#history = new SlotHistory(options.backoff);
     this.#restarts = new Restarts(options);
+    this.#lateDns = new LateDns(options, this.#restarts);
     const secrets = this.#secrets = new DeliveredSecrets(options);
     this.#images = new FetchedImages(options.engine, options.unusedImages, options.clock, (of) => secrets.loginFor(of));
     this.#puller = new ImagePuller(this.#images, () => this.wake());
@@ -199,11 +202,11 @@ export class WorkloadLoop {
     const isAllKnown = desired.whole && plan.leftAlone.size === 0;
     if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
     this.#show(desired, plan, trials);
-    if (await this.#restarts.tend(slots)) return true;
+    if (await this.#restarts.tend(slots) || await this.#lateDns.tend(containers, this.#changes.records)) return true;
     const due = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
     const changed = await this.#apply(desired, { ...plan, slots }, due, signal);
     if (changed === null) return held() !== desired;
-    if (changed || slots.some(awaitsHealth) || due.some(awaitsContainer)) {
+    if (changed || slots.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) || due.some(awaitsContainer)) {
       this.#recheckMs = clock.monotonicMs() + WORKLOAD_SETTLE_MS;
     }
     if (changed) return true;
@@ -304,11 +307,18 @@ export class WorkloadLoop {
     this.#mustPrune = false;
     try {
       await this.#images.prune(containers);
+      // A workload that comes back gets its network anew.
+      await this.#options.engine.networking.prune({ [LABELS.device]: this.#options.deviceId });
     } catch (error) {
       if (!isFleetError(error)) throw error;
       this.#mustPrune = true;
       // Not an outage: treating it as one would retry, log and send a heartbeat every few seconds.
-      this.#options.log.state("images", "cannot remove an unused image", { error: errorText(error) }, "warn");
+      this.#options.log.state(
+        "images",
+        "cannot remove an unused image or network",
+        { error: errorText(error) },
+        "warn",
+      );
     }
   }
 

@@ -3,10 +3,11 @@
  *
  * @module
  */
+import { bounded } from "../../contracts/formats.ts";
 import { withoutUrlSecrets } from "../../lib/printable.ts";
 
 export interface FieldChange {
-  /** Dotted. Artifacts are indexed by architecture and build type, containers by name. */
+  /** Dotted. Artifacts are indexed by architecture and build type, containers by name, and files by target. */
   readonly path: string;
   /** Absent for an added field. */
   readonly from?: unknown;
@@ -30,7 +31,7 @@ export function fieldChanges(from: unknown, to: unknown, path: string): FieldCha
   return [...order, ...paths.flatMap((at) => fieldChanges(before.get(at), after.get(at), at))];
 }
 
-/** Whether the value is, or contains, a list of artifacts or containers. */
+/** Whether the value is, or contains, a list of artifacts, containers or files. */
 function hasNamedItems(value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
   return Array.isArray(value) ? members(value, "") !== undefined : Object.values(value).some(hasNamedItems);
@@ -69,13 +70,42 @@ function members(value: unknown, path: string): Map<string, unknown> | undefined
 function itemKey(value: unknown): string | undefined {
   if (isContainer(value)) return value.name;
   if (typeof value !== "object" || value === null) return undefined;
-  const { arch, form } = value as Record<string, unknown>;
+  const { arch, base64, content, form, target } = value as Record<string, unknown>;
+  if (typeof target === "string" && (content ?? base64) !== undefined) return target;
   return typeof arch === "string" && typeof form === "string" ? `${arch}/${form}` : undefined;
 }
 
 export function fieldChangeText({ path, from, to }: FieldChange): string {
-  if (from === undefined) return `+ ${path}: ${JSON.stringify(to)}`;
-  if (to === undefined) return `- ${path}: ${JSON.stringify(from)}`;
-  const [before, after] = [from, to].map((value) => withoutUrlSecrets(JSON.stringify(value)));
+  const member = path.slice(path.lastIndexOf(".") + 1);
+  const isFile = /\.files\[.*\]\.(?:content|base64)$|\]\.packedFiles$/.test(path);
+  const shown = (value: unknown) => JSON.stringify(isFile ? sizeOf(value) : value, withoutFileContents);
+  if (from === undefined) return `+ ${path}: ${shown(to)}`;
+  if (to === undefined) return `- ${path}: ${shown(from)}`;
+  if (isFile && member === "content") return `~ ${path}: ${firstChangedLine(String(from), String(to))}`;
+  if (isFile) return `~ ${path}: ${sizeOf(from)} -> ${sizeOf(to)}`;
+  const [before, after] = [from, to].map((value) => withoutUrlSecrets(shown(value)));
   return `~ ${path}: ${before === after ? `${after} (only the hidden part changed)` : `${before} -> ${after}`}`;
+}
+
+function sizeOf(content: unknown): string {
+  return `(${String(content).length} characters)`;
+}
+
+function withoutFileContents(this: object, key: string, value: unknown): unknown {
+  const isContent = key === "packedFiles"
+    ? isContainer(this)
+    : "target" in this && (key === "content" || key === "base64");
+  return isContent ? sizeOf(value) : value;
+}
+
+/** How much of a file's line is shown, in characters. */
+const LINE_MAX_CHARS = 60;
+
+function firstChangedLine(from: string, to: string): string {
+  const [before, after] = [from.split("\n"), to.split("\n")];
+  let index = 0;
+  while (index < before.length && before[index] === after[index]) index++;
+  const shown = (line: string | undefined) =>
+    line === undefined ? "the end" : JSON.stringify(bounded(withoutUrlSecrets(line), LINE_MAX_CHARS));
+  return `from line ${index + 1}: ${shown(before[index])} -> ${shown(after[index])}`;
 }

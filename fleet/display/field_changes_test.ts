@@ -63,3 +63,19 @@ Deno.test("fieldChanges() matches containers by name, and reports reordering", (
     '- spec.podmanV0.containers[app]: {"name":"app","image":"r/app:1","env":{"A":"1"}}',
   ]);
 });
+
+Deno.test("fieldChangeText() shows the size of a file and its first changed line, never the whole of it", () => {
+  const app = (members: object) => ({ containers: [{ name: "app", image: "a", ...members }] });
+  const conf = (content: string) => ({ target: "/a.conf", content });
+  const before = app({ files: [conf("a = 1\nb = 2\n")], packedFiles: "AAAA" });
+  const files = [conf(`a = 1\nb = 3\n${"c".repeat(9_000)}`), { target: "/b", base64: "AA==" }];
+  assertEquals(lines(before, app({ files, packedFiles: "AAAAAAAA" })), [
+    '~ spec.containers[app].files[/a.conf].content: from line 2: "b = 2" -> "b = 3"',
+    '+ spec.containers[app].files[/b]: {"target":"/b","base64":"(4 characters)"}',
+    "~ spec.containers[app].packedFiles: (4 characters) -> (8 characters)",
+  ]);
+  assertEquals(lines(before, {}), [
+    '- spec.containers: [{"name":"app","image":"a","files":[{"target":"/a.conf","content":"(12 characters)"}],' +
+    '"packedFiles":"(4 characters)"}]',
+  ]);
+});

@@ -53,6 +53,7 @@ function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volume
   const files = secrets.map(({ Source }) => ({ name: Source, env: "" }));
   return {
     ...spec,
+    ...Object.keys(spec.Networks ?? {}).map((name) => ({ network: { name, labels: {}, names: [] } }))[0],
     volumes: volumes.filter(({ IsAnonymous }) => !IsAnonymous)
       .map(({ Dest, Name }) => ({ type: "named", source: Name, target: Dest, readOnly: false }) as const),
     inheritedVolumes: volumes.filter(({ IsAnonymous }) => IsAnonymous)
@@ -65,6 +66,7 @@ function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volume
 }
 
 type SentSpec = Omit<ContainerSpec, "healthCheck" | "secrets" | "volumes"> & {
+  readonly Networks?: Readonly<Record<string, unknown>>;
   readonly healthconfig?: { readonly Test: readonly string[] };
   readonly secret_env?: Readonly<Record<string, string>>;
   readonly secrets?: readonly { readonly Source: string }[];
@@ -95,6 +97,24 @@ async function inspect(engine: FakeEngine, id: string): Promise<Response> {
   });
 }
 
+/** Answers `json`, `create`, or removes the secret of that name. */
+async function secret({ secretStore }: FakeEngine, name: string, request: Request): Promise<Response> {
+  if (name === "json") return Response.json((await secretStore.names()).map((Name) => ({ Spec: { Name } })));
+  if (name === "create") {
+    await secretStore.create(new URL(request.url).searchParams.get("name") ?? "", await request.bytes());
+  } else await secretStore.remove(name);
+  return new Response(null, { status: name === "create" ? 200 : 204 });
+}
+
+/** Answers `prune`, `create`, or whether the network of that name exists. */
+async function network({ networking }: FakeEngine, name: string, request: Request): Promise<Response> {
+  if (name === "prune") {
+    await networking.prune(labelsOf(new URL(request.url).searchParams.get("filters")) as Record<string, string>);
+  } else if (name === "create") networking.ensure(await request.json());
+  else return new Response(null, { status: networking.networks.has(name) ? 204 : 404 });
+  return Response.json({});
+}
+
 async function answer(engine: FakeEngine, request: Request): Promise<Response> {
   const { pathname, searchParams } = new URL(request.url);
   const [, , kind = "", name = "", action = ""] = pathname.replace(/^\/v[0-9.]+/, "").split("/").map(
@@ -103,6 +123,8 @@ async function answer(engine: FakeEngine, request: Request): Promise<Response> {
   if (kind === "version") return Response.json({ Version: await engine.version() });
   // A file system in memory takes no time to sync.
   if (kind === "info") return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "overlay" } });
+  if (kind === "secrets") return await secret(engine, name, request);
+  if (kind === "networks") return await network(engine, name, request);
   if (kind === "volumes") {
     return Response.json([...engine.volumes].map(([Name, type]) => ({ Name, Anonymous: type === "anonymous" })));
   }

@@ -13,6 +13,7 @@ import type {
   SecretStore,
 } from "../../agent/podman/port.ts";
 import { engineReference, mountedVolumes } from "../../agent/podman/spec_generator.ts";
+import { FakeNetworking } from "./fake_networking.ts";
 
 interface Made {
   readonly spec: ContainerSpec;
@@ -49,6 +50,7 @@ export class FakeEngine implements ContainerEngine {
   };
   /** The password that every pull needs, if any. */
   password: string | undefined;
+  readonly networking = new FakeNetworking(() => [...this.#containers.values()].map(({ spec }) => spec.network?.name));
   readonly volumes = new Map<string, "named" | "anonymous">();
   /** The paths of each image's `VOLUME`s. By default an image of a registry has `/anonymous`. */
   readonly declared = new Map<string, readonly string[]>();
@@ -168,6 +170,7 @@ export class FakeEngine implements ContainerEngine {
       );
       const volumes = mountedVolumes({ ...spec, inheritedVolumes }, declared);
       this.#containers.set(id, { spec, container, volumes });
+      if (spec.network !== undefined) this.networking.ensure(spec.network);
       for (const { source, type } of spec.volumes) if (type === "named") this.volumes.set(source, "named");
       for (const { name } of volumes) this.volumes.set(name, "anonymous");
       return id;
@@ -340,6 +343,7 @@ export class FakeEngine implements ContainerEngine {
   #put(id: string, change: Partial<EngineContainer>): void {
     const made = this.#containers.get(id);
     if (made === undefined) return;
+    if (change.startedAtS !== undefined) this.networking.started(id);
     const { restarts, ...container } = { ...made.container, ...change };
     made.container = restarts ? { ...container, restarts } : container;
   }

@@ -35,6 +35,8 @@ export interface EngineWorld {
   readonly secret: (name: string, value: string) => Promise<void>;
   /** Names of all volumes. */
   readonly volumes: () => Promise<string[]>;
+  /** Names of all networks. */
+  readonly networks: () => Promise<string[]>;
   readonly close: () => Promise<void>;
 }
 
@@ -327,6 +329,25 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       await engine.start(id);
       assertEquals((await only(world, "sick")).health, "starting");
       assert((await engine.freeBytes() ?? 0) > 0);
+    },
+  },
+  {
+    name: "a network comes with its first container, and is pruned only by its labels and after its last",
+    async run(world) {
+      const { engine } = world;
+      const labels = { [LABEL]: "ours" };
+      const network = { name: "fleet-test", labels, names: ["db", "home_db"] };
+      const create = (name: string) => engine.create(spec(world, name, { networkMode: "deployment", network }));
+      const survives = async (pruned: Record<string, string>) => {
+        await engine.networking.prune(pruned);
+        return (await world.networks()).includes(network.name);
+      };
+      const ids = [await create("db"), await create("db_next")];
+      for (const id of ids) {
+        assert(await survives(labels));
+        await engine.remove(id);
+      }
+      assertEquals([await survives({ [LABEL]: "theirs" }), await survives(labels)], [true, false]);
     },
   },
   {

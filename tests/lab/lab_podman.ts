@@ -79,3 +79,9 @@ export async function startRegistry({ device, kind }: LabFleet): Promise<ImageRe
   await device.sh("systemctl --user -M fleet-agent@ start podman.socket");
   return registry;
 }
+
+/** The networks of the agent's user. */
+export async function networkNames(device: Device): Promise<string[]> {
+  const found = JSON.parse(await askPodman(device, "GET /libpod/networks/json")) as { name: string }[];
+  return found.map(({ name }) => name);
+}

@@ -14,11 +14,13 @@ const IMAGE = "localhost/app:1";
  * Control groups, namespaces and limits as far as a container or a build machine gives them: runc takes control groups
  * of the first version, and crun none at all.
  */
-function containersConf(hasRunc: boolean): string {
+function containersConf(directory: string, hasRunc: boolean): string {
   return `[containers]
 netns="host"
 default_ulimits=["nofile=1024:1024", "nproc=1024:1024"]
 ${hasRunc ? "" : 'cgroups="disabled"'}
+[network]
+network_config_dir="${directory}/networks"
 [engine]
 cgroup_manager="cgroupfs"
 events_logger="file"
@@ -164,7 +166,7 @@ export class PodmanService {
     }
     await Deno.copyFile(busybox, `${root}/bin/busybox`);
     for (const name of ["sh", "sleep", "cat", "true"]) await Deno.symlink("busybox", `${root}/bin/${name}`);
-    await Deno.writeTextFile(`${directory}/containers.conf`, containersConf(hasRunc()));
+    await Deno.writeTextFile(`${directory}/containers.conf`, containersConf(directory, hasRunc()));
     await Deno.writeTextFile(
       `${directory}/registries.conf`,
       `[[registry]]\nlocation = ${JSON.stringify(this.registry.host)}\ninsecure = true\n`,

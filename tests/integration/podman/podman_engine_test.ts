@@ -5,6 +5,7 @@ import { containerContent } from "../../../contracts/container_content.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { ENGINE_SUITE, type EngineWorld } from "../../conformance/container_engine.ts";
+import { SETTINGS_PROBE, SETTINGS_PROBE_OUTPUT } from "../../../testing/samples/settings_probe.ts";
 import { hasRunc, podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
 const missing = await podmanMissing();
@@ -34,6 +35,7 @@ async function realWorld(): Promise<EngineWorld> {
       await service.podman("secret", "create", name, `${service.directory}/secret`);
     },
     volumes: async () => (await service.podman("volume", "ls", "--quiet")).stdout.split("\n").filter(Boolean),
+    networks: async () => (await service.podman("network", "ls", "--quiet")).stdout.split("\n"),
     close: () => service.close(),
   };
 }
@@ -83,6 +85,25 @@ Deno.test({
       const format = "{{.HostConfig.Memory}} {{.HostConfig.CpuQuota}} {{.HostConfig.CpuPeriod}}";
       const { stdout } = await service.podman("inspect", "--format", format, id);
       assertEquals(stdout.trim(), `${64 * 1_048_576} 150000 100000`);
+    } finally {
+      await service.close();
+    }
+  },
+});
+
+Deno.test({
+  name: `Podman: a container gets its files and settings, also as another user with a read-only root${skipped}`,
+  ignore: missing !== undefined,
+  fn: async () => {
+    const service = await PodmanService.start();
+    try {
+      const engine = new PodmanEngine(service.socket);
+      await engine.secretStore.create("key", new TextEncoder().encode("s3cr3t\n"));
+      const content = containerContent({ ...SETTINGS_PROBE, image: service.image });
+      const id = await engine.create({ ...content, name: "app" });
+      assertEquals(await engine.secretStore.names(), ["key"]);
+      const { stderr, stdout } = await service.podman("start", "--attach", id);
+      assertEquals(stdout.trim().split("\n"), SETTINGS_PROBE_OUTPUT, stderr);
     } finally {
       await service.close();
     }

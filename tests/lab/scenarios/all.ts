@@ -20,6 +20,7 @@ import { PODMAN_ENGINE } from "./podman_engine.ts";
 import { POWER_CUTS } from "./power_cuts.ts";
 import { PRODUCTION_GUIDE } from "./production.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
+import { STACKS } from "./stacks.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
 import { TASK_RUNS } from "./task_runs.ts";
 import { UPDATER_PACKAGES } from "./updater_packages.ts";
@@ -48,6 +49,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOADS,
   ...WORKLOAD_CHANGES,
   ...WORKLOAD_STORAGE,
+  ...STACKS,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,
   ...UPDATER_PACKAGES,

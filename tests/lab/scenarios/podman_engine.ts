@@ -14,6 +14,7 @@ import {
   appLayer,
   askPodman,
   importAppImage,
+  networkNames,
   PODMAN_STORAGE,
   podmanSocket,
   startRegistry,
@@ -74,6 +75,7 @@ const podmanEngine: Scenario = {
             await askPodman(device, `POST /libpod/secrets/create?name=${name}`, "/root/secret");
           },
           volumes: () => volumes(lab),
+          networks: () => networkNames(device),
           close: () => Promise.resolve(),
         };
         try {

@@ -1,0 +1,58 @@
+/**
+ * Gives a new container its configuration files, as Podman secrets that exist only while it is being created.
+ *
+ * Podman copies a secret into the container's own folder at creation, and mounts that copy. So a container never exists
+ * without its files, they go when it goes, and they work with a read-only root and inside a volume.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { FILE_MODE_DEFAULT } from "../../contracts/container_settings.ts";
+import { type ContainerFile, unpackFiles } from "../../lib/packed_files.ts";
+import type { ContainerSpec, SecretStore } from "./port.ts";
+import type { MountedSecret } from "./spec_generator.ts";
+
+const PREFIX = "fleet-file-";
+
+export class ContainerFiles {
+  readonly #store: SecretStore;
+  /** The secrets of creations under way. */
+  readonly #inUse = new Set<string>();
+
+  constructor(store: SecretStore) {
+    this.#store = store;
+  }
+
+  /** @param create Creates the container, with these secrets mounted */
+  async lend<T>(spec: ContainerSpec, create: (secrets: readonly MountedSecret[]) => Promise<T>): Promise<T> {
+    const { files = [], packedFiles } = spec;
+    const all = [...packedFiles === undefined ? [] : unpackFiles(packedFiles, "packedFiles"), ...files];
+    if (all.length === 0) return await create([]);
+    const secrets: MountedSecret[] = [];
+    try {
+      for (const file of all) {
+        const { gid = 0, mode = FILE_MODE_DEFAULT, target, uid = 0 } = file;
+        const name = PREFIX + crypto.randomUUID();
+        this.#inUse.add(name);
+        secrets.push({ Source: name, Target: target, UID: uid, GID: gid, Mode: parseInt(mode, 8) });
+        await this.#store.create(name, bytesOf(file));
+      }
+      return await create(secrets);
+    } finally {
+      for (const { Source } of secrets) this.#inUse.delete(Source);
+      // What is left over now goes after the next creation.
+      await this.#removeUnused().catch(() => {});
+    }
+  }
+
+  async #removeUnused(): Promise<void> {
+    for (const name of await this.#store.names()) {
+      if (name.startsWith(PREFIX) && !this.#inUse.has(name)) await this.#store.remove(name);
+    }
+  }
+}
+
+/** Podman refuses an empty secret. */
+function bytesOf({ base64, content }: ContainerFile): Uint8Array {
+  return base64 === undefined ? Buffer.from(content || "\n") : Buffer.from(base64, "base64");
+}

@@ -1,0 +1,36 @@
+/**
+ * Requests to Podman whose refusals and malformed responses become the engine's errors.
+ *
+ * @module
+ */
+import type { Decoder } from "../../contracts/codec.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { engineError, refusalOf } from "./engine_error.ts";
+import { refusalText } from "./podman_answers.ts";
+import { type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
+
+export class PodmanApi extends PodmanHttp {
+  /** @throws {FleetError} the refusal, if the status is not one of `wanted` */
+  async expect(request: PodmanRequest, wanted: readonly number[], signal?: AbortSignal): Promise<PodmanAnswer> {
+    const answer = await this.ask({ ...request, signal });
+    if (wanted.includes(answer.status)) return answer;
+    throw refusalOf(request.what, answer.status, refusalText(answer.body));
+  }
+
+  async get<T>(request: Omit<PodmanRequest, "method">, decoder: Decoder<T>, signal?: AbortSignal): Promise<T> {
+    return decoded(request.what, decoder, await this.expect({ ...request, method: "GET" }, [200], signal));
+  }
+}
+
+export function decoded<T>(what: string, decoder: Decoder<T>, { body }: PodmanAnswer): T {
+  try {
+    return decoder(JSON.parse(body), "");
+  } catch (error) {
+    if (isFleetError(error, "E_ENGINE_ANSWER")) throw error;
+    throw engineError("E_ENGINE_ANSWER", `Cannot ${what}: unexpected response from Podman`, error);
+  }
+}
+
+export function containerPath(id: string): string {
+  return `/libpod/containers/${encodeURIComponent(id)}`;
+}

@@ -1,0 +1,168 @@
+/**
+ * What only rootless Podman shows of a stack: names on its network, the start order at boot, and DNS that comes late.
+ *
+ * @module
+ */
+import { assert, assertEquals } from "@std/assert";
+import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { containerContent } from "../../../contracts/container_content.ts";
+import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
+import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
+import { untilReported } from "../../../testing/agent/reported_deployments.ts";
+import { SETTINGS_PROBE, SETTINGS_PROBE_OUTPUT } from "../../../testing/samples/settings_probe.ts";
+import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
+import { GATEWAY } from "../lab_network.ts";
+import { askPodman, importAppImage, networkNames, podmanSocket } from "../lab_podman.ts";
+import type { Scenario } from "../scenario.ts";
+import { WORKLOAD_OPTIONS } from "./workloads.ts";
+
+/** A name server on the device itself, which knows only `site.test`. */
+const NAME_SERVER = "192.0.2.53";
+
+/** Serves its file `/www/name` on port 80. */
+function server(name: string, content: string, more: Partial<WorkloadContainer> = {}): WorkloadContainer {
+  return containerOf(name, {
+    command: ["/bin/busybox", "httpd", "-f", "-p", "80", "-h", "/www"],
+    files: [{ target: "/www/name", content }],
+    networkMode: "deployment",
+    stopSignal: "SIGKILL",
+    ...more,
+  });
+}
+
+function stack(db: string, more: Partial<WorkloadContainer> = {}): WorkloadContainer[] {
+  const healthCheck = { command: ["/bin/cat", "/www/name"], intervalSeconds: 1, retries: 1 };
+  return [
+    server("app", "app", { dependsOn: [{ name: "db", condition: "healthy" }] }),
+    server("db", db, { aliases: ["Home_DB"], hostname: "db-host", healthCheck, ...more }),
+  ];
+}
+
+const entry = (...parts: Parameters<typeof entryDocument>) => ({ ...entryDocument(...parts), schema: 4 });
+
+/** Runs Podman's command line as the agent's user. */
+async function podman({ device }: LabFleet, ...args: string[]): Promise<string> {
+  const script = 'cd /; exec runuser -u fleet-agent -- env XDG_RUNTIME_DIR=/run/user/$(id -u fleet-agent) podman "$@"';
+  return (await device.exec(["sh", "-c", script, "sh", ...args])).stdout.trim();
+}
+
+function fetchName(lab: LabFleet, from: string, host: string): Promise<string> {
+  return podman(
+    lab,
+    "exec",
+    from,
+    "/bin/busybox",
+    "timeout",
+    "3",
+    "/bin/busybox",
+    "wget",
+    "-qO-",
+    `http://${host}/name`,
+  );
+}
+
+async function inspect({ device }: LabFleet, name: string) {
+  return JSON.parse(await askPodman(device, `GET /libpod/containers/${name}/json`));
+}
+
+const names: Scenario = {
+  name: "stack-names",
+  title: "containers get their settings, and find each other by name through a change and its way back",
+  options: WORKLOAD_OPTIONS,
+  async run(lab) {
+    const { device, fleet: { bus } } = lab;
+    await importAppImage(device);
+    const engine = new PodmanEngine(device.hostPath(await podmanSocket(device)), { machineRoot: device.hostPath("") });
+    await engine.secretStore.create("key", new TextEncoder().encode("s3cr3t\n"));
+    const probe = await engine.create({ ...containerContent(SETTINGS_PROBE), name: "probe" });
+    assertEquals((await podman(lab, "start", "--attach", probe)).split("\n"), SETTINGS_PROBE_OUTPUT);
+
+    const desired = new DesiredStateWriter(bus, DEVICE_ID);
+    const other = entry(2, [server("db", "other", { sysctls: { "net.ipv4.ip_default_ttl": "33" } })]);
+    const assertFinds = async (content: string) => {
+      for (const host of ["db", "home_db", "db-host"]) {
+        assertEquals(await fetchName(lab, "web-1.app", host), content, host);
+      }
+      assertEquals(await fetchName(lab, "web-1.db", "app"), "app");
+    };
+    await desired.write([entry(1, stack("one")), other]);
+    await untilReported(bus, ["web-1 1 ready", "web-2 1 ready"], DEVICE_ID, 120_000);
+    await assertFinds("one");
+    assertEquals(await podman(lab, "exec", "web-2.db", "cat", "/proc/sys/net/ipv4/ip_default_ttl"), "33");
+    const [{ IPAddress }] = Object.values((await inspect(lab, "web-2.db")).NetworkSettings.Networks) as [
+      { IPAddress: string },
+    ];
+    assertEquals([await fetchName(lab, "web-2.db", IPAddress), await fetchName(lab, "web-1.app", IPAddress)], [
+      "other",
+      "",
+    ]);
+
+    await desired.write([entry(1, stack("two"), 2), other]);
+    await untilReported(bus, ["web-1 2 ready", "web-2 1 ready"], DEVICE_ID, 120_000);
+    await assertFinds("two");
+    await desired.write([
+      entry(1, stack("bad", { healthCheck: { command: ["/bin/cat", "/none"], intervalSeconds: 1, retries: 1 } }), 3),
+      other,
+    ]);
+    await untilReported(bus, ["web-1 3 failed ContainerUnhealthy", "web-2 1 ready"], DEVICE_ID, 120_000);
+    await assertFinds("two");
+
+    await desired.write([]);
+    await waitUntil("the networks to go", async () => `${await networkNames(device)}` === "podman", 90_000, 500);
+    assertEquals(await engine.secretStore.names(), ["key"]);
+  },
+};
+
+const lateNetwork: Scenario = {
+  name: "stack-boots-before-network",
+  title: "a device that boots without a network starts its containers in order, and they get DNS once it is there",
+  options: WORKLOAD_OPTIONS,
+  async run(lab) {
+    const { device, fleet } = lab;
+    await importAppImage(device);
+    const containers = [
+      ...stack("one"),
+      server("private", "private", { networkMode: "private" }),
+      containerOf("host", { command: ["/bin/sleep", "9999"], networkMode: "host", stopSignal: "SIGKILL" }),
+    ];
+    await new DesiredStateWriter(fleet.bus, DEVICE_ID).write([entry(1, containers)]);
+    await untilReported(fleet.bus, ["web-1 1 ready"], DEVICE_ID, 120_000);
+    await device.write("/etc/resolv.conf", "");
+    await device.sh("ip address flush dev eth0; sync");
+    await device.cut();
+    await fleet.server.kill9();
+    await device.boot();
+
+    /** When each container started; empty unless all are running. */
+    const starts = async () => {
+      const states = await Promise.all(containers.map(async ({ name }) => (await inspect(lab, `web-1.${name}`)).State))
+        .catch(() => []);
+      return states.every(({ Running }) => Running) ? states.map(({ StartedAt }) => Date.parse(StartedAt)) : [];
+    };
+    const assertInOrder = ([app = 0, db = 0]: number[]) => assert(app > db, "app started before db");
+    await waitUntil("all containers to run", async () => (await starts()).length > 0, 120_000, 1_000);
+    const early = await starts();
+    assertInOrder(early);
+
+    await device.sh(`
+      ip address add 192.0.2.10/24 dev eth0; ip route add default via ${GATEWAY}; ip address add ${NAME_SERVER} dev lo
+      echo site.test 192.0.2.99 >/root/names
+      systemd-run busybox dnsd -c /root/names -i ${NAME_SERVER}`);
+    await device.write("/etc/resolv.conf", `nameserver ${NAME_SERVER}\n`);
+    const areRestarted = async () =>
+      (await starts()).filter((ms) => ms > Math.max(...early)).length === containers.length;
+    await waitUntil("all containers to restart", areRestarted, 120_000, 1_000);
+    assertInOrder(await starts());
+    for (const { name } of containers) {
+      const resolvConf = await podman(lab, "exec", `web-1.${name}`, "cat", "/etc/resolv.conf");
+      assert(!resolvConf.includes("8.8."), `${name} still has public name servers`);
+      const answer = await podman(lab, "exec", `web-1.${name}`, "/bin/busybox", "nslookup", "-type=a", "site.test.");
+      assert(answer.includes("192.0.2.99"), `${name}: ${answer}\n${resolvConf}`);
+    }
+    assertEquals(await fetchName(lab, "web-1.app", "db"), "one");
+  },
+};
+
+export const STACKS: readonly Scenario[] = [names, lateNetwork];
