@@ -158,6 +158,8 @@ function connectionHints(error: FleetError, settings: ConnectionSettings | undef
 const STEP_HINTS: Readonly<Record<ConnectStep, (settings: ConnectionSettings) => string>> = {
   dns: () => "check the host name, and that this machine can resolve it: getent hosts NAME",
   network: () => "check that nats-server is running there, and that no firewall blocks the port",
+  proxy: () => "check https_proxy, or add the server to no_proxy to connect directly",
+  websocket: () => "check the URL's port and path, and that a reverse proxy passes WebSocket upgrades on to NATS",
   tls: ({ caFile }) =>
     caFile === undefined
       ? "if the server uses a private CA, pass it with --ca-file"

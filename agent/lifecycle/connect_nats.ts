@@ -31,12 +31,14 @@ interface ConnectOptions {
 }
 
 /** The step that failed. An unset clock is the prime suspect for any failure. */
-function stepOf(error: unknown, clock: Clock): ReadinessStep {
+export function stepOf(error: unknown, clock: Clock): ReadinessStep {
   if (clockProblem(clock.nowMs()) !== null) return "clock";
-  return error instanceof BusConnectError ? error.step : "nats";
+  if (!(error instanceof BusConnectError)) return "nats";
+  // An older updater would blame the release for a step that it does not know. The message names these two hops.
+  return error.step === "proxy" || error.step === "websocket" ? "network" : error.step;
 }
 
-function withClock(error: Error, clock: Clock): string {
+export function withClock(error: Error, clock: Clock): string {
   const clockError = clockProblem(clock.nowMs());
   return clockError === null ? error.message : `${clockError.message}, and ${error.message}`;
 }

@@ -104,7 +104,7 @@ async function loadConfig(file: string): Promise<ConnectionConfig> {
 }
 
 export function secretFileOf(auth: BusAuth): string | undefined {
-  if (auth.kind === "none" || auth.kind === "token-source") return undefined;
+  if (auth.kind === "none" || auth.kind === "token-source" || auth.kind === "key") return undefined;
   const secret = auth.kind === "password" ? auth.password : auth.kind === "token" ? auth.token : auth.credentials;
   return "file" in secret ? secret.file : undefined;
 }
@@ -153,8 +153,8 @@ function serverUrl(server: string, from: string): string {
       `${from}: must not contain a user or password, which others could read; use --user and --password-file`,
     );
   }
-  if (url.protocol === "nats:" || url.protocol === "tls:") return full;
-  throw inputError(`${from}: expected nats:// or tls://, got ${url.protocol}//`);
+  if (["nats:", "tls:", "wss:"].includes(url.protocol)) return full;
+  throw inputError(`${from}: expected nats://, tls:// or wss://, got ${url.protocol}//`);
 }
 
 /** Looks up a login setting in one place, along with the name it has there. */

@@ -61,7 +61,7 @@ Deno.test("connectionSettings() rejects contradictory settings, and says what to
 });
 
 Deno.test("connectionSettings() rejects invalid URLs, without quoting their secrets", () => {
-  assertEquals(problem({ servers: ["http://a"] }), "--server: expected nats:// or tls://, got http://");
+  assertEquals(problem({ servers: ["http://a"] }), "--server: expected nats://, tls:// or wss://, got http://");
   assertEquals(problem({ servers: ["nats://a b:c"] }), "--server: expected a NATS URL such as nats://127.0.0.1:4222");
   assertEquals(problem({ servers: [","] }), "--server: expected 1 to 16 servers, got 0");
   const secret = problem({}, { FLEETCTL_SERVERS: "nats://me:secret@a" });

@@ -10,7 +10,7 @@ import { API_PREFIX, DEVICE_API_PREFIX, keySubject, streamName } from "../../con
 import { withDeadline } from "../deadline.ts";
 import { type ApiError, apiError, busError } from "./bus_error.ts";
 import { errors, type NatsClient } from "./nats_core.ts";
-import type { ResolvedBusOptions } from "./nats_settings.ts";
+import { type Endpoints, requiresTls, type ResolvedBusOptions } from "./nats_settings.ts";
 import type { BusStatus } from "./port.ts";
 import { ReconnectPace } from "./reconnect_pace.ts";
 import { BusTransport } from "./transport.ts";
@@ -30,7 +30,8 @@ interface BusRequest {
 type ApiAnswer = Readonly<Record<string, unknown>> & { readonly error?: ApiError };
 
 export class BusCore {
-  readonly options: ResolvedBusOptions;
+  /** {@link setEndpoints} replaces them. */
+  options: ResolvedBusOptions;
   readonly connection: NatsConnection;
   readonly pace: ReconnectPace;
   /** Buckets whose leader this login may not ask. Forgotten with the connection, since permissions can change. */
@@ -71,6 +72,18 @@ export class BusCore {
     // An nkey login sends only a signature, which cannot be replayed.
     const sendsSecret = auth.kind === "password" || auth.kind === "token" || auth.kind === "token-source";
     return sendsSecret && this.connected && transport instanceof BusTransport && transport.inClear;
+  }
+
+  get isWebSocket(): boolean {
+    const { transport } = this.#client;
+    return transport instanceof BusTransport && transport.isWebSocket;
+  }
+
+  setEndpoints(endpoints: Endpoints): void {
+    const { authorities, caFile, servers } = endpoints;
+    this.#client.setServers(servers);
+    const tlsRequired = this.options.tlsRequired || requiresTls(endpoints);
+    this.options = { ...this.options, authorities, caFile, servers, tlsRequired };
   }
 
   onStatus(listener: (status: BusStatus) => void): () => void {

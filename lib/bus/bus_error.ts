@@ -4,7 +4,6 @@
  * @module
  */
 import { FleetError, type RetryClass } from "../../contracts/errors.ts";
-import type { ReadinessStep } from "../../contracts/readiness.ts";
 
 /** Explained in `port.ts`. */
 type BusErrorCode =
@@ -101,14 +100,15 @@ export function storeError(bucket: string, description = "the server cannot stor
   return busError("E_BUS_FULL", `Cannot write ${bucket}: the bucket is full; raise the operator's fleetSize`);
 }
 
-/** The steps of connecting: `dns`, `network`, `tls`, then `nats`. */
-export type ConnectStep = Extract<ReadinessStep, "dns" | "network" | "tls" | "nats">;
+/** The steps of connecting, in order. Only `wss://` has `websocket`, and may have `proxy` for `dns` and `network`. */
+export const CONNECT_STEPS = ["dns", "network", "proxy", "tls", "websocket", "nats"] as const;
+export type ConnectStep = (typeof CONNECT_STEPS)[number];
 
 type ConnectErrorCode = "E_BUS_UNREACHABLE" | "E_BUS_AUTH" | "E_BUS_SERVER_TOO_OLD";
 
 /** Always transient: DNS, networks, certificates and credentials can all be fixed while the program waits. */
 export class BusConnectError extends FleetError {
-  /** The step that failed, as reported in STATUS and device info. */
+  /** The step that failed. */
   readonly step: ConnectStep;
 
   constructor(step: ConnectStep, message: string, options: { code?: ConnectErrorCode; cause?: unknown } = {}) {

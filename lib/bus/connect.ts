@@ -5,16 +5,18 @@
  */
 import { errorText } from "../../contracts/errors.ts";
 import { NATS_SERVER_VERSION_MIN } from "../../contracts/limits.ts";
-import { READINESS_STEPS } from "../../contracts/readiness.ts";
+import { isWebSocketUrl } from "../../contracts/server_url.ts";
 import { onAbort } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
 import { createAuthenticator } from "./authenticator.ts";
 import { BusCore, isLoginRefusal } from "./bus_core.ts";
-import { BusConnectError, type ConnectStep } from "./bus_error.ts";
+import { BusConnectError, CONNECT_STEPS, type ConnectStep } from "./bus_error.ts";
+import { hostOf } from "./dial.ts";
 import { NatsBus } from "./nats_bus.ts";
 import { errors, isOlderVersion, NatsClient } from "./nats_core.ts";
 import { type BusBounds, type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
 import { type EndCause, ReconnectPace } from "./reconnect_pace.ts";
+import { ServerOrder } from "./server_order.ts";
 import { type BusConnectionOptions, BusTransport } from "./transport.ts";
 
 /** A failed attempt, for STATUS and the log. */
@@ -37,7 +39,7 @@ export interface ConnectWindow {
 }
 
 /**
- * Tries every server once, in random order, each for at most the connect timeout.
+ * Tries every server once, each for at most the connect timeout.
  *
  * @param signal Aborts the call, which then throws the signal's reason
  * @throws {BusConnectError} from the attempt that got furthest
@@ -89,9 +91,10 @@ async function connectToAny(
   endMs: number,
   clock: Clock,
 ): Promise<NatsBus> {
-  const progress = (error: BusConnectError) => READINESS_STEPS.indexOf(error.step);
+  const progress = (error: BusConnectError) => CONNECT_STEPS.indexOf(error.step);
   let furthest: BusConnectError | undefined;
-  for (const [index, server] of shuffled(options.servers, options.backoff.random).entries()) {
+  const servers = new ServerOrder(options.lastRoute).shuffled(options.servers, options.backoff.random);
+  for (const [index, server] of servers.entries()) {
     // When time is short, each server gets a share, so an unresponsive one cannot use it all up.
     const shareMs = Math.ceil((endMs - clock.monotonicMs()) / (options.servers.length - index));
     const timeoutMs = Math.min(options.bounds.connectTimeoutMs, shareMs);
@@ -107,10 +110,6 @@ async function connectToAny(
   throw furthest;
 }
 
-function shuffled<T>(items: readonly T[], random: () => number): T[] {
-  return items.map((item) => ({ item, order: random() })).sort((a, b) => a.order - b.order).map(({ item }) => item);
-}
-
 /** Dials a single server, so that a failure can name its step. Reconnects then use all of them. */
 async function connectTo(
   server: string,
@@ -119,11 +118,13 @@ async function connectTo(
   signal: AbortSignal | undefined,
 ): Promise<NatsBus> {
   signal?.throwIfAborted();
-  const { bounds, caFile, tlsRequired } = options;
+  const { bounds } = options;
+  const order = new ServerOrder(options.lastRoute);
   const lifetime = new AbortController();
   using _ = onAbort(signal, () => lifetime.abort(signal?.reason));
-  const tokens = options.auth.kind === "token-source" ? options.auth.source : undefined;
+  const tokens = "source" in options.auth ? options.auth.source : undefined;
   let step: ConnectStep = "nats";
+  let dialed = server;
   let dialedMs = 0;
   let core: BusCore | undefined;
   try {
@@ -141,8 +142,9 @@ async function connectTo(
       // Only `reconnectToServer` can also delay the first attempt, which keeps a fleet from reconnecting all at once.
       reconnectDelayHandler: () => 0,
       reconnectToServer: (servers) => {
-        const [next] = servers;
+        const next = order.next(servers);
         if (next === undefined) throw new Error("Cannot reconnect: no server is left");
+        dialed = next.src;
         const cause = endCause(client.takeServerError(), step, systemClock.monotonicMs() - dialedMs, bounds);
         if (cause === "refused") tokens?.onRefusal();
         return { server: next, delay: core?.pace.reconnectMs(cause, servers.length) ?? 0 };
@@ -150,8 +152,12 @@ async function connectTo(
       noAsyncTraces: true,
       // The transport resolves names.
       resolve: false,
-      dialContext: { signal: lifetime.signal, caFile, tlsRequired, onStep: (next) => step = next },
-      configuredHost: new URL(server).hostname.replace(/^\[|\]$/g, ""),
+      dialContext: () => {
+        const { authorities, caFile, servers, tlsRequired } = core?.options ?? options;
+        const configured = [server, ...servers].find((url) => servers.includes(url) && !isWebSocketUrl(url));
+        const onStep = (next: ConnectStep) => step = next;
+        return { signal: lifetime.signal, authorities, caFile, tlsRequired, onStep, configuredHost: hostOf(configured ?? server) };
+      },
       beforeDial: async () => {
         dialedMs = systemClock.monotonicMs();
         await tokens?.beforeLogin();
@@ -164,6 +170,8 @@ async function connectTo(
     await refuseOldServer(client);
     client.configureReconnect(options.servers, bounds.connectTimeoutMs);
     core = new BusCore(client, options, lifetime);
+    order.onConnected(server);
+    core.onStatus(({ kind }) => kind === "connected" && order.onConnected(dialed));
     return new NatsBus(core);
   } catch (error) {
     lifetime.abort();
@@ -176,7 +184,7 @@ function endCause(error: unknown, step: ConnectStep, tookMs: number, bounds: Bus
   if (error instanceof errors.UserAuthenticationExpiredError) return "expired";
   if (isLoginRefusal(error)) return "refused";
   // Half, because the server's own timeouts end such an attempt before ours does.
-  return (step === "tls" || step === "nats") && tookMs > bounds.connectTimeoutMs / 2 ? "stalled" : "other";
+  return ["tls", "websocket", "nats"].includes(step) && tookMs > bounds.connectTimeoutMs / 2 ? "stalled" : "other";
 }
 
 function newTransport(): BusTransport {
@@ -196,6 +204,7 @@ function connectError(cause: unknown, step: ConnectStep, timeoutMs: number): Bus
   if (isLoginRefusal(cause)) {
     return new BusConnectError("nats", `Cannot log in to NATS: ${errorText(cause)}`, { code: "E_BUS_AUTH", cause });
   }
-  const why = cause instanceof errors.TimeoutError ? `no answer within ${timeoutMs} ms` : errorText(cause);
+  const hop = step === "proxy" ? " from the proxy" : step === "websocket" ? " to the WebSocket upgrade" : "";
+  const why = cause instanceof errors.TimeoutError ? `no answer${hop} within ${timeoutMs} ms` : errorText(cause);
   return new BusConnectError(step, `Cannot connect to NATS: ${why}`, { cause });
 }

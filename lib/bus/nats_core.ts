@@ -13,6 +13,7 @@ import {
   setTransportFactory,
   type Transport,
 } from "@nats-io/nats-core/internal";
+import { isWebSocketUrl } from "../../contracts/server_url.ts";
 
 export type { Transport };
 
@@ -69,11 +70,24 @@ export class NatsClient {
     return lastError;
   }
 
+  /** Replaces the servers for reconnecting, announced ones too. An open connection stays. */
+  setServers(urls: readonly string[]): void {
+    // The package tells servers apart by host and port. It would merge wss://host/a with wss://host/b and tls://host.
+    const keepApart = () => {
+      for (const server of this.#connection.protocol.servers.getServers()) {
+        if (isWebSocketUrl(server.src)) server.listen = server.src;
+      }
+    };
+    keepApart();
+    this.#connection.setServers([...urls]);
+    keepApart();
+  }
+
   /** Sets the servers and the timeout for reconnecting. Servers that the cluster has announced stay in the pool. */
   configureReconnect(configured: readonly string[], timeoutMs: number): void {
     const { servers } = this.#connection.protocol;
     const announced = servers.getServers().filter(({ gossiped }) => gossiped);
-    this.#connection.setServers([...configured]);
+    this.setServers(configured);
     for (const server of announced) if (servers.find(server) === undefined) servers.addServer(server.listen, true);
     this.#connection.options.timeout = timeoutMs;
   }

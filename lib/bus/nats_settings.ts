@@ -157,7 +157,7 @@ export type Route = "nats" | "websocket";
 
 /** The route that worked last, which is tried first. Each connection sets it. */
 export interface LastRoute {
-  route: Route | undefined;
+  route: Route;
 }
 
 export interface BusOptions {
@@ -174,10 +174,12 @@ export interface BusOptions {
   readonly tls?: {
     /** PEM roots, trusted in addition to the system's; reread for each connection. */
     readonly caFile?: string;
-    /** Refuses a server without TLS. Default: true with a `caFile`, or a `tls://` or `wss://` URL. */
+    /** More of them, as PEM text. */
+    readonly authorities?: readonly string[];
+    /** Refuses a server without TLS. Default: true with a CA, or a `tls://` or `wss://` URL. */
     readonly required?: boolean;
   };
-  /** Default: one that lasts as long as the connection. */
+  /** Default: `nats`, and forgotten with the bus. */
   readonly lastRoute?: LastRoute;
   readonly bounds?: Partial<BusBounds>;
   /** Source of randomness in [0, 1) for pauses. Default `Math.random`. */
@@ -196,9 +198,19 @@ const DEFAULT_BOUNDS: BusBounds = {
   leaderWaitMs: 0,
 };
 
-/** {@link BusOptions} with defaults filled in and checked. */
-export interface ResolvedBusOptions {
+/** The servers to dial, and the CAs to trust in addition to the system's. */
+export interface Endpoints {
   readonly servers: readonly string[];
+  readonly caFile: string | undefined;
+  readonly authorities: readonly string[];
+}
+
+export function requiresTls({ authorities, caFile, servers }: Endpoints): boolean {
+  return caFile !== undefined || authorities.length > 0 || servers.some((server) => !server.startsWith("nats:"));
+}
+
+/** {@link BusOptions} with defaults filled in and checked. */
+export interface ResolvedBusOptions extends Endpoints {
   readonly name: string;
   readonly auth: BusAuth;
   readonly deviceId: string | undefined;
@@ -206,7 +218,6 @@ export interface ResolvedBusOptions {
   /** Prefix of the subjects that consumers deliver to. */
   readonly deliveryPrefix: string;
   readonly consumerNamePrefix: string;
-  readonly caFile: string | undefined;
   readonly tlsRequired: boolean;
   readonly lastRoute: LastRoute;
   readonly bounds: BusBounds;
@@ -233,17 +244,17 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
   const bounds = { ...DEFAULT_BOUNDS, ...options.bounds };
   const isReadOnly = auth.kind === "password" && auth.user === READ_ONLY_USER;
   const programDeliveries = isReadOnly ? READ_ONLY_DELIVERY_PREFIX : PROGRAM_INBOX_PREFIX;
+  const endpoints = { servers, caFile: tls.caFile, authorities: tls.authorities ?? [] };
   return {
-    servers,
+    ...endpoints,
     name,
     auth,
     deviceId,
     inboxPrefix: deviceId === undefined ? PROGRAM_INBOX_PREFIX : inboxPrefix(deviceId),
     deliveryPrefix: deviceId === undefined ? programDeliveries : deliveryPrefix(deviceId),
     consumerNamePrefix: deviceId === undefined ? PROGRAM_CONSUMER_PREFIX : consumerNamePrefix(deviceId),
-    caFile: tls.caFile,
-    tlsRequired: tls.required ?? (tls.caFile !== undefined || servers.some((server) => !server.startsWith("nats:"))),
-    lastRoute: options.lastRoute ?? { route: undefined },
+    tlsRequired: tls.required ?? requiresTls(endpoints),
+    lastRoute: options.lastRoute ?? { route: "nats" },
     bounds,
     backoff: { minMs: bounds.reconnectMinMs, maxMs: bounds.reconnectMaxMs, random: options.random ?? Math.random },
   };

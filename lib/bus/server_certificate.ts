@@ -5,13 +5,13 @@
  * @module
  */
 import { once } from "node:events";
-import { connect as connectTcp, isIP } from "node:net";
+import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls, type DetailedPeerCertificate } from "node:tls";
 import { errorText } from "../../contracts/errors.ts";
+import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { environment, proxyFor } from "../http/proxy.ts";
 import { busError } from "./bus_error.ts";
-
-/** First line of a NATS server that is read, in bytes: a large cluster's greeting lists its servers. */
-export const NATS_INFO_MAX_BYTES = 64 * 1_024;
+import { hostOf, NATS_INFO_MAX_BYTES } from "./dial.ts";
 
 const DEFAULT_PORT = 4222;
 
@@ -20,21 +20,19 @@ const DEFAULT_PORT = 4222;
  * expired one can be reported too.
  *
  * @param signal Must bound the call
- * @returns undefined if the server offers no TLS
+ * @returns undefined if the server offers no TLS, or is reached through a proxy
  * @throws {FleetError} `E_BUS_UNREACHABLE`
  */
 export async function certificateExpiryMs(serverUrl: string, signal: AbortSignal): Promise<number | undefined> {
-  const { hostname, port } = new URL(serverUrl);
-  const host = hostname.replace(/^\[|\]$/g, "");
-  const socket = connectTcp(Number(port || DEFAULT_PORT), host);
+  const isWebSocket = isWebSocketUrl(serverUrl);
+  if (isWebSocket && proxyFor(serverUrl, environment) !== undefined) return undefined;
+  const host = hostOf(serverUrl);
+  const socket = connectTcp(Number(new URL(serverUrl).port || (isWebSocket ? 443 : DEFAULT_PORT)), host);
   // The runtime may emit an error even after `destroy`, which ends the process unless someone listens.
   const sockets = [socket.on("error", () => {})];
   try {
-    let greeting = "";
-    while (!greeting.includes("\n") && greeting.length < NATS_INFO_MAX_BYTES) {
-      greeting += (await once(socket, "data", { signal }))[0];
-    }
-    if (!/"tls_(?:required|available)"\s*:\s*true/.test(greeting)) return undefined;
+    if (isWebSocket) await once(socket, "connect", { signal });
+    else if (!await offersTls(socket, signal)) return undefined;
     const secure = connectTls({ socket, rejectUnauthorized: false, ...isIP(host) === 0 && { servername: host } });
     sockets.unshift(secure.on("error", () => {}));
     await once(secure, "secureConnect", { signal });
@@ -44,6 +42,14 @@ export async function certificateExpiryMs(serverUrl: string, signal: AbortSignal
   } finally {
     for (const each of sockets) each.destroy();
   }
+}
+
+async function offersTls(socket: Socket, signal: AbortSignal): Promise<boolean> {
+  let greeting = "";
+  while (!greeting.includes("\n") && greeting.length < NATS_INFO_MAX_BYTES) {
+    greeting += (await once(socket, "data", { signal }))[0];
+  }
+  return /"tls_(?:required|available)"\s*:\s*true/.test(greeting);
 }
 
 function earliestEndMs(leaf: DetailedPeerCertificate): number | undefined {

@@ -48,9 +48,10 @@ export class NatsServerFacts implements ServerFacts {
   async certificates(signal: AbortSignal): Promise<Map<string, number>> {
     const { connection: { info }, options: { bounds, servers } } = this.#core;
     const found = new Map<string, number>();
-    if (!info?.tls_required && !info?.tls_available) return found;
+    const { isWebSocket } = this.#core;
+    if (!isWebSocket && !info?.tls_required && !info?.tls_available) return found;
     // Devices also fail over to the servers that a cluster announces.
-    const announced = (info.connect_urls ?? []).map((address) => `tls://${address}`);
+    const announced = (isWebSocket ? [] : info?.connect_urls ?? []).map((address) => `tls://${address}`);
     await Promise.all([...new Set([...servers, ...announced])].map(async (server) => {
       const until = AbortSignal.any([signal, AbortSignal.timeout(bounds.requestTimeoutMs)]);
       const atMs = await certificateExpiryMs(server, until).catch(() => undefined);

@@ -1,5 +1,5 @@
 /**
- * Carries the NATS protocol over Deno's sockets.
+ * Carries the NATS protocol over Deno's sockets, directly or by WebSocket.
  *
  * `@nats-io/transport-node` goes through `node:net`, where a refused login can crash the process: the runtime emits
  * `error` on a socket that has no listeners left. It also verifies the certificate of an IP address against the name
@@ -10,21 +10,16 @@
 import { Buffer } from "node:buffer";
 import { nextTick } from "node:process";
 import type { ConnectionOptions, Server } from "@nats-io/nats-core";
-import { lookup } from "node:dns/promises";
-import { isIP } from "node:net";
-import { errorText } from "../../contracts/errors.ts";
-import { onAbort } from "../async.ts";
-import { trustedAuthorities } from "../http/trusted_authorities.ts";
-import { BusConnectError, type ConnectStep } from "./bus_error.ts";
-import { isLoopback } from "./clear_login.ts";
+import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { writeAll } from "../byte_io.ts";
+import { closeQuietly, dial, dialAnnounced, type DialContext, dialWebSocket, untilAborted } from "./dial.ts";
 import type { Transport } from "./nats_core.ts";
-import { NATS_INFO_MAX_BYTES } from "./server_certificate.ts";
+import type { ByteStream } from "./websocket.ts";
 
 /** The package passes these extra options through to {@link BusTransport}. */
 export interface BusConnectionOptions extends ConnectionOptions {
-  readonly dialContext: DialContext;
-  /** The configured server that was dialed first. */
-  readonly configuredHost: string;
+  /** Called for each attempt. `configuredHost` is the one whose certificate an announced server may show. */
+  readonly dialContext: () => DialContext & { readonly configuredHost: string };
   readonly beforeDial: () => Promise<void>;
   readonly onDialFailure: (error: unknown) => void;
   /** Called when the peer closes the connection. */
@@ -38,9 +33,10 @@ export class BusTransport implements Transport {
   readonly lang = "harmony-fleet";
   readonly version = "1";
   closeError?: Error;
-  #conn: Deno.Conn | undefined;
+  #conn: ByteStream | undefined;
   #encrypted = false;
   #inClear = false;
+  #isWebSocket = false;
   #greeting: Uint8Array | undefined;
   #options: { ignoreClusterUpdates?: boolean } = {};
   #tlsRequired = false;
@@ -52,14 +48,17 @@ export class BusTransport implements Transport {
   readonly #closed = Promise.withResolvers<void | Error>();
 
   async connect(server: Server, options: ConnectionOptions): Promise<void> {
-    const { beforeDial, configuredHost, dialContext, onDialFailure, onHangUp } = options as BusConnectionOptions;
+    const { beforeDial, dialContext: currentContext, onDialFailure, onHangUp } = options as BusConnectionOptions;
+    const { configuredHost, ...dialContext } = currentContext();
     this.#onHangUp = onHangUp;
     const signal = AbortSignal.any([this.#dialing.signal, dialContext.signal]);
     try {
       await untilAborted(beforeDial(), signal);
       const context = { ...dialContext, signal };
-      const dialing = server.gossiped ? dialAnnounced(server, configuredHost, context) : dial(server, context);
-      const { address, conn, greeting, encrypted } = await dialing;
+      this.#isWebSocket = isWebSocketUrl(server.src);
+      const { conn, encrypted, greeting, inClear } = this.#isWebSocket
+        ? await dialWebSocket(server.src, context)
+        : await (server.gossiped ? dialAnnounced(server, configuredHost, context) : dial(server, context));
       if (this.#done || signal.aborted) {
         conn.close();
         throw signal.reason;
@@ -68,7 +67,7 @@ export class BusTransport implements Transport {
       this.#conn = conn;
       this.#greeting = greeting;
       this.#encrypted = encrypted;
-      this.#inClear = !encrypted && !isLoopback(address);
+      this.#inClear = inClear;
       this.#options = options;
       this.#tlsRequired = dialContext.tlsRequired;
     } catch (error) {
@@ -90,6 +89,10 @@ export class BusTransport implements Transport {
     return this.#inClear;
   }
 
+  get isWebSocket(): boolean {
+    return this.#isWebSocket;
+  }
+
   async *[Symbol.asyncIterator](): AsyncIterableIterator<Uint8Array> {
     const conn = this.#conn;
     if (conn === undefined) return;
@@ -97,9 +100,10 @@ export class BusTransport implements Transport {
     try {
       if (this.#greeting !== undefined) {
         // If TLS is required, never send a login to a host that was announced before the handshake.
-        this.#options.ignoreClusterUpdates = this.#tlsRequired;
+        // By WebSocket, a cluster announces the ports behind its reverse proxy, without scheme or path.
+        this.#options.ignoreClusterUpdates = this.#tlsRequired || this.#isWebSocket;
         yield this.#greeting;
-        this.#options.ignoreClusterUpdates = false;
+        this.#options.ignoreClusterUpdates = this.#isWebSocket;
       }
       const buffer = new Uint8Array(READ_BUFFER_BYTES);
       while (!this.#done) {
@@ -129,7 +133,7 @@ export class BusTransport implements Transport {
       while (this.#outbound.length > 0 && this.#conn !== undefined && !this.#done) {
         const frames = this.#outbound;
         this.#outbound = [];
-        await this.#writeAll(this.#conn, Buffer.concat(frames));
+        await writeAll(this.#conn, Buffer.concat(frames));
         // One read answers many requests. Let all their callers run, so that their next requests share a system call.
         await new Promise((resolve) => nextTick(resolve));
       }
@@ -138,10 +142,6 @@ export class BusTransport implements Transport {
     } finally {
       this.#writing = false;
     }
-  }
-
-  async #writeAll(conn: Deno.Conn, frame: Uint8Array): Promise<void> {
-    for (let start = 0; start < frame.length;) start += await conn.write(frame.subarray(start));
   }
 
   close(error?: Error): Promise<void> {
@@ -177,184 +177,5 @@ export class BusTransport implements Transport {
     closeQuietly(this.#conn);
     this.#conn = undefined;
     this.#outbound = [];
-  }
-}
-
-interface DialTarget {
-  readonly hostname: string;
-  readonly port: number;
-  /** The name to verify the certificate against; `hostname` if empty. */
-  readonly tlsName: string;
-}
-
-interface DialContext {
-  readonly signal: AbortSignal;
-  readonly caFile: string | undefined;
-  readonly tlsRequired: boolean;
-  /** Reports progress, so that a timeout can name its step. */
-  readonly onStep: (step: ConnectStep) => void;
-}
-
-interface Dialed {
-  readonly conn: Deno.TcpConn | Deno.TlsConn;
-  /** Received before TLS, so anyone on the path could have forged it. */
-  readonly greeting: Uint8Array;
-  readonly encrypted: boolean;
-  /** The peer's IP address. */
-  readonly address: string;
-}
-
-interface Greeting {
-  /** The `INFO` line and any bytes that arrived with it. */
-  readonly bytes: Uint8Array;
-  readonly lineBytes: number;
-  readonly offersTls: boolean;
-}
-
-/**
- * Resolves the name, connects, reads the greeting, and upgrades to TLS whenever the server offers it. The certificate
- * is verified against the name or IP address that was dialed.
- *
- * @throws {BusConnectError} with the step that failed
- */
-export async function dial(target: DialTarget, context: DialContext): Promise<Dialed> {
-  // Read these first: the server allows two seconds for the handshake, and a slow device needs all of it.
-  const authorities = context.tlsRequired ? readAuthorities(context) : null;
-  context.onStep("dns");
-  await resolveName(target.hostname, context.signal);
-  context.onStep("network");
-  const conn = await openTcp(target, context.signal);
-  const address = conn.remoteAddr.hostname;
-  using _ = onAbort(context.signal, () => closeQuietly(conn));
-  try {
-    context.onStep("nats");
-    const greeting = await readGreeting(conn);
-    context.onStep("tls");
-    if (!greeting.offersTls) {
-      if (context.tlsRequired) throw new BusConnectError("tls", "Cannot connect to NATS: the server offers no TLS");
-      return { conn, greeting: greeting.bytes, encrypted: false, address };
-    }
-    const caCerts = authorities ?? readAuthorities(context);
-    const tlsConn = await openTls(conn, target, caCerts, context.signal);
-    // Drop any plaintext after the greeting: it would be mistaken for data received over TLS.
-    return { conn: tlsConn, greeting: greeting.bytes.subarray(0, greeting.lineBytes), encrypted: true, address };
-  } catch (error) {
-    closeQuietly(conn);
-    throw error;
-  }
-}
-
-/**
- * Servers announce IP addresses by default, which few certificates name. So an announced server may instead show a
- * certificate for the configured host, which the login is entrusted to anyway.
- */
-async function dialAnnounced(target: DialTarget, configuredHost: string, context: DialContext): Promise<Dialed> {
-  const { hostname, port } = target;
-  const [first, second] = isIP(hostname) === 0 ? [hostname, configuredHost] : [configuredHost, hostname];
-  try {
-    return await dial({ hostname, port, tlsName: first }, context);
-  } catch (error) {
-    if (first === second || !(error instanceof BusConnectError) || error.step !== "tls") throw error;
-    return await dial({ hostname, port, tlsName: second }, context);
-  }
-}
-
-function closeQuietly(conn: Deno.Conn | undefined): void {
-  try {
-    conn?.close();
-  } catch {
-    // Already closed, or taken over by the TLS upgrade.
-  }
-}
-
-/** Stops waiting for work that cannot be aborted. */
-async function untilAborted(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
-  const ended = Promise.withResolvers<never>();
-  using _ = onAbort(signal, () => ended.reject(signal.reason));
-  await Promise.race([ended.promise, work]);
-}
-
-async function resolveName(hostname: string, signal: AbortSignal): Promise<void> {
-  if (isIP(hostname) !== 0) return;
-  try {
-    await untilAborted(lookup(hostname, { all: true }), signal);
-  } catch (cause) {
-    throw new BusConnectError("dns", `Cannot connect to NATS: cannot resolve ${hostname}`, { cause });
-  }
-}
-
-async function openTcp({ hostname, port }: DialTarget, signal: AbortSignal): Promise<Deno.TcpConn> {
-  try {
-    const conn = await Deno.connect({ hostname, port, signal });
-    conn.setNoDelay(true);
-    return conn;
-  } catch (cause) {
-    throw new BusConnectError("network", `Cannot connect to NATS at ${hostname}:${port}: ${errorText(cause)}`, {
-      cause,
-    });
-  }
-}
-
-/** Reads the server's `INFO` line. */
-async function readGreeting(conn: Deno.TcpConn): Promise<Greeting> {
-  const buffer = new Uint8Array(NATS_INFO_MAX_BYTES);
-  let length = 0;
-  while (!buffer.subarray(0, length).includes(0x0a)) {
-    if (length === buffer.length) {
-      throw new BusConnectError("nats", `Cannot connect to NATS: greeting is over ${NATS_INFO_MAX_BYTES} bytes`);
-    }
-    const count = await readOrFail(conn, buffer.subarray(length));
-    if (count === null) throw new BusConnectError("nats", "Cannot connect to NATS: the server hung up before greeting");
-    length += count;
-  }
-  const bytes = buffer.slice(0, length);
-  const text = new TextDecoder().decode(bytes);
-  const json = /^INFO\s+(\{.*\})\s*\r?\n/i.exec(text)?.[1];
-  try {
-    const info: { tls_required?: unknown; tls_available?: unknown } = JSON.parse(json ?? "");
-    const offersTls = info.tls_required === true || info.tls_available === true;
-    return { bytes, lineBytes: bytes.indexOf(0x0a) + 1, offersTls };
-  } catch (cause) {
-    throw new BusConnectError("nats", "Cannot connect to NATS: the peer is not a NATS server", { cause });
-  }
-}
-
-async function readOrFail(conn: Deno.TcpConn, buffer: Uint8Array): Promise<number | null> {
-  try {
-    return await conn.read(buffer);
-  } catch (cause) {
-    throw new BusConnectError("network", `Cannot connect to NATS: ${errorText(cause)}`, { cause });
-  }
-}
-
-/** Stripped from errors: a persistent problem is logged only once if its text stays the same. */
-const VERIFICATION_TIME_REGEXP = /: verification time \d+ .*/;
-
-async function openTls(
-  conn: Deno.TcpConn,
-  target: DialTarget,
-  caCerts: string[],
-  signal: AbortSignal,
-): Promise<Deno.TlsConn> {
-  const hostname = target.tlsName !== "" ? target.tlsName : target.hostname;
-  let tlsConn: Deno.TlsConn | undefined;
-  try {
-    tlsConn = await Deno.startTls(conn, { hostname, caCerts });
-    using _ = onAbort(signal, () => closeQuietly(tlsConn));
-    signal.throwIfAborted();
-    await tlsConn.handshake();
-    return tlsConn;
-  } catch (cause) {
-    closeQuietly(tlsConn);
-    const why = errorText(cause).replace(VERIFICATION_TIME_REGEXP, "");
-    throw new BusConnectError("tls", `Cannot connect to NATS at ${hostname}: TLS failed: ${why}`, { cause });
-  }
-}
-
-function readAuthorities({ caFile }: DialContext): string[] {
-  try {
-    return trustedAuthorities(caFile);
-  } catch (cause) {
-    throw new BusConnectError("tls", `Cannot connect to NATS: ${errorText(cause)}`, { cause });
   }
 }

@@ -11,7 +11,7 @@ import { onAbort } from "../async.ts";
 
 export type Environment = (name: string) => string | undefined;
 
-interface Proxy {
+export interface Proxy {
   /** Includes the credentials. */
   readonly url: string;
   readonly hostname: string;
@@ -35,7 +35,7 @@ function namedProxy(environment: Environment): string | undefined {
   return firstOf(environment, "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY");
 }
 
-/** The proxy for an https URL; undefined for a direct connection. */
+/** The proxy for an https or wss URL; undefined for a direct connection. */
 export function proxyFor(url: string, environment: Environment): Proxy | undefined {
   const value = namedProxy(environment);
   const exceptions = firstOf(environment, "no_proxy", "NO_PROXY") ?? "";
@@ -89,7 +89,7 @@ function addressBits(host: string): string | undefined {
   return [...head, ...gap, ...tail].map((group) => parseInt(group, 16).toString(2).padStart(16, "0")).join("");
 }
 
-const environment = (name: string) => Deno.env.get(name);
+export const environment: Environment = (name: string) => Deno.env.get(name);
 
 /**
  * Creates a client for a URL's host that trusts `caCerts` (PEM) in addition to the built-in CAs.

@@ -25,6 +25,8 @@ export interface FaultProxy extends AsyncDisposable {
   plan: (connection: number) => Fault;
   /** Connections so far. */
   connections: number;
+  /** Connections that have not ended. */
+  readonly active: number;
   /** Faults that have happened. */
   injected: number;
 }
@@ -99,6 +101,9 @@ export function startFaultProxy(target: FaultTarget): FaultProxy {
     port: listener.addr.port,
     plan: () => ({ kind: "none" }),
     connections: 0,
+    get active() {
+      return conversations.size;
+    },
     injected: 0,
     async [Symbol.asyncDispose]() {
       listener.close();

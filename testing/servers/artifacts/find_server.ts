@@ -6,7 +6,7 @@
 import { findProgram } from "../../find_program.ts";
 
 /** The programs that tests may need. */
-export type ServerName = "nginx" | "docker-registry" | "promtool" | "amtool";
+export type ServerName = "nginx" | "docker-registry" | "promtool" | "amtool" | "squid";
 
 /** The path of a server, or null. */
 export function findServer(name: ServerName): string | null {
@@ -22,6 +22,7 @@ export function findServer(name: ServerName): string | null {
  */
 export function testWith(server: ServerName, name: string, fn: (program: string) => Promise<void>): void {
   const program = findServer(server);
-  const absent = `${name} (skipped: no ${server} here, see ./dev setup)`;
+  // Squid needs system libraries, so it cannot be unpacked.
+  const absent = `${name} (skipped: no ${server} here, ${server === "squid" ? "install it with apt" : "see ./dev setup"})`;
   Deno.test({ name: program === null ? absent : name, ignore: program === null, fn: () => fn(program ?? "") });
 }

@@ -12,7 +12,7 @@ export interface NginxOptions {
   /** Where its files go, and `www/` is served from; short, since Unix socket paths are. */
   readonly directory: string;
   readonly certificate: ServerCertificate;
-  /** Origin that `/upstream/` is handed on to, with an authority that nginx need not know. */
+  /** Origin that `/upstream/` and, as a WebSocket, `/nats` are handed on to, with an authority that nginx need not know. */
   readonly upstream?: string;
   /** Loopback ports to listen on as well, for benchmarks that must not go through a proxy. */
   readonly ports?: { readonly https: number; readonly http: number };
@@ -24,7 +24,11 @@ function configOf({ directory, upstream, ports }: NginxOptions): string {
     `${name}_temp_path ${directory}/${name};`
   );
   const handedOn = upstream === undefined ? "" : `
-    location /upstream/ { proxy_pass ${upstream}/; proxy_ssl_verify off; proxy_buffering off; }`;
+    location /upstream/ { proxy_pass ${upstream}/; proxy_ssl_verify off; proxy_buffering off; }
+    location = /nats {
+      proxy_pass ${upstream}; proxy_http_version 1.1;
+      proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;
+    }`;
   const direct = ports === undefined ? "" : `listen 127.0.0.1:${ports.https} ssl; listen 127.0.0.1:${ports.http};`;
   return `daemon off; master_process off; pid ${directory}/nginx.pid; error_log stderr warn;
 events { worker_connections 64; }
@@ -32,6 +36,7 @@ http {
   access_log ${directory}/access.log; default_type application/octet-stream; ${temporary.join(" ")}
   server { ${direct}
     listen unix:${directory}/s ssl; ssl_certificate ${directory}/cert.pem; ssl_certificate_key ${directory}/key.pem;
+    location / { return 404; }
     location /plain/ { alias ${directory}/www/; }
     location /gzip/ { alias ${directory}/www/; gzip on; gzip_types *; gzip_min_length 1; }
     location /packed/ { alias ${directory}/www/; gzip_static always; }

@@ -68,6 +68,11 @@ export async function startNatsServer(options: NatsServerOptions = {}): Promise<
   return server;
 }
 
+/** The port of a server whose `websocket` block lets it choose one. */
+export async function websocketPortOf({ portsFile }: NatsServer): Promise<number> {
+  return Number(new URL(JSON.parse(await Deno.readTextFile(portsFile)).websocket[0]).port);
+}
+
 class ServerProcess implements NatsServer {
   readonly directory: string;
   port: number;

@@ -18,6 +18,8 @@ export type TlsServerOptions =
   & Pick<NatsServerOptions, "config" | "jetStream">
   & {
     readonly expired?: boolean;
+    /** Also listens for `wss://`, on a port of its choice. */
+    readonly websocket?: boolean;
     /** Where its directory is made. Default among the temporary files */
     readonly parent?: string;
   };
@@ -44,7 +46,7 @@ export interface TlsNatsServer extends AsyncDisposable {
  * @param options What its certificate says
  */
 export async function startTlsNatsServer(options: TlsServerOptions = {}): Promise<TlsNatsServer> {
-  const { config = "", expired = false, jetStream = false, parent, ...issue } = options;
+  const { config = "", expired = false, jetStream = false, parent, websocket = false, ...issue } = options;
   const authority = await createTestAuthority();
   const directory = await Deno.makeTempDir({ prefix: "nats-tls-", ...(parent === undefined ? {} : { dir: parent }) });
   const [caFile, certFile, keyFile] = [`${directory}/ca.pem`, `${directory}/cert.pem`, `${directory}/key.pem`];
@@ -55,7 +57,8 @@ export async function startTlsNatsServer(options: TlsServerOptions = {}): Promis
   await Deno.writeTextFile(caFile, authority.caCert);
   await show(expired ? await authority.issueExpired() : await authority.issue(issue));
   const tls = tlsConfig({ certFile, keyFile });
-  const server = await startNatsServer({ directory: `${directory}/server`, jetStream, config: `${config}\n${tls}` });
+  const all = [config, tls, websocket ? `websocket { listen: "127.0.0.1:-1", ${tls} }` : ""].join("\n");
+  const server = await startNatsServer({ directory: `${directory}/server`, jetStream, config: all });
   return {
     server,
     url: `tls://localhost:${server.port}`,

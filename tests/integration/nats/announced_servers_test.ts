@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { connectBus } from "../../../lib/bus/connect.ts";
-import { dial } from "../../../lib/bus/transport.ts";
+import { dial } from "../../../lib/bus/dial.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import {
   type FakePeer,
@@ -70,6 +70,7 @@ Deno.test("a message injected before TLS is discarded", async () => {
   const context = {
     signal: new AbortController().signal,
     caFile: tls.caFile,
+    authorities: [],
     tlsRequired: false,
     onStep: () => {},
   };

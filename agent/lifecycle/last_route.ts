@@ -1,0 +1,28 @@
+/**
+ * Remembers across restarts whether NATS was last reached by WebSocket, as the existence of an empty file. Losing it
+ * only delays one start, so it is not synced and errors are ignored.
+ *
+ * @module
+ */
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import type { LastRoute, Route } from "../../lib/bus/nats_settings.ts";
+
+export function storedRoute(stateDirectory: string): LastRoute {
+  const path = `${stateDirectory}/use-websocket`;
+  let last: Route = existsSync(path) ? "websocket" : "nats";
+  return {
+    get route() {
+      return last;
+    },
+    set route(route: Route) {
+      if (route === last) return;
+      last = route;
+      try {
+        if (route === "websocket") writeFileSync(path, "");
+        else rmSync(path);
+      } catch {
+        // The disk is full or read-only.
+      }
+    },
+  };
+}

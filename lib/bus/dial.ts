@@ -1,0 +1,280 @@
+/**
+ * Opens a connection to a NATS server, up to its greeting. Each failure names its step.
+ *
+ * @module
+ */
+import { lookup } from "node:dns/promises";
+import { isIP } from "node:net";
+import { errorText } from "../../contracts/errors.ts";
+import { onAbort } from "../async.ts";
+import { environment, type Proxy, proxyFor } from "../http/proxy.ts";
+import { trustedAuthorities } from "../http/trusted_authorities.ts";
+import { BusConnectError, type ConnectStep } from "./bus_error.ts";
+import { isLoopback } from "./clear_login.ts";
+import type { Endpoints } from "./nats_settings.ts";
+import { type ByteStream, HttpRefusal, openTunnel, openWebSocket } from "./websocket.ts";
+
+/** First line of a NATS server that is read, in bytes: a large cluster's greeting lists its servers. */
+export const NATS_INFO_MAX_BYTES = 64 * 1_024;
+
+interface DialTarget {
+  readonly hostname: string;
+  readonly port: number;
+  /** The name to verify the certificate against; `hostname` if empty. */
+  readonly tlsName: string;
+}
+
+export interface DialContext extends Omit<Endpoints, "servers"> {
+  readonly signal: AbortSignal;
+  readonly tlsRequired: boolean;
+  /** Reports progress, so that a timeout can name its step. */
+  readonly onStep: (step: ConnectStep) => void;
+}
+
+interface Dialed {
+  readonly conn: ByteStream;
+  /** Except by WebSocket, it is received before TLS, so anyone on the path could have forged it. */
+  readonly greeting: Uint8Array;
+  readonly encrypted: boolean;
+  /** Whether traffic leaves the machine unencrypted. */
+  readonly inClear: boolean;
+}
+
+interface Greeting {
+  /** The `INFO` line and any bytes that arrived with it. */
+  readonly bytes: Uint8Array;
+  readonly lineBytes: number;
+  readonly offersTls: boolean;
+}
+
+/**
+ * Resolves the name, connects, reads the greeting, and upgrades to TLS whenever the server offers it. The certificate
+ * is verified against the name or IP address that was dialed.
+ *
+ * @throws {BusConnectError} with the step that failed
+ */
+export async function dial(target: DialTarget, context: DialContext): Promise<Dialed> {
+  // Read these first: the server allows two seconds for the handshake, and a slow device needs all of it.
+  const authorities = context.tlsRequired ? readAuthorities(context) : null;
+  const conn = await connectDirectly(target, context);
+  using _ = onAbort(context.signal, () => closeQuietly(conn));
+  try {
+    context.onStep("nats");
+    const greeting = await readGreeting(conn);
+    context.onStep("tls");
+    if (!greeting.offersTls) {
+      if (context.tlsRequired) throw new BusConnectError("tls", "Cannot connect to NATS: the server offers no TLS");
+      return { conn, greeting: greeting.bytes, encrypted: false, inClear: !isLoopback(conn.remoteAddr.hostname) };
+    }
+    const caCerts = authorities ?? readAuthorities(context);
+    const tlsConn = await openTls(conn, target, caCerts, context.signal);
+    // Drop any plaintext after the greeting: it would be mistaken for data received over TLS.
+    return { conn: tlsConn, greeting: greeting.bytes.subarray(0, greeting.lineBytes), encrypted: true, inClear: false };
+  } catch (error) {
+    closeQuietly(conn);
+    throw error;
+  }
+}
+
+/**
+ * Servers announce IP addresses by default, which few certificates name. So an announced server may instead show a
+ * certificate for the configured host, which the login is entrusted to anyway.
+ */
+export async function dialAnnounced(target: DialTarget, configuredHost: string, context: DialContext): Promise<Dialed> {
+  const { hostname, port } = target;
+  const [first, second] = isIP(hostname) === 0 ? [hostname, configuredHost] : [configuredHost, hostname];
+  try {
+    return await dial({ hostname, port, tlsName: first }, context);
+  } catch (error) {
+    if (first === second || !(error instanceof BusConnectError) || error.step !== "tls") throw error;
+    return await dial({ hostname, port, tlsName: second }, context);
+  }
+}
+
+/**
+ * Connects, through the proxy that the environment names if there is one, starts TLS, upgrades to WebSocket and reads
+ * the greeting. A reverse proxy may end TLS, so what the greeting says about TLS does not count.
+ *
+ * @throws {BusConnectError} with the step that failed
+ */
+export async function dialWebSocket(server: string, context: DialContext): Promise<Dialed> {
+  const { onStep, signal } = context;
+  const url = new URL(server);
+  const target = { hostname: hostOf(server), port: Number(url.port || 443), tlsName: "" };
+  const authorities = readAuthorities(context);
+  const proxy = proxyFor(server, environment);
+  const tcp = await (proxy ? connectThrough(proxy, `${url.hostname}:${target.port}`, context) : connectDirectly(target, context));
+  onStep("tls");
+  const tls = await openTls(tcp, target, authorities, signal);
+  using _ = onAbort(signal, () => closeQuietly(tls));
+  try {
+    onStep("websocket");
+    const conn = await openWebSocket(tls, url).catch((cause) => {
+      const message = `Cannot connect to NATS at ${server}: the WebSocket upgrade failed: ${explained(cause, UPGRADE_REFUSALS)}`;
+      throw new BusConnectError("websocket", message, { cause });
+    });
+    onStep("nats");
+    return { conn, greeting: (await readGreeting(conn)).bytes, encrypted: true, inClear: false };
+  } catch (error) {
+    closeQuietly(tls);
+    throw error;
+  }
+}
+
+type Refusals = Readonly<Record<number, string>>;
+
+const NO_UPSTREAM = "the reverse proxy cannot reach NATS";
+const UPGRADE_REFUSALS: Refusals = {
+  200: "this is a web page, not NATS",
+  400: "a reverse proxy must pass on the Upgrade and Connection headers, by HTTPS",
+  404: "nothing is served at this path",
+  502: NO_UPSTREAM,
+  503: NO_UPSTREAM,
+  504: NO_UPSTREAM,
+};
+
+const NO_SERVER = "it cannot resolve or reach the server";
+const PROXY_REFUSALS: Refusals = {
+  403: "it does not allow this host or port",
+  407: "it needs a valid user and password",
+  502: NO_SERVER,
+  503: NO_SERVER,
+  504: NO_SERVER,
+};
+
+function explained(error: unknown, refusals: Refusals): string {
+  const meaning = error instanceof HttpRefusal ? refusals[error.status] : undefined;
+  return meaning === undefined ? errorText(error) : `${errorText(error)}, ${meaning}`;
+}
+
+/** The proxy resolves the server's name: such a site often has no outside DNS. */
+async function connectThrough(proxy: Proxy, hostAndPort: string, context: DialContext): Promise<Deno.TcpConn> {
+  const { hostname, port } = proxy;
+  let conn: Deno.TcpConn | undefined;
+  context.onStep("proxy");
+  try {
+    // The runtime cannot start TLS within TLS.
+    if (!proxy.url.startsWith("http:")) throw new Error("only http:// proxies can carry wss://");
+    conn = await Deno.connect({ hostname, port, signal: context.signal });
+    conn.setNoDelay(true);
+    using _ = onAbort(context.signal, () => closeQuietly(conn));
+    await openTunnel(conn, new URL(proxy.url), hostAndPort);
+    return conn;
+  } catch (cause) {
+    closeQuietly(conn);
+    const message = `Cannot connect to NATS at ${hostAndPort} through the proxy ${hostname}:${port}`;
+    throw new BusConnectError("proxy", `${message}: ${explained(cause, PROXY_REFUSALS)}`, { cause });
+  }
+}
+
+async function connectDirectly(target: DialTarget, { onStep, signal }: DialContext): Promise<Deno.TcpConn> {
+  onStep("dns");
+  await resolveName(target.hostname, signal);
+  onStep("network");
+  return await openTcp(target, signal);
+}
+
+/** Without the brackets of an IPv6 address. */
+export function hostOf(url: string): string {
+  return new URL(url).hostname.replace(/^\[|\]$/g, "");
+}
+
+export function closeQuietly(conn: ByteStream | undefined): void {
+  try {
+    conn?.close();
+  } catch {
+    // Already closed, or taken over by the TLS upgrade.
+  }
+}
+
+/** Stops waiting for work that cannot be aborted. */
+export async function untilAborted(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
+  const ended = Promise.withResolvers<never>();
+  using _ = onAbort(signal, () => ended.reject(signal.reason));
+  await Promise.race([ended.promise, work]);
+}
+
+async function resolveName(hostname: string, signal: AbortSignal): Promise<void> {
+  if (isIP(hostname) !== 0) return;
+  try {
+    await untilAborted(lookup(hostname, { all: true }), signal);
+  } catch (cause) {
+    throw new BusConnectError("dns", `Cannot connect to NATS: cannot resolve ${hostname}`, { cause });
+  }
+}
+
+async function openTcp({ hostname, port }: DialTarget, signal: AbortSignal): Promise<Deno.TcpConn> {
+  try {
+    const conn = await Deno.connect({ hostname, port, signal });
+    conn.setNoDelay(true);
+    return conn;
+  } catch (cause) {
+    throw new BusConnectError("network", `Cannot connect to NATS at ${hostname}:${port}: ${errorText(cause)}`, {
+      cause,
+    });
+  }
+}
+
+/** Reads the server's `INFO` line. */
+async function readGreeting(conn: ByteStream): Promise<Greeting> {
+  const buffer = new Uint8Array(NATS_INFO_MAX_BYTES);
+  let length = 0;
+  while (!buffer.subarray(0, length).includes(0x0a)) {
+    if (length === buffer.length) {
+      throw new BusConnectError("nats", `Cannot connect to NATS: greeting is over ${NATS_INFO_MAX_BYTES} bytes`);
+    }
+    const count = await readOrFail(conn, buffer.subarray(length));
+    if (count === null) throw new BusConnectError("nats", "Cannot connect to NATS: the server hung up before greeting");
+    length += count;
+  }
+  const bytes = buffer.slice(0, length);
+  const text = new TextDecoder().decode(bytes);
+  const json = /^INFO\s+(\{.*\})\s*\r?\n/i.exec(text)?.[1];
+  try {
+    const info: { tls_required?: unknown; tls_available?: unknown } = JSON.parse(json ?? "");
+    const offersTls = info.tls_required === true || info.tls_available === true;
+    return { bytes, lineBytes: bytes.indexOf(0x0a) + 1, offersTls };
+  } catch (cause) {
+    throw new BusConnectError("nats", "Cannot connect to NATS: the peer is not a NATS server", { cause });
+  }
+}
+
+async function readOrFail(conn: ByteStream, buffer: Uint8Array): Promise<number | null> {
+  try {
+    return await conn.read(buffer);
+  } catch (cause) {
+    throw new BusConnectError("network", `Cannot connect to NATS: ${errorText(cause)}`, { cause });
+  }
+}
+
+/** Stripped from errors: a persistent problem is logged only once if its text stays the same. */
+const VERIFICATION_TIME_REGEXP = /: verification time \d+ .*/;
+
+async function openTls(
+  conn: Deno.TcpConn,
+  target: DialTarget,
+  caCerts: string[],
+  signal: AbortSignal,
+): Promise<Deno.TlsConn> {
+  const hostname = target.tlsName !== "" ? target.tlsName : target.hostname;
+  let tlsConn: Deno.TlsConn | undefined;
+  try {
+    tlsConn = await Deno.startTls(conn, { hostname, caCerts });
+    using _ = onAbort(signal, () => closeQuietly(tlsConn));
+    signal.throwIfAborted();
+    await tlsConn.handshake();
+    return tlsConn;
+  } catch (cause) {
+    closeQuietly(tlsConn);
+    const why = errorText(cause).replace(VERIFICATION_TIME_REGEXP, "");
+    throw new BusConnectError("tls", `Cannot connect to NATS at ${hostname}: TLS failed: ${why}`, { cause });
+  }
+}
+
+function readAuthorities({ authorities, caFile }: DialContext): string[] {
+  try {
+    return [...trustedAuthorities(caFile), ...authorities];
+  } catch (cause) {
+    throw new BusConnectError("tls", `Cannot connect to NATS: ${errorText(cause)}`, { cause });
+  }
+}
