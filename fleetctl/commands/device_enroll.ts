@@ -19,7 +19,7 @@ import { CA_FILE, passwordOf, readPlan, savedSecrets, writeServerConfigs } from 
 import { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange } from "../nats/folder_change.ts";
 import { lockouts, servedBy } from "../nats/lockouts.ts";
-import { hasCallout, serverUrls, tokenSettingsOf } from "../nats/plan.ts";
+import { deviceUrls, hasCallout, tokenSettingsOf } from "../nats/plan.ts";
 import { enrollInZitadel } from "../nats/zitadel.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";
@@ -100,7 +100,7 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Prom
     ? await oidcLogin(deviceId, tokens, plan.oidcScope, out)
     : await keyLogin({ ...options, issuer, projectId: tokens.audience }, out, world);
   await out.save();
-  const servers = serverUrls(plan).flatMap((url) => ["--nats-server", url]);
+  const servers = deviceUrls(plan).flatMap((url) => ["--nats-server", url]);
   const words = ["--device-id", deviceId, ...servers, "--ca-file", CA_FILE, ...flags];
   const last = readmit === undefined
     ? `Copy ${out.path} to the device. In that folder, run install.sh as root with:`

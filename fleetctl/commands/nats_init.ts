@@ -37,7 +37,9 @@ Examples:
 Options are remembered and existing secrets are kept, so it is safe to run again. A change that would
 lock out enrolled devices is refused.`;
 
-interface InitOptions extends Partial<Plan> {
+interface InitOptions extends Partial<Omit<Plan, "websocketPort" | "websocketUrl">> {
+  readonly websocketPort?: number | false;
+  readonly websocketUrl?: string | false;
   readonly dir: string;
   readonly tlsCert?: string;
   readonly tlsKey?: string;
@@ -53,6 +55,11 @@ export function folderOption(): Option {
 function wholeNumber(value: string): number {
   if (!/^\d+$/.test(value)) throw new InvalidArgumentError("Expected a whole number.");
   return Number(value);
+}
+
+/** `none` withdraws a remembered option. */
+function orNone<T>(parse: (value: string) => T): (value: string) => T | false {
+  return (value) => value !== "none" && parse(value);
 }
 
 export function addInit(nats: Command, runner: CommandRunner): void {
@@ -80,6 +87,12 @@ export function addInit(nats: Command, runner: CommandRunner): void {
     .option("--tls-ca <file>", "its CA, unless clients already trust it")
     .option("--listen <address>", `once, or once per host (default: ${PLAN_DEFAULTS.listen})`, collect)
     .option("--port <port>", `for clients (default: ${PLAN_DEFAULTS.port})`, wholeNumber)
+    .option(
+      "--websocket-port <port>",
+      "also accept wss:// on this port, such as 443; none turns it off",
+      orNone(wholeNumber),
+    )
+    .option("--websocket-url <url>", "the wss:// address of a reverse proxy for that port, or none", orNone(String))
     .option("--route-port <port>", `between a cluster's servers (default: ${PLAN_DEFAULTS.routePort})`, wholeNumber)
     .option("--data-dir <folder>", `where servers store data (default: ${PLAN_DEFAULTS.dataDir})`)
     .option("--target-dir <folder>", "where the files will be installed (default: --dir)")
@@ -123,6 +136,9 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
     throw inputError(`Cannot change ${folder.path} without --allow-lockout: ${problems.join("; ")}`);
   }
   const kept = await coveredHosts(after.chain, before.hosts.filter((host) => plan.earlierHosts?.includes(host)));
+  if (before.hasDevices && before.websocketUrl !== undefined && before.websocketUrl !== plan.websocketUrl) {
+    kept.push(before.websocketUrl);
+  }
   const removed = before.admins.filter((name) => !plan.admin.includes(name));
   const isRestartDue = !options.dryRun && !isNew && [...folder.changes.keys()].some((name) => name !== PLAN_FILE);
   return [
@@ -150,6 +166,8 @@ async function planOf(folder: Folder, options: InitOptions, served: Served): Pro
     throw inputError("--host is required the first time: the name or address at which devices reach the server");
   }
   const merged = { ...PLAN_DEFAULTS, targetDir: folder.path, ...withoutOtherIssuer(before, options), ...options };
+  if (merged.websocketPort === false) delete merged.websocketPort;
+  if (options.websocketPort === false || merged.websocketUrl === false) delete merged.websocketUrl;
   const generated = folder.read(`${serverName(0)}/node-cert.pem`) ?? "";
   // The certificate still has the earlier names if the plan was deleted, or rewritten by an earlier release.
   const kept = before?.earlierHosts ?? await otherNames(generated, served.hosts);

@@ -15,6 +15,7 @@ export interface ReportedSettings {
   readonly auth_timeout?: number;
   readonly tls_timeout?: number;
   readonly tls_required?: boolean;
+  readonly websocket?: { readonly port?: number; readonly no_tls?: boolean };
   readonly cluster?: { readonly name?: string; readonly tls_verify?: boolean };
   readonly remotes?: number;
   readonly jetstream?: {
@@ -74,6 +75,8 @@ export function settingDifferences(have: ReportedSettings, want: ServerConfig): 
   return [
     ...equal("tls", have.tls_required ? "required" : "optional", "required"),
     ...atLeast("tls.timeout", have.tls_timeout, want.tls.timeout),
+    ...equal("websocket.port", have.websocket?.port?.toString(), want.websocket?.listen.replace(/.*:/, "")),
+    ...equal("websocket.no_tls", have.websocket?.no_tls, undefined),
     ...atLeast("authorization.timeout", have.auth_timeout, want.authorization.timeout),
     ...atLeast("max_connections", have.max_connections, want.max_connections),
     ...atLeast("max_control_line", have.max_control_line, want.max_control_line),

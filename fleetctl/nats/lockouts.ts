@@ -42,6 +42,8 @@ export function servedBy(folder: Folder) {
     earlierHosts: plan?.earlierHosts ?? [],
     listen: plan && plan.listen.length > 1 ? plan.listen : [listen?.replace(/^\[|\]?:\d+$/g, "") ?? ""],
     port: listen?.replace(/.*:/, ""),
+    websocketPort: settingIn(config, "websocket")?.listen?.replace(/.*:/, "") ?? plan?.websocketPort?.toString(),
+    websocketUrl: plan?.websocketUrl,
     store,
     /** Whether the servers run on other machines, whose data cannot be seen from here. */
     isRemote: plan !== null && (plan.host.length > 1 || plan.targetDir !== folder.path),
@@ -110,6 +112,9 @@ function addressLoss(before: Served, after: Served): string[] {
     .find(([from, to]) => from !== to && !EVERY_ADDRESS.includes(to));
   return [
     ...before.port === after.port ? [] : [`enrolled devices connect to port ${before.port}, not ${after.port}`],
+    ...[undefined, after.websocketPort].includes(before.websocketPort)
+      ? []
+      : [`enrolled devices may depend on the WebSocket port ${before.websocketPort}`],
     ...closed === undefined ? [] : [`enrolled devices that reach ${closed[0]} may not reach ${closed[1]}`],
   ];
 }

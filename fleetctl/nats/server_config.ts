@@ -47,6 +47,7 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
   const [host = "", listen = ""] = [plan.host[index], plan.listen[index] ?? plan.listen[0]];
   const clustered = plan.host.length > 1;
   const timeout = LOGIN_TIMEOUT_MS / 1_000;
+  const tls = { cert_file: file("cert.pem"), key_file: file("key.pem"), timeout };
   const accounts = allAccounts(secrets);
   // The callout decides on every other user, even one that has the right password.
   const auth_users = Object.values(accounts).flatMap(({ users }) => namedUsers(users).map(({ user }) => user));
@@ -56,7 +57,10 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
     // A device opens a second connection for an upgrade's self-test.
     max_connections: Math.max(SERVER_CONNECTIONS_MIN, 2 * plan.fleetSize),
     max_control_line: NATS_CONTROL_LINE_BYTES,
-    tls: { cert_file: file("cert.pem"), key_file: file("key.pem"), timeout },
+    tls,
+    // Also behind a reverse proxy it has TLS, so that no login crosses a network in clear.
+    ...(plan.websocketPort !== undefined &&
+      { websocket: { listen: address(listen, plan.websocketPort), tls, handshake_timeout: `${timeout}s` } }),
     jetstream: {
       store_dir: `${plan.dataDir}/${name}`,
       max_file_store: storageBytes("file", plan.fleetSize),

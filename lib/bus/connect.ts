@@ -156,7 +156,14 @@ async function connectTo(
         const { authorities, caFile, servers, tlsRequired } = core?.options ?? options;
         const configured = [server, ...servers].find((url) => servers.includes(url) && !isWebSocketUrl(url));
         const onStep = (next: ConnectStep) => step = next;
-        return { signal: lifetime.signal, authorities, caFile, tlsRequired, onStep, configuredHost: hostOf(configured ?? server) };
+        return {
+          signal: lifetime.signal,
+          authorities,
+          caFile,
+          tlsRequired,
+          onStep,
+          configuredHost: hostOf(configured ?? server),
+        };
       },
       beforeDial: async () => {
         dialedMs = systemClock.monotonicMs();

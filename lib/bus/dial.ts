@@ -103,14 +103,17 @@ export async function dialWebSocket(server: string, context: DialContext): Promi
   const target = { hostname: hostOf(server), port: Number(url.port || 443), tlsName: "" };
   const authorities = readAuthorities(context);
   const proxy = proxyFor(server, environment);
-  const tcp = await (proxy ? connectThrough(proxy, `${url.hostname}:${target.port}`, context) : connectDirectly(target, context));
+  const tcp =
+    await (proxy ? connectThrough(proxy, `${url.hostname}:${target.port}`, context) : connectDirectly(target, context));
   onStep("tls");
   const tls = await openTls(tcp, target, authorities, signal);
   using _ = onAbort(signal, () => closeQuietly(tls));
   try {
     onStep("websocket");
     const conn = await openWebSocket(tls, url).catch((cause) => {
-      const message = `Cannot connect to NATS at ${server}: the WebSocket upgrade failed: ${explained(cause, UPGRADE_REFUSALS)}`;
+      const message = `Cannot connect to NATS at ${server}: the WebSocket upgrade failed: ${
+        explained(cause, UPGRADE_REFUSALS)
+      }`;
       throw new BusConnectError("websocket", message, { cause });
     });
     onStep("nats");

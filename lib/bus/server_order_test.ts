@@ -8,7 +8,10 @@ Deno.test("the first connection tries the route that worked last before the othe
 });
 
 Deno.test("a round of reconnects tries each server once: the last route first, and failing servers last", () => {
-  const pool = [{ src: "tls://dead", reconnects: 3 }, { src: "wss://a", reconnects: 0 }, { src: "tls://a", reconnects: 0 }];
+  const pool = [{ src: "tls://dead", reconnects: 3 }, { src: "wss://a", reconnects: 0 }, {
+    src: "tls://a",
+    reconnects: 0,
+  }];
   const order = new ServerOrder({ route: "nats" });
   const attempts = (length: number) => Array.from({ length }, () => order.next(pool)?.src);
   assertEquals(attempts(4), ["tls://a", "tls://dead", "wss://a", "tls://a"]);

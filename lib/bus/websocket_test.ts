@@ -40,10 +40,20 @@ async function received(frames: string) {
 }
 
 Deno.test("a WebSocket joins fragments of any length, answers a ping between them, and ends at a close frame", async () => {
-  const frames = ["\x02\x01a", "\x89\x01!", "\x00\x00", "\x00\x7e\0\x01b", "\x80\x7f\0\0\0\0\0\0\0\x01c", "\x88\0", "\x82\x01d"];
+  const frames = [
+    "\x02\x01a",
+    "\x89\x01!",
+    "\x00\x00",
+    "\x00\x7e\0\x01b",
+    "\x80\x7f\0\0\0\0\0\0\0\x01c",
+    "\x88\0",
+    "\x82\x01d",
+  ];
   const { sent, text } = await received(frames.join(""));
   assertEquals(text, "abc");
-  const pongs = sent.map(([opcode, length, mask = 0, , , , byte = 0]) => [opcode, length, String.fromCharCode(byte ^ mask)]);
+  const pongs = sent.map((
+    [opcode, length, mask = 0, , , , byte = 0],
+  ) => [opcode, length, String.fromCharCode(byte ^ mask)]);
   assertEquals(pongs, [[0x8a, 0x81, "!"]]);
 });
 

@@ -23,6 +23,8 @@ export function findServer(name: ServerName): string | null {
 export function testWith(server: ServerName, name: string, fn: (program: string) => Promise<void>): void {
   const program = findServer(server);
   // Squid needs system libraries, so it cannot be unpacked.
-  const absent = `${name} (skipped: no ${server} here, ${server === "squid" ? "install it with apt" : "see ./dev setup"})`;
+  const absent = `${name} (skipped: no ${server} here, ${
+    server === "squid" ? "install it with apt" : "see ./dev setup"
+  })`;
   Deno.test({ name: program === null ? absent : name, ignore: program === null, fn: () => fn(program ?? "") });
 }

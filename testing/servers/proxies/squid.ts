@@ -34,7 +34,12 @@ function configOf({ httpPorts = [], login, tunnelPorts }: SquidOptions, director
     "logformat short %>Hs %rm %ru",
     `access_log stdio:${directory}/access.log short`,
     ...["cache_log /dev/null", "pid_filename none", "netdb_filename none", "pinger_enable off", "cache deny all"],
-    ...["visible_hostname localhost", "dns_nameservers 127.0.0.1", "dns_timeout 1 second", "shutdown_lifetime 0 seconds"],
+    ...[
+      "visible_hostname localhost",
+      "dns_nameservers 127.0.0.1",
+      "dns_timeout 1 second",
+      "shutdown_lifetime 0 seconds",
+    ],
     "max_filedescriptors 1024",
     ...login === undefined ? [] : [
       `auth_param basic program /usr/lib/squid/basic_ncsa_auth ${directory}/passwords`,
@@ -43,7 +48,9 @@ function configOf({ httpPorts = [], login, tunnelPorts }: SquidOptions, director
     ],
     `acl tunnel_ports port ${tunnelPorts.join(" ")}`,
     "http_access allow CONNECT tunnel_ports",
-    ...httpPorts.length === 0 ? [] : [`acl http_ports port ${httpPorts.join(" ")}`, "http_access allow !CONNECT http_ports"],
+    ...httpPorts.length === 0
+      ? []
+      : [`acl http_ports port ${httpPorts.join(" ")}`, "http_access allow !CONNECT http_ports"],
     "http_access deny all",
   ].join("\n");
 }
@@ -68,7 +75,9 @@ export async function startSquid(options: SquidOptions): Promise<Squid> {
   const port = freePort(address);
   await write("squid.conf", `${configOf(options, directory, `${address}:${port}`)}\n`);
   // The name keeps its shared memory apart from that of other instances.
-  const child = stack.use(startChild({ command: [program, "-N", "-d1", "-n", `test${port}`, "-f", `${directory}/squid.conf`] }));
+  const child = stack.use(
+    startChild({ command: [program, "-N", "-d1", "-n", `test${port}`, "-f", `${directory}/squid.conf`] }),
+  );
   await child.printed(/Accepting HTTP Socket connections/);
   const owned = stack.move();
   const credentials = login === undefined ? "" : `${login.user}:${encodeURIComponent(login.password)}@`;

@@ -116,6 +116,23 @@ Deno.test("nats init refuses another port, address or issuer only once devices m
   await fleet.refuses(`--host one --port 4224 --data-dir ${fleet.root}/data`, "tokens from https://id.example");
 });
 
+Deno.test("enrolled devices get the WebSocket address too, and nats init then guards it", async () => {
+  await using fleet = await enrolledFleet("--host one");
+  const enroll = () => succeeds(`device enroll a --dir ${fleet.dir} --out ${fleet.root}/a --with-password`);
+  await succeeds(`${fleet.init} --websocket-port 443`);
+  assertStringIncludes(await enroll(), "--nats-server tls://one:4222 --nats-server wss://one:443 --ca-file");
+  await succeeds(`${fleet.init} --websocket-url wss://front/nats`);
+  assertStringIncludes(await enroll(), "--nats-server tls://one:4222 --nats-server wss://front/nats --ca-file");
+  assertStringIncludes(
+    (await fleetctl(`${fleet.init} --websocket-url none --dry-run`)).err,
+    "still connect to wss://front/nats",
+  );
+  await fleet.refuses("--websocket-port 8443", "the WebSocket port 443");
+  await fleet.refuses("--websocket-port none", "the WebSocket port 443");
+  await succeeds(`${fleet.init} --websocket-port none ${FLAG}`);
+  assertStringIncludes(await enroll(), "--nats-server tls://one:4222 --ca-file");
+});
+
 Deno.test("nats init refuses a certificate that enrolled devices would reject", async () => {
   await using fleet = await enrolledFleet("--host one");
   const [ours, other] = [await createTestAuthority(), await createTestAuthority()];

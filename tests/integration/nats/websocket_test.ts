@@ -42,7 +42,9 @@ async function startServer() {
 
 /** Sends messages on both sides of each length at which frames change their form. */
 async function assertEchoes({ core: { connection } }: NatsBus): Promise<void> {
-  const subscription = connection.subscribe("echo", { callback: (_error, message) => void message.respond(message.data) });
+  const subscription = connection.subscribe("echo", {
+    callback: (_error, message) => void message.respond(message.data),
+  });
   for (const sizeBytes of [0, 200, 200_000]) {
     const data = randomBytes(sizeBytes);
     assert(data.equals((await connection.request("echo", data, { timeout: 20_000 })).data));
@@ -101,7 +103,12 @@ Deno.test("the bus reconnects to new endpoints, with their CA and paths that dif
 testWith("nginx", "the bus works behind nginx, and names a wrong location", async (program) => {
   await using server = await startServer();
   const [directory, certificate] = [`${server.directory}/nginx`, await server.authority.issue()];
-  await using nginx = await startNginx({ program, directory, certificate, upstream: `https://127.0.0.1:${server.port}` });
+  await using nginx = await startNginx({
+    program,
+    directory,
+    certificate,
+    upstream: `https://127.0.0.1:${server.port}`,
+  });
   await using bus = await server.connect(`wss://${nginx.host}/nats`);
   await assertEchoes(bus);
   await server.assertFails(`wss://${nginx.host}/other`, "websocket", "HTTP 404, nothing is served at this path");
@@ -110,23 +117,36 @@ testWith("nginx", "the bus works behind nginx, and names a wrong location", asyn
   await server.assertFails(`wss://${nginx.host}/nats`, "websocket", "HTTP 502, the reverse proxy cannot reach NATS");
 });
 
-testWith("squid", "wss:// goes through Squid with a password, tls:// does not, and a refusal is named", async (program) => {
-  await using server = await startServer();
-  const login = { user: "site", password: "p@ss:w/rd 1%" };
-  await using squid = await startSquid({ program, login, tunnelPorts: [server.port], hosts: { "nats.test": "127.0.0.1" } });
-  // Only the proxy knows this name.
-  const url = `wss://nats.test:${server.port}`;
-  await withProxies({ https_proxy: squid.url }, async () => {
-    await using bus = await server.connect(url);
-    await assertEchoes(bus);
-    await using _direct = await server.connect(server.url);
-    await server.assertFails("wss://nats.test", "proxy", `nats.test:443 through the proxy 127.0.0.1:${squid.port}: HTTP 403`);
-  });
-  await withProxies({ https_proxy: `http://site:guess@127.0.0.1:${squid.port}` }, async () => {
-    const { message } = await server.assertFails(url, "proxy", "HTTP 407, it needs a valid user and password");
-    assert(!message.includes("guess"));
-  });
-});
+testWith(
+  "squid",
+  "wss:// goes through Squid with a password, tls:// does not, and a refusal is named",
+  async (program) => {
+    await using server = await startServer();
+    const login = { user: "site", password: "p@ss:w/rd 1%" };
+    await using squid = await startSquid({
+      program,
+      login,
+      tunnelPorts: [server.port],
+      hosts: { "nats.test": "127.0.0.1" },
+    });
+    // Only the proxy knows this name.
+    const url = `wss://nats.test:${server.port}`;
+    await withProxies({ https_proxy: squid.url }, async () => {
+      await using bus = await server.connect(url);
+      await assertEchoes(bus);
+      await using _direct = await server.connect(server.url);
+      await server.assertFails(
+        "wss://nats.test",
+        "proxy",
+        `nats.test:443 through the proxy 127.0.0.1:${squid.port}: HTTP 403`,
+      );
+    });
+    await withProxies({ https_proxy: `http://site:guess@127.0.0.1:${squid.port}` }, async () => {
+      const { message } = await server.assertFails(url, "proxy", "HTTP 407, it needs a valid user and password");
+      assert(!message.includes("guess"));
+    });
+  },
+);
 
 Deno.test("a proxy that is silent or of another kind is named, and no_proxy bypasses it", async () => {
   await using server = await startServer();
@@ -139,5 +159,8 @@ Deno.test("a proxy that is silent or of another kind is named, and no_proxy bypa
   await withProxies({ all_proxy: `socks5://${host}` }, async () => {
     await server.assertFails(url, "proxy", "only http:// proxies");
   });
-  await withProxies({ https_proxy: host, no_proxy: "localhost" }, async () => await (await server.connect(url)).close());
+  await withProxies(
+    { https_proxy: host, no_proxy: "localhost" },
+    async () => await (await server.connect(url)).close(),
+  );
 });
