@@ -75,7 +75,7 @@ export function askerId(key: string): string {
   return key.toLowerCase();
 }
 
-const ANSWER_PREFIX = "fleet.answer.";
+const ANSWER_PREFIX = "fleet.join.";
 
 /** Lets a connection ask for its own permissions, which spell out the answer, and do nothing else. */
 export function answerPermissions(key: string, answer: JoinAnswer): SubjectPermissions {

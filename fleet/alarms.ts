@@ -28,6 +28,7 @@ const SHAPES = {
   lost: object({ devices: missing, deployments: missing }),
   disk: object({ problem: detail, since: instant }),
   buckets: object({ unavailable: list(shortText, BUCKETS_MAX) }),
+  joins: object({ waiting: missing, returning: missing, unconfirmedTokens: integer(0) }),
   certificate: object({ server: shortText, expiresAt: instant }),
   replicas: object({
     servers: list(

@@ -102,7 +102,7 @@ function parsePhase(value: string, phases: readonly string[]): string {
   throw new InvalidArgumentError(`Expected one of ${phases.join(", ")}${suggestion(value, phases) || "."}`);
 }
 
-function parseSelector(text: string, previous: Labels): Labels {
+export function parseSelector(text: string, previous: Labels, option = "--selector"): Labels {
   const selector = new Map(Object.entries(previous));
   for (const pair of withoutEquals(text).split(",")) {
     const [, label, value = ""] = /^([^=!]+)==?(.*)$/.exec(pair) ?? [];
@@ -111,7 +111,7 @@ function parseSelector(text: string, previous: Labels): Labels {
     selector.set(label, value);
   }
   try {
-    return labels(Object.fromEntries(selector), "--selector");
+    return labels(Object.fromEntries(selector), option);
   } catch (error) {
     throw isFleetError(error, "E_DECODE") ? new InvalidArgumentError(error.message) : error;
   }

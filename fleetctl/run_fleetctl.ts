@@ -30,6 +30,7 @@ import { CommandRunner, type FleetctlWorld } from "./runner.ts";
 import { addSchedule } from "./commands/schedule.ts";
 import { addStatus } from "./commands/status.ts";
 import { addTask } from "./commands/task.ts";
+import { addToken } from "./commands/token.ts";
 import { addVersion } from "./commands/version.ts";
 import { addWait } from "./commands/wait.ts";
 import { addWatch } from "./commands/watch.ts";
@@ -50,7 +51,7 @@ const COMMANDS = {
   ],
   "Change resources:": [addApply, addLabel, addDelete],
   "Work with one kind:": [addDevice, addRelease, addDeployment, addTask, addSchedule],
-  "Set up and maintain:": [addArtifact, addNats, addExport, addImport],
+  "Set up and maintain:": [addArtifact, addNats, addToken, addExport, addImport],
   "Other commands:": [addDemo, addExplain, addCompletion, addVersion],
 };
 

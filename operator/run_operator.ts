@@ -11,6 +11,7 @@ import { openStore } from "../fleet/access/open_store.ts";
 import type { ResourceStore } from "../fleet/resource_store.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
+import { busError } from "../lib/bus/bus_error.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
@@ -20,11 +21,13 @@ import { type AlarmContext, ignoreOutage, keepAlarm } from "./control_plane/alar
 import { certificateCheck, diskCheck, lossCheck, replicaCheck } from "./control_plane/checks.ts";
 import { type Role, takeRole, untilHeld, waitOutHold } from "./control_plane/role.ts";
 import { SettingsClaim } from "./control_plane/shared_settings.ts";
+import { Joins } from "./devices/joins.ts";
 import { listen } from "./metrics/listener.ts";
 import { Monitor } from "./metrics/monitor.ts";
 import { Operator } from "./operator.ts";
 import { BrokerTime } from "./runtime/connection_keeper.ts";
 import { observing } from "./runtime/observe.ts";
+import { bindOnce } from "./runtime/recent_reads.ts";
 import { PACING } from "./runtime/work_queue.ts";
 
 /** How often an operator checks which store is active, in ms. It bounds how long operators on two stores overlap. */
@@ -115,7 +118,9 @@ async function startDuties(
     return [
       waitOutHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), signal),
       keepAlarm(alarms, "hold", () => ({ hold }), signal),
-      ...hold === "restored" ? [serve(bus, bus, observer, signal)] : [],
+      ...hold === "restored"
+        ? [serve(bus, bus, observer, signal), followJoins(joinsOn(bus, bus, undefined, log), alarms, signal)]
+        : [],
     ];
   }
   const admin = untilHeld(bus, onHold);
@@ -162,6 +167,7 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   const time = new BrokerTime(bus);
   const store = await untilDone("open the resource store", () => openOperatorStore(bus, time, options), log, signal);
   using _store = { [Symbol.dispose]: () => store.close?.() };
+  const joins = observe === undefined ? joinsOn(bus, admin, store, log) : undefined;
   const operator = new Operator({
     ...(observe === undefined ? { bus, store, admin } : observing({ bus, store }, observe, fleetSize)),
     buckets,
@@ -183,8 +189,23 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   await Promise.all([
     operator.run(signal),
     observe === undefined && keepAlarm(alarmsOn(bus, options), "lost", lossCheck(store, () => operator.state), signal),
+    joins && followJoins(joins, alarmsOn(bus, options), signal),
   ]);
   log.info("operator stopped");
+}
+
+function joinsOn(bus: Bus, admin: BusAdmin, store: ResourceStore | undefined, log: Logger): Joins {
+  const bind = bindOnce(bus);
+  // The server logs each request that it denies.
+  const bucket = () =>
+    admin.unavailable?.has(BUCKETS.logins)
+      ? Promise.reject(busError("E_BUS_NO_BUCKET", `Cannot use ${BUCKETS.logins}`))
+      : bind(BUCKETS.logins);
+  return new Joins({ bucket, store, clock: systemClock, log });
+}
+
+async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSignal): Promise<void> {
+  await Promise.all([joins.run(signal), keepAlarm(alarms, "joins", () => joins.alarm(), signal)]);
 }
 
 /** For `fleetctl version`. A mere restart writes nothing, so the entry's time is that of the upgrade. */

@@ -9,6 +9,7 @@ import type { ControlPlane, Missing } from "../alarms.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { age, counted, joined, partialList } from "../display/format.ts";
 import { type Finding, instantOf } from "./finding.ts";
+import { joinFindings } from "./join_findings.ts";
 
 /** Time left from which expiring credentials are urgent, in ms: a weekend. Afterwards the device needs a visit. */
 export const CREDENTIALS_EXPIRY_URGENT_MS = 2 * 24 * 3_600_000;
@@ -32,6 +33,7 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
     ...causes,
     ...lostStore(loss),
     ...servers,
+    ...joinFindings(plane),
     ...others.filter(({ code }) => !isExplained || !SYMPTOMS.has(code)),
   ];
 }

@@ -9,6 +9,7 @@ import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { type Target, targetOf } from "../arguments.ts";
+import { addApprove } from "./device_approve.ts";
 import { addEnroll } from "./device_enroll.ts";
 import { addDeviceHolds } from "./device_hold.ts";
 import { notFound } from "./listing.ts";
@@ -22,11 +23,13 @@ When two machines report under one id, for example after an SD card was cloned, 
 SharedId and gets no upgrades. Switch off the duplicate or give it a new id, then run this command.`;
 
 export function addDevice(root: Command, runner: CommandRunner): void {
-  const device = root.command("device").description("enroll, hold, retire, replace or confirm devices").addHelpText(
-    "after",
-    HELP,
-  );
+  const device = root.command("device").description("enroll, approve, hold, retire, replace or confirm devices")
+    .addHelpText(
+      "after",
+      HELP,
+    );
   addEnroll(device, runner);
+  addApprove(device, runner);
   addDeviceHolds(device, runner);
   device.command("confirm").description("confirm that only one machine uses a device id now")
     .argument("<names...>", "device names")

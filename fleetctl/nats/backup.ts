@@ -13,8 +13,10 @@ import { FleetError } from "../../contracts/errors.ts";
 import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
+import { distrustTokens } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
+import { NatsBus } from "../../lib/bus/nats_bus.ts";
 import { isFollowed } from "../../lib/bus/republish.ts";
 import { readRestoreHold, setRestoreHold } from "../../lib/bus/restore_hold.ts";
 import {
@@ -64,7 +66,8 @@ export async function backUp(core: BusCore, folder: Folder, onBucket: OnBucket):
   const createdAt = new Date().toISOString();
   const buckets: Decoded<typeof savedBucket>[] = [];
   // Resources first: whatever one of them refers to, such as a run's plan, is then in the backup too.
-  for (const name of new Set([BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
+  // Only keys come before them, so that a device that has its key in the backup has its groups there too.
+  for (const name of new Set([BUCKETS.logins, BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
     const found = await streamFacts(core, streamName(name));
     if (found?.config.storage !== "file") {
       if (found !== null) buckets.push({ name, ...found });
@@ -136,6 +139,9 @@ export async function restore(
       await writeArchive(core, config.name, { config, state }, archive());
       await onBucket(bucket, entries(state.messages));
     }
+  }
+  if (buckets.some(({ name }) => name === BUCKETS.logins)) {
+    await distrustTokens(await new NatsBus(core).bucket(BUCKETS.logins), Date.now());
   }
   await setRestoreHold(core, "restored", replicas);
   return createdAt;

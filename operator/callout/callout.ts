@@ -1,29 +1,38 @@
 /**
  * `fleet-operator auth-callout`: the server asks it about each device's login, and it answers with that device's
- * permissions or a refusal. Callouts share no state, so any number can run side by side.
+ * permissions or a refusal. Callouts share nothing but the registry, so any number can run side by side.
+ *
+ * A device logs in with an issuer's token or with its own key. Neither kind waits for what only the other needs.
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
 import { errorText } from "../../contracts/errors.ts";
-import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
-import { connectBusWithin } from "../../lib/bus/connect.ts";
+import { pause } from "../../lib/async.ts";
+import { busError } from "../../lib/bus/bus_error.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
-import { natsAuth } from "../../lib/bus/nats_settings.ts";
 import type { IncomingRequest } from "../../lib/bus/port.ts";
+import { readRestoreHold } from "../../lib/bus/restore_hold.ts";
 import { serveRequests } from "../../lib/bus/serve_requests.ts";
 import { systemClock as clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { counter, gauge } from "../metrics/exposition.ts";
 import { listen, type Monitored } from "../metrics/listener.ts";
 import type { CalloutConfig } from "./config.ts";
+import { connectCallout } from "./connection.ts";
 import { fetchKeySet, IssuerKeys, saveKeys } from "./issuer_keys.ts";
-import { LOGIN_SUBJECT, type LoginRequest, openRequest, sealAnswer, SERVER_KEY_HEADER } from "./login_protocol.ts";
+import { KeyLogins } from "./key_logins.ts";
+import {
+  type Answer,
+  LOGIN_SUBJECT,
+  type LoginRequest,
+  openRequest,
+  sealAnswer,
+  SERVER_KEY_HEADER,
+} from "./login_protocol.ts";
 import { LoginQueue, type Waiting } from "./login_queue.ts";
-import { verifyToken } from "./verify_token.ts";
-
-/** Longest pause between a callout's connection attempts, in ms: no device can log in before it is back. */
-const CALLOUT_RECONNECT_MAX_MS = 250;
+import { Registry } from "./registry.ts";
+import { type Verdict, verifyToken } from "./verify_token.ts";
 
 interface Login extends Waiting {
   readonly message: IncomingRequest;
@@ -33,21 +42,32 @@ interface Login extends Waiting {
 
 /** An overloaded callout has no time to log each dropped request. */
 const DROPS_LOG_GAP_MS = 10_000;
+/** Longest wait for the revocations at the start, in ms. After it, tokens are admitted without them. */
+const REGISTRY_WAIT_MS = 2_000;
+
+const NO_REGISTRY: Verdict = { admitted: false, reason: "NoRegistry" };
 
 export class Callout implements Monitored {
   /** Requests by their result. */
   readonly counts = { admitted: 0, refused: 0, dropped: 0, malformed: 0 };
+  /** The answers to devices that join or ask, by state. */
+  readonly answers = { admitted: 0, waiting: 0, refused: 0 };
   readonly #config: CalloutConfig;
   readonly #log: Logger;
-  readonly #issuerKeys: IssuerKeys;
+  readonly #issuerKeys: IssuerKeys | undefined;
   readonly #queue: LoginQueue<Login>;
+  /** Logins that wait for the bucket, where they hold up no others. */
+  readonly #slowQueue: LoginQueue<Login & { readonly request: LoginRequest }>;
+  readonly #registryTried = Promise.withResolvers<void>();
+  #registry: Registry | undefined;
+  #keyLogins: KeyLogins | undefined;
   #subscribed: NatsBus | null = null;
   #dropsLoggedMs = -Infinity;
 
   constructor(config: CalloutConfig, log: Logger) {
     const { bounds, savedKeySet: initial, tokens } = this.#config = config;
     this.#log = log;
-    this.#issuerKeys = new IssuerKeys({
+    this.#issuerKeys = tokens && new IssuerKeys({
       fetch: (signal) => fetchKeySet(tokens, signal),
       save: (keys) => saveKeys(tokens, keys),
       initial,
@@ -55,24 +75,26 @@ export class Callout implements Monitored {
       clock,
       log,
     });
-    this.#queue = new LoginQueue({
-      handle: (login) => this.#answer(login),
-      onDrop: () => this.#onDrop(),
-      ageMaxMs: bounds.requestAgeMaxMs,
-      clock,
-    });
+    const queueing = { onDrop: () => this.#onDrop(), ageMaxMs: bounds.requestAgeMaxMs, clock };
+    this.#queue = new LoginQueue({ ...queueing, handle: (login) => this.#route(login) });
+    this.#slowQueue = new LoginQueue({ ...queueing, handle: (login) => this.#answerKey(login, login.request) });
   }
 
-  /** Why it is not answering logins, or null if it is. */
+  /** Why it is not answering all logins, or null if it is. */
   notReady(): string | null {
-    if (this.#issuerKeys.current === null) return "waiting for the issuer's keys";
-    return this.#subscribed?.connected ? null : "waiting for NATS";
+    if (this.#issuerKeys?.current === null) return "waiting for the issuer's keys";
+    if (!this.#subscribed?.connected) return "waiting for NATS";
+    return this.#issuerKeys !== undefined || this.#registry?.isCurrent ? null : "waiting for the registry";
   }
 
   scrape(): string {
-    const logins = Object.entries(this.counts).map(([result, count]) => [{ result }, count] as const);
+    const byResult = (counts: Record<string, number>) =>
+      Object.entries(counts).map(([result, count]) => [{ result }, count] as const);
+    const isCurrent = this.#config.registry === null ? undefined : this.#registry?.isCurrent === true;
     return gauge("callout_ready", "Whether the auth callout is answering logins.", this.notReady() === null) +
-      counter("callout_logins_total", "Login requests by result.", logins);
+      gauge("callout_registry_current", "Whether the auth callout knows the latest keys and revocations.", isCurrent) +
+      counter("callout_logins_total", "Login requests by result.", byResult(this.counts)) +
+      counter("callout_joins_total", "Requests to join, or for approval, by result.", byResult(this.answers));
   }
 
   /** Runs until the signal aborts and the waiting requests are answered. @throws {FleetError} `E_BUS_CLOSED`, `E_LISTEN` */
@@ -80,80 +102,124 @@ export class Callout implements Monitored {
     const { metrics } = this.#config;
     await using _listener = metrics && listen(metrics, this, this.#log);
     const ending = new AbortController();
-    const firstFetch = this.#issuerKeys.refresh();
-    const fetching = this.#issuerKeys.run(AbortSignal.any([signal, ending.signal]));
+    const running = AbortSignal.any([signal, ending.signal]);
+    const served = new AbortController();
+    const firstFetch = this.#issuerKeys?.refresh();
+    const fetching = this.#issuerKeys?.run(running);
+    const following = this.#followRegistry(served.signal).catch((error) => ending.abort(error));
     try {
-      // Without keys it would refuse logins that another callout can admit.
-      if (this.#issuerKeys.current === null) await firstFetch;
-      while (this.#issuerKeys.current === null && !signal.aborted) await this.#issuerKeys.refresh();
-      await this.#serve(await this.#connect(signal), signal);
+      await this.#serve(firstFetch, running);
+      if (!signal.aborted) ending.signal.throwIfAborted();
     } catch (error) {
       if (!signal.aborted || error !== signal.reason) throw error;
     } finally {
       ending.abort();
-      await fetching;
+      served.abort();
+      await Promise.all([fetching, following]);
     }
     this.#log.info("auth callout stopped", this.counts);
   }
 
-  async #connect(signal: AbortSignal): Promise<NatsBus> {
-    const { nats } = this.#config;
-    const log = this.#log;
-    const bus = await connectBusWithin({
-      servers: nats.servers,
-      name: "fleet-operator auth-callout",
-      auth: natsAuth(nats),
-      tls: defined({ caFile: nats.caFile }),
-      bounds: { reconnectMaxMs: CALLOUT_RECONNECT_MAX_MS },
-    }, {
-      windowMs: Number.MAX_SAFE_INTEGER,
-      signal,
-      onAttempt: ({ error }) => log.state(error.message, "cannot connect to NATS yet", { error }, "warn"),
-    });
-    warnOfClearLogin(bus, log);
-    bus.onStatus((status) => {
-      if (status.kind === "connected") log.state("nats", "NATS is connected");
-      if (status.kind === "disconnected") log.state("nats", "disconnected from NATS", {}, "warn");
-      // Keyed by the text, because the errors of a cluster's servers alternate.
-      if ("message" in status) log.state(status.message, "NATS reported an error", { error: status.message }, "warn");
-    });
-    return bus;
+  /** @throws {FleetError} `E_BUS_CLOSED` if the connection ends for good */
+  async #followRegistry(signal: AbortSignal): Promise<void> {
+    const { registry: settings } = this.#config;
+    if (settings === null) return this.#registryTried.resolve();
+    const bus = await connectCallout(settings.nats, this.#log, signal);
+    const closed = new AbortController();
+    bus.onStatus(({ kind }) => kind === "closed" && closed.abort());
+    const source = { bucket: () => bus.bucket(BUCKETS.logins), restoreHold: () => readRestoreHold(bus.core) };
+    const registry = this.#registry = new Registry(source, clock, this.#log);
+    this.#keyLogins = new KeyLogins(registry, settings.receipts, clock, this.#log);
+    void registry.tried.then(this.#registryTried.resolve);
+    await registry.run(AbortSignal.any([signal, closed.signal]));
+    await bus.close();
+    if (!signal.aborted) throw busError("E_BUS_CLOSED", "Cannot read the registry: the connection is closed");
   }
 
-  async #serve(bus: NatsBus, signal: AbortSignal): Promise<void> {
-    try {
-      await serveRequests(bus, {
+  async #serve(firstFetch: Promise<void> | undefined, signal: AbortSignal): Promise<void> {
+    const bus = await connectCallout(this.#config.nats, this.#log, signal);
+    const subscribe = (queue: string, onSubscribed: () => void, until: AbortSignal) =>
+      serveRequests(bus, {
         subject: LOGIN_SUBJECT,
-        queue: "auth-callout",
+        queue,
         onRequest: (message) =>
           this.#queue.add({ message, sizeBytes: message.data.length, arrivedMs: clock.monotonicMs(), isRetry: false }),
-        onSubscribed: () => {
-          this.#subscribed = bus;
-          this.#log.info("auth callout started", { issuer: this.#config.tokens.issuer });
-        },
+        onSubscribed,
+      }, until);
+    try {
+      await pause(clock, REGISTRY_WAIT_MS, abortedBy(this.#registryTried.promise, signal));
+      if (this.#issuerKeys?.current === null) {
+        // It must not take tokens from a callout that can admit them. In a group of its own it gets copies.
+        const keysKnown = abortedBy(this.#untilIssuerKeys(firstFetch, signal), signal);
+        await subscribe(
+          "auth-callout-keys",
+          () => this.#log.info("admitting only keys until the issuer answers"),
+          keysKnown,
+        );
+      }
+      if (signal.aborted) return;
+      await subscribe("auth-callout", () => {
+        this.#subscribed = bus;
+        this.#log.info("auth callout started", { issuer: this.#config.tokens?.issuer });
       }, signal);
     } finally {
       await this.#queue.idle();
+      await this.#slowQueue.idle();
       await bus.close();
     }
   }
 
-  async #answer(login: Login): Promise<void> {
-    const { keys, tokens } = this.#config;
+  async #untilIssuerKeys(firstFetch: Promise<void> | undefined, signal: AbortSignal): Promise<void> {
+    await firstFetch;
+    while (this.#issuerKeys?.current === null && !signal.aborted) await this.#issuerKeys.refresh();
+  }
+
+  async #route(login: Login): Promise<void> {
     const request = this.#open(login.message);
-    const keySet = this.#issuerKeys.current;
-    if (request === null || keySet === null) return;
-    const verdict = await verifyToken(request.token, keySet.find, tokens, clock.nowMs());
-    if (verdict.admitted) {
+    if (request === null) return;
+    if (request.key === "") return await this.#answerToken(login, request);
+    if (this.#keyLogins?.isCached(request) === false) return this.#slowQueue.add({ ...login, request });
+    await this.#answerKey(login, request);
+  }
+
+  async #answerToken(login: Login, request: LoginRequest): Promise<void> {
+    const { tokens } = this.#config;
+    const issuerKeys = this.#issuerKeys;
+    if (tokens === undefined || issuerKeys === undefined) {
+      return this.#respond(login, request, { admitted: false, reason: request.token ? "WrongIssuer" : "NoToken" });
+    }
+    if (issuerKeys.current === null) return;
+    const verdict = await verifyToken(request.token, issuerKeys.current.find, tokens, clock.nowMs());
+    if (verdict.admitted && this.#registry?.isRevoked(verdict.deviceId)) {
+      this.#respond(login, request, { admitted: false, reason: "Revoked", subject: verdict.deviceId });
+    } else if (!verdict.admitted && verdict.reason === "UnknownKey" && !login.isRetry) {
+      this.#queue.addAfter(issuerKeys.refresh(), { ...login, isRetry: true });
+    } else {
+      this.#respond(login, request, verdict);
+    }
+  }
+
+  async #answerKey(login: Login, request: LoginRequest): Promise<void> {
+    const verdict = await this.#keyLogins?.decide(request).catch((error) => {
+      this.#log.state("registry", "cannot use the registry", { error: errorText(error) }, "warn");
+    });
+    this.#respond(login, request, verdict ?? NO_REGISTRY);
+  }
+
+  #respond({ message }: Login, request: LoginRequest, verdict: Verdict | Answer): void {
+    const { client } = request;
+    if ("answer" in verdict) {
+      const { answer, key } = verdict;
+      this.answers[answer.state]++;
+      if (answer.state === "refused") this.#log.warn("join refused", { reason: answer.reason, subject: key, client });
+    } else if (verdict.admitted) {
       this.counts.admitted++;
-      this.#log.debug("login admitted", { deviceId: verdict.deviceId, client: request.client });
-    } else if (verdict.reason === "UnknownKey" && !login.isRetry) {
-      return this.#queue.addAfter(this.#issuerKeys.refresh(), { ...login, isRetry: true });
+      this.#log.debug("login admitted", { deviceId: verdict.deviceId, client });
     } else {
       this.counts.refused++;
-      this.#log.warn("login refused", { reason: verdict.reason, subject: verdict.subject, client: request.client });
+      this.#log.warn("login refused", { reason: verdict.reason, subject: verdict.subject, client });
     }
-    login.message.respond(sealAnswer(keys, request, verdict, clock.nowMs(), Math.random()));
+    message.respond(sealAnswer(this.#config.keys, request, verdict, clock.nowMs(), Math.random()));
   }
 
   #open(message: IncomingRequest): LoginRequest | null {
@@ -172,4 +238,11 @@ export class Callout implements Monitored {
     this.#dropsLoggedMs = clock.monotonicMs();
     this.#log.warn("dropping logins that cannot be answered in time", { total: this.counts.dropped });
   }
+}
+
+/** Aborts once the work is done, or with the signal. */
+function abortedBy(work: Promise<void>, signal: AbortSignal): AbortSignal {
+  const done = new AbortController();
+  void work.then(() => done.abort());
+  return AbortSignal.any([signal, done.signal]);
 }

@@ -3,18 +3,21 @@
  *
  * @module
  */
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { type Decoded, object, oneOf, optional } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { absolutePath } from "../../contracts/formats.ts";
-import { tokenSettings } from "../../fleet/callout_settings.ts";
+import { REGISTRY_SETTINGS_FILE, registrySettings, tokenSettings } from "../../fleet/callout_settings.ts";
 import { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
-import { natsSecretFiles, natsSettings } from "../../lib/bus/nats_settings.ts";
+import { natsSecretFiles, type NatsSettings, natsSettings } from "../../lib/bus/nats_settings.ts";
 import { boundsDecoder } from "../../lib/config/bounds.ts";
 import { ConfigError, readConfig, readSecretFile, requireSecrets } from "../../lib/config/read_config.ts";
 import { LOG_LEVELS } from "../../lib/log.ts";
 import { listenerSettings } from "../metrics/listener.ts";
 import { type KeySet, readSavedKeys } from "./issuer_keys.ts";
 import type { CalloutKeys } from "./login_protocol.ts";
+import { Receipts } from "./receipts.ts";
 
 /** Age at which the callout drops a waiting request, in ms: its answer would reach the server too late. */
 const CALLOUT_REQUEST_AGE_MAX_MS = 7_500;
@@ -36,7 +39,8 @@ export const calloutSettings = object({
   signingKeyFile: absolutePath,
   /** Seed of the curve key that the server knows as `auth_callout.xkey`. */
   encryptionKeyFile: absolutePath,
-  tokens: tokenSettings,
+  /** Default: no issuer. */
+  tokens: optional(tokenSettings),
   /** Where to serve `/healthz`, `/readyz` and `/metrics`. Default nowhere. */
   metrics: optional(listenerSettings),
   logLevel: optional(oneOf(LOG_LEVELS)),
@@ -50,6 +54,8 @@ export interface CalloutConfig extends CalloutSettings {
   readonly keys: CalloutKeys;
   /** The content of `tokens.jwksFile`. */
   readonly savedKeySet: KeySet | null;
+  /** Null if no device may log in by key. */
+  readonly registry: { readonly nats: NatsSettings; readonly receipts: Receipts } | null;
 }
 
 /** @throws {ConfigError} listing every problem */
@@ -61,15 +67,30 @@ export async function loadCalloutConfig(path: string): Promise<CalloutConfig> {
     { field: "signingKeyFile", path: signingKeyFile, check: (seed) => new SigningKey(seed) },
     { field: "encryptionKeyFile", path: encryptionKeyFile, check: (seed) => new EncryptionKey(seed) },
   ]);
+  const registry = await loadRegistry(join(dirname(path), REGISTRY_SETTINGS_FILE));
+  if (tokens === undefined && registry === null) {
+    throw new ConfigError(path, [`tokens: is missing, and there is no ${REGISTRY_SETTINGS_FILE} beside this file`]);
+  }
   return {
     ...settings,
+    registry,
     bounds: { ...CALLOUT_BOUNDS, ...settings.bounds },
     keys: {
       signing: new SigningKey(await readSecretFile(signingKeyFile)),
       encryption: new EncryptionKey(await readSecretFile(encryptionKeyFile)),
     },
-    savedKeySet: await readSavedKeys(tokens).catch((error) => {
+    savedKeySet: tokens === undefined ? null : await readSavedKeys(tokens).catch((error) => {
       throw new ConfigError(path, [`tokens.jwksFile: ${errorText(error)}`]);
     }),
   };
+}
+
+async function loadRegistry(path: string): Promise<CalloutConfig["registry"]> {
+  if (!existsSync(path)) return null;
+  const { nats, receiptKeyFile } = await readConfig(path, registrySettings);
+  await requireSecrets(path, [
+    ...natsSecretFiles(nats),
+    { field: "receiptKeyFile", path: receiptKeyFile, check: (secret) => new Receipts(secret) },
+  ]);
+  return { nats, receipts: new Receipts(await readSecretFile(receiptKeyFile)) };
 }

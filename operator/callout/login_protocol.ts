@@ -6,9 +6,10 @@
 import { Buffer } from "node:buffer";
 import { decodeBytes, object, oneOf, optional, text } from "../../contracts/codec.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { answerPermissions, type JoinAnswer } from "../../contracts/joining.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
-import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
+import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
 import type { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import type { Admission, Verdict } from "./verify_token.ts";
 
@@ -30,8 +31,19 @@ export interface LoginRequest {
   /** The server makes one up for each login, so that an answer cannot be replayed. */
   readonly userKey: string;
   readonly token: string;
+  /** Empty unless the client logs in by key. The server has not checked the signature. */
+  readonly key: string;
+  readonly signature: string;
+  /** The server's challenge to this connection. */
+  readonly nonce: string;
   /** For the log only: the client chooses its own name. */
   readonly client: { readonly address: string; readonly name: string };
+}
+
+/** For a device that came with a question. */
+export interface Answer {
+  readonly key: string;
+  readonly answer: JoinAnswer;
 }
 
 const anyText = optional(text({ what: "text", minChars: 0, maxChars: CALLOUT_REQUEST_MAX_BYTES }));
@@ -43,8 +55,8 @@ const requestClaims = object({
     type: oneOf(["authorization_request"]),
     server_id: object({ id: nkey }),
     user_nkey: nkey,
-    client_info: object({ host: anyText, name: anyText }),
-    connect_opts: object({ auth_token: anyText }),
+    client_info: object({ host: anyText, name: anyText, nonce: anyText }),
+    connect_opts: object({ auth_token: anyText, nkey: anyText, sig: anyText }),
   }),
 });
 
@@ -65,13 +77,16 @@ export function openRequest({ encryption, signing }: CalloutKeys, sealed: Uint8A
   if (sub !== signing.publicKey) {
     throw new Error(`it asks for another signing key: auth_callout.issuer must be ${signing.publicKey}`);
   }
-  const { host = "", name = "" } = nats.client_info;
+  const { host = "", name = "", nonce = "" } = nats.client_info;
   return {
     serverId: nats.server_id.id,
     serverKey,
     userKey: nats.user_nkey,
     token: nats.connect_opts.auth_token ?? "",
-    client: { address: host, name: bounded(name, SHORT_TEXT_MAX_CHARS) },
+    key: nats.connect_opts.nkey ?? "",
+    signature: nats.connect_opts.sig ?? "",
+    nonce,
+    client: { address: bounded(host, SHORT_TEXT_MAX_CHARS), name: bounded(name, SHORT_TEXT_MAX_CHARS) },
   };
 }
 
@@ -89,16 +104,31 @@ function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: num
   };
 }
 
+/** How long a device may stay to read an answer, in s. It allows for a server whose clock is ahead. */
+const ANSWER_STAY_S = 30;
+
+function answerClaims({ answer, key }: Answer, nowS: number): object {
+  const { publish, subscribe } = answerPermissions(key, answer);
+  return {
+    aud: JOINING_ACCOUNT,
+    name: key,
+    exp: nowS + ANSWER_STAY_S,
+    nats: { type: "user", version: 2, pub: publish, sub: subscribe, subs: -1, data: -1, payload: -1 },
+  };
+}
+
 /** @param random In [0, 1) */
 export function sealAnswer(
   { encryption, signing }: CalloutKeys,
   { serverId, serverKey, userKey }: LoginRequest,
-  verdict: Verdict,
+  verdict: Verdict | Answer,
   nowMs: number,
   random: number,
 ): Uint8Array {
   const common = { sub: userKey, iat: Math.floor(nowMs / 1_000) };
-  const result = verdict.admitted
+  const result = "answer" in verdict
+    ? { jwt: signing.issue({ ...common, ...answerClaims(verdict, common.iat) }) }
+    : verdict.admitted
     ? { jwt: signing.issue({ ...common, ...userClaims(verdict, common.iat, random) }) }
     : { error: verdict.reason };
   const nats = { type: "authorization_response", version: 2, ...result };

@@ -27,7 +27,17 @@ export const REFUSAL_REASONS = [
   "InvalidDeviceId",
 ] as const;
 
-export type RefusalReason = (typeof REFUSAL_REASONS)[number];
+/** Those of the registry. `docs/guides/joining.md` says what to do about each. */
+export const KEY_REFUSAL_REASONS = [
+  "NoSignature",
+  "UnknownJoinToken",
+  "UnknownDevice",
+  "NotApproved",
+  "Revoked",
+  "NoRegistry",
+] as const;
+
+export type RefusalReason = (typeof REFUSAL_REASONS | typeof KEY_REFUSAL_REASONS)[number];
 
 export interface Admission {
   readonly admitted: true;
@@ -38,7 +48,7 @@ export interface Admission {
 interface Refusal {
   readonly admitted: false;
   readonly reason: RefusalReason;
-  /** The token's `sub`, if its signature is valid. */
+  /** The token's `sub`, if its signature is valid, or the device's public key. */
   readonly subject?: string | undefined;
 }
 

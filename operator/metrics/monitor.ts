@@ -71,7 +71,7 @@ export class Monitor implements Monitored {
   }
 
   #controlPlaneGauges(): string[] {
-    const { alarms: { disk, hold, lost, replicas, standby }, certificateExpiresAtMs: atMs } = this;
+    const { alarms: { disk, hold, joins, lost, replicas, standby }, certificateExpiresAtMs: atMs } = this;
     const servers = (isOffline: boolean) =>
       replicas?.servers.filter((each) => each.isOffline === isOffline).length ?? 0;
     return [
@@ -80,6 +80,10 @@ export class Monitor implements Monitored {
       gauge("lost_resources", "Resources that the store lacks, although nobody deleted them.", [
         [{ kind: "device" }, lost?.devices.count ?? 0],
         [{ kind: "deployment" }, lost?.deployments.count ?? 0],
+      ]),
+      gauge("waiting_devices", "Devices that wait for approval.", [
+        [{ state: "new" }, joins?.waiting.count ?? 0],
+        [{ state: "returning" }, joins?.returning.count ?? 0],
       ]),
       gauge("nats_disk_full", "Whether the NATS server fails to write to its disk.", disk !== undefined),
       gauge(

@@ -1,4 +1,4 @@
-import { assertEquals, assertObjectMatch, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertObjectMatch, assertStringIncludes, fail } from "@std/assert";
 import { createPublicKey, X509Certificate } from "node:crypto";
 import { readServiceKey } from "../../../lib/identity/token_request.ts";
 import { loadCalloutConfig } from "../../../operator/callout/config.ts";
@@ -12,7 +12,7 @@ const ZITADEL = "--zitadel-url https://id.example --zitadel-project 1";
 Deno.test("nats init configures the callout for any issuer, and refuses to lock its devices out", async () => {
   await using temp = await tempFolder();
   const init = `nats init --dir ${temp.dir} --host a`;
-  const tokens = async () => (await loadCalloutConfig(`${temp.dir}/callout/callout.json`)).tokens;
+  const tokens = async () => (await loadCalloutConfig(`${temp.dir}/callout/callout.json`)).tokens ?? fail("no issuer");
   await fails(`${init} --oidc-issuer ${ISSUER}`, 2, "--oidc-audience: is required");
   await fails(`${init} ${OIDC} --oidc-claim roles`, 2, "--oidc-claim: must be NAME=VALUE");
   await fails(`${init} ${OIDC} --oidc-claim aud=fleet`, 2, "only an administrator can grant");

@@ -5,34 +5,14 @@ import { devicePermissions, type SubjectPermissions, USER_INFO_SUBJECT } from ".
 import { zitadelRolesClaim } from "../../../lib/identity/identity_settings.ts";
 import { EncryptionKey, newCalloutSeed, SigningKey } from "../../../lib/bus/callout_keys.ts";
 import { ConfigError } from "../../../lib/config/read_config.ts";
-import { createLogger } from "../../../lib/log.ts";
-import { Callout } from "../../../operator/callout/callout.ts";
-import { type CalloutConfig, loadCalloutConfig } from "../../../operator/callout/config.ts";
+import { loadCalloutConfig } from "../../../operator/callout/config.ts";
 import { REFUSAL_REASONS, type RefusalReason } from "../../../operator/callout/verify_token.ts";
+import { readyCallout, runCallout } from "../../../testing/servers/identity/running_callout.ts";
 import { type SecuredPlane, startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import type { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 const unavailable = () => new Response(null, { status: 503 });
-
-/** Runs a callout in this process. */
-async function runCallout(plane: SecuredPlane, changes: Partial<CalloutConfig> = {}) {
-  const config = await loadCalloutConfig(plane.calloutConfig);
-  const lines: string[] = [];
-  const log = createLogger({ level: "debug", sink: (line) => lines.push(line) });
-  const callout = new Callout({ ...config, bounds: { ...config.bounds, keysGapMs: 20 }, ...changes }, log);
-  const ending = new AbortController();
-  const running = callout.run(ending.signal);
-  const stop = () => (ending.abort(), running);
-  const logged = (text: string) => waitUntil(text, () => lines.find((line) => line.includes(text)), 60_000);
-  return { counts: callout.counts, lines, logged, stop, [Symbol.asyncDispose]: stop };
-}
-
-async function readyCallout(plane: SecuredPlane, changes: Partial<CalloutConfig> = {}) {
-  const callout = await runCallout(plane, changes);
-  await callout.logged("auth callout started");
-  return callout;
-}
 
 function logIn(plane: SecuredPlane, token = plane.issuer.token("a"), connectTimeoutMs = 15_000) {
   return plane.open({ deviceId: "a", auth: { kind: "token", token: { value: token } }, bounds: { connectTimeoutMs } });

@@ -1,0 +1,67 @@
+/**
+ * Lets in a device that waits for approval.
+ *
+ * @module
+ */
+import { FleetError } from "../../contracts/errors.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import type { ResourceStore } from "../resource_store.ts";
+import { type KeyRecord, KEYS, needsApproval, REVOCATIONS, type Stored, type TokenRecord, TOKENS } from "./records.ts";
+
+type Placement = Pick<TokenRecord, "groups" | "labels">;
+
+/** Creates the Device, or completes one that an operator made from a report. One that a person has configured stays. */
+async function provideDevice(store: ResourceStore, name: string, { groups, labels }: Placement): Promise<void> {
+  while (!(await store.create("Device", { name, labels, spec: { groups } })).ok) {
+    const device = await store.get("Device", name);
+    if (device === null) continue;
+    const { metadata, spec } = device;
+    if (metadata.generation > 1 || spec.groups.length > 0) return;
+    const input = { name, labels: { ...labels, ...metadata.labels }, spec: { ...spec, groups } };
+    if ((await store.replace("Device", input, metadata.resourceVersion)).ok) return;
+  }
+}
+
+export interface Approval extends Partial<Placement> {
+  /** Replaces the id that the server chose. */
+  readonly as?: string;
+}
+
+/**
+ * Writes the Device before the key, so that the device never connects without its groups, even with no operator at work.
+ *
+ * @param admittedIds The ids of the devices whose keys may log in
+ * @returns the device's id
+ * @throws {FleetError} `E_STATE` if the device cannot be approved like this
+ */
+export async function approve(
+  { bucket, store }: { readonly bucket: KvBucket; readonly store: ResourceStore },
+  { name: key, record }: Stored<KeyRecord>,
+  approval: Approval,
+  admittedIds: ReadonlySet<string>,
+): Promise<string> {
+  const refusal = (why: string) => new FleetError(`Cannot approve ${record.deviceId}: ${why}`, { code: "E_STATE" });
+  const deviceId = approval.as ?? record.deviceId;
+  const isRenamed = deviceId !== record.deviceId;
+  if (isRenamed && record.state === "returning") throw refusal("it has joined before, and keeps its id");
+  if (admittedIds.has(deviceId)) throw refusal(`another key logs in as ${deviceId}`);
+  if (await REVOCATIONS.get(bucket, deviceId) !== null) throw refusal(`${deviceId} is revoked`);
+  const token = (await TOKENS.get(bucket, record.tokenId))?.record;
+  const groups = approval.groups ?? token?.groups;
+  const labels = { ...token?.labels, ...approval.labels };
+  if (groups === undefined && await store.get("Device", deviceId) === null) {
+    throw refusal("its token is forgotten too, and without its groups it would remove its containers; give --group");
+  }
+  if (!isRenamed) await provideDevice(store, deviceId, { groups: groups ?? [], labels });
+  else if (!(await store.create("Device", { name: deviceId, labels, spec: { groups: groups ?? [] } })).ok) {
+    throw refusal(`device ${deviceId} exists; choose another id, and use 'fleetctl device replace' to take its place`);
+  }
+  const isUnchanged = (stored: KeyRecord) => needsApproval(stored) && stored.deviceId === record.deviceId;
+  const written = await KEYS.change(
+    bucket,
+    key,
+    (stored) => isUnchanged(stored) ? { ...stored, deviceId, state: "admitted" } : stored,
+  );
+  if (written?.state !== "admitted" || written.deviceId !== deviceId) throw refusal("it no longer waits");
+  return deviceId;
+}

@@ -1,0 +1,120 @@
+/**
+ * `fleetctl device approve`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { defined } from "../../contracts/defined.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
+import { storeName } from "../../fleet/access/open_store.ts";
+import type { Column } from "../../fleet/display/blocks.ts";
+import { ageOf } from "../../fleet/display/format.ts";
+import type { Labels } from "../../fleet/kind.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { approve } from "../../fleet/logins/admission.ts";
+import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
+import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { printableJson } from "../../lib/printable.ts";
+import { checkedName, outputOption, type OutputOptions, suggestion } from "../arguments.ts";
+import { EXIT } from "../errors.ts";
+import { renderTable } from "../render/table.ts";
+import { note, type Terminal } from "../render/terminal.ts";
+import type { CommandRunner } from "../runner.ts";
+import { addPlacementOptions, loginsBucket } from "./token.ts";
+
+const HELP = `
+Examples:
+  fleetctl device approve                                  list the devices that wait
+  fleetctl device approve edge-7k2m9x4qa1bc --as pump-7
+  fleetctl device approve --all
+
+A new device gets the groups and labels of its token; --group replaces those groups. A returning device had
+joined before NATS lost its key. It keeps its id, and its Device if that still exists.`;
+
+interface ApproveOptions extends OutputOptions {
+  readonly names: readonly string[];
+  readonly all?: boolean;
+  readonly as?: string;
+  readonly group?: string[];
+  readonly label?: Labels;
+}
+
+export function addApprove(device: Command, runner: CommandRunner): void {
+  const deviceName = (name: string) => checkedName(device, "Device", name.replace(/^device\//, ""));
+  const command = device.command("approve").description("let in devices that wait for approval, or list them")
+    .argument("[names...]", "device names")
+    .option("--all", "every device that waits")
+    .option("--as <id>", "give a new device this id instead", deviceName);
+  addPlacementOptions(command).addOption(outputOption(["table", "json"])).addHelpText("after", HELP)
+    .action((given: string[], options: Omit<ApproveOptions, "names">) => {
+      const names = [...new Set(given.map(deviceName))];
+      if (options.all && names.length > 0) command.error("give either names or --all");
+      if (options.as !== undefined && names.length !== 1) command.error("--as needs exactly one device");
+      if ((options.group ?? options.label) && !options.all && names.length === 0) command.error("give names or --all");
+      return runner.onServer((core) => approveCommand(core, { ...options, names }, runner));
+    });
+}
+
+async function approveCommand(core: BusCore, options: ApproveOptions, runner: CommandRunner): Promise<void> {
+  const { all, as, group: groups, label: labels, names } = options;
+  const { settings, world: { terminal } } = runner;
+  if (settings === undefined) throw new Error("An approval needs the settings of a connection");
+  const bucket = await loginsBucket(core);
+  const keys = await KEYS.list(bucket);
+  const waiting = keys.filter(({ record }) => needsApproval(record));
+  if (names.length === 0 && (!all || waiting.length === 0)) return await printWaiting(waiting, options, terminal);
+  const waitingById = Map.groupBy(waiting, ({ record }) => record.deviceId);
+  const admittedIds = new Set(
+    keys.flatMap(({ record: { deviceId, state } }) => state === "joined" || state === "admitted" ? [deviceId] : []),
+  );
+  const fleet = await fleetOnBus(new NatsBus(core), settings);
+  try {
+    if (fleet.isStoreUnused) {
+      const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`;
+      throw new FleetError(`Cannot approve: ${problem}`, { code: "E_STATE" });
+    }
+    for (const name of all ? waitingById.keys() : names) {
+      const [key] = waitingById.get(name) ?? [];
+      if (key === undefined && admittedIds.has(name)) {
+        await terminal.out(`${qualifiedName("Device", name)} unchanged\n`);
+      } else if (key === undefined) {
+        await note(terminal, `no device "${name}" waits for approval${suggestion(name, [...waitingById.keys()])}`);
+        runner.exitCode = EXIT.notFound;
+      } else {
+        try {
+          const id = await approve({ bucket, store: fleet.store }, key, defined({ as, groups, labels }), admittedIds);
+          await terminal.out(`${qualifiedName("Device", id)} approved\n`);
+        } catch (error) {
+          if (!isFleetError(error, "E_STATE")) throw error;
+          await note(terminal, error.message);
+          runner.exitCode = EXIT.conflict;
+        }
+      }
+    }
+  } finally {
+    await fleet.close();
+  }
+}
+
+async function printWaiting(
+  waiting: readonly Stored<KeyRecord>[],
+  { output }: OutputOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const items = waiting.map(({ name: key, record: { address, deviceId, since, state, tokenId } }) => (
+    { name: deviceId, isReturning: state === "returning", token: tokenId, address, since, key }
+  )).sort((a, b) => a.since.localeCompare(b.since));
+  if (output === "json") return await terminal.out(printableJson({ items }));
+  if (items.length === 0) return await note(terminal, "no device waits for approval");
+  const nowMs = Date.now();
+  const columns: Column<(typeof items)[number]>[] = [
+    { title: "NAME", cell: ({ name }) => name },
+    { title: "STATE", cell: ({ isReturning }) => isReturning ? "Returning" : "New" },
+    { title: "TOKEN", cell: ({ token }) => token },
+    { title: "ADDRESS", cell: ({ address }) => address },
+    { title: "AGE", cell: ({ since }) => ageOf(since, nowMs) },
+  ];
+  await terminal.out(renderTable(columns, items, terminal));
+}

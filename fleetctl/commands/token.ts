@@ -1,0 +1,266 @@
+/**
+ * `fleetctl token create|list|revoke|confirm`
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { existsSync } from "node:fs";
+import { basename, dirname } from "node:path";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { accepts, integer } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { groups as groupsFormat } from "../../contracts/formats.ts";
+import { JOIN_FILE_MAX_BYTES, joinFile, tokenId } from "../../contracts/joining.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { serverUrl } from "../../contracts/server_url.ts";
+import type { Column } from "../../fleet/display/blocks.ts";
+import { ageOf, counted } from "../../fleet/display/format.ts";
+import type { Labels } from "../../fleet/kind.ts";
+import { idPrefix, type TokenRecord, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
+import { confirmToken, createToken, revokeToken } from "../../fleet/logins/tokens.ts";
+import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import { writtenText } from "../../lib/config/written_text.ts";
+import { printableJson } from "../../lib/printable.ts";
+import { inputError } from "../../lib/program.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { checked, collect, outputOption, type OutputOptions, parseSelector, parseSpanSeconds } from "../arguments.ts";
+import { EXIT } from "../errors.ts";
+import { readPlan } from "../nats/control_files.ts";
+import { Folder } from "../nats/folder.ts";
+import { deviceUrls, serverUrls } from "../nats/plan.ts";
+import { renderTable } from "../render/table.ts";
+import { note } from "../render/terminal.ts";
+import type { CommandRunner } from "../runner.ts";
+import { folderOption } from "./nats_init.ts";
+
+const HELP = `
+Examples:
+  fleetctl token create --group edge --uses 500
+  fleetctl token create --group edge --label site=harbour --expires 90d --require-approval --out harbour.json
+  fleetctl token revoke 3fa85f64
+  fleetctl token confirm --all
+
+Give the file to 'install.sh --join' on a device or an image. Whoever has it can join, so keep it secret.
+Revoking a token does not affect devices that have joined. After a restore, joins need approval until you
+confirm their token.`;
+
+/** A century: dates beyond the year 9999 have another format. */
+const EXPIRES_MAX_S = 36_500 * 86_400;
+
+interface CreateOptions {
+  readonly group?: string[];
+  readonly label?: Labels;
+  readonly uses: number;
+  /** In s. */
+  readonly expires?: number;
+  readonly prefix?: string;
+  readonly requireApproval?: boolean;
+  readonly deviceServer?: string[];
+  readonly dir: string;
+  readonly out: string;
+}
+
+/** Adds `--group` and `--label`. */
+export function addPlacementOptions(command: Command): Command {
+  const group = (name: string, previous?: string[]) =>
+    checked(command, () => groupsFormat([...new Set(collect(name, previous))], "--group"));
+  return command.option("--group <group>", "a group for the devices; repeatable", group)
+    .option(
+      "--label <label=value>",
+      "a label for the devices; repeatable",
+      (text, previous: Labels = {}) => parseSelector(text, previous, "--label"),
+    );
+}
+
+export function addToken(root: Command, runner: CommandRunner): void {
+  const token = root.command("token").description("let devices join by themselves").addHelpText("after", HELP);
+  const add = (name: string, description: string) =>
+    token.command(name).description(description).addHelpText("after", HELP);
+  const create = add("create", "create a join token, and write the file for install.sh");
+  const uses = (text: string) =>
+    checked(create, () => integer(1, FLEET_SIZE_MAX)(/^\d+$/.test(text) ? Number(text) : text, "--uses"));
+  const span = (text: string) => {
+    const seconds = /\D$/.test(text) ? parseSpanSeconds(text) ?? 0 : 0;
+    if (seconds < 1 || seconds > EXPIRES_MAX_S) {
+      create.error("--expires: must be a time such as 12h or 90d, of at most 36500d");
+    }
+    return seconds;
+  };
+  const server = (url: string, previous?: string[]) =>
+    collect(checked(create, () => serverUrl(url, "--device-server")), previous);
+  addPlacementOptions(create)
+    .addOption(new Option("--uses <count>", "how many devices may join").default(1).argParser(uses))
+    .option("--expires <time>", "how long they may join, such as 12h or 90d (default: no limit)", span)
+    .option(
+      "--prefix <text>",
+      "what their ids start with (default: the first group, or device)",
+      (text) => checked(create, () => idPrefix(text, "--prefix")),
+    )
+    .option("--require-approval", "let each device wait for 'fleetctl device approve'")
+    .option(
+      "--device-server <url>",
+      "where devices reach NATS; repeatable (default: as the control plane's folder says, or as fleetctl does)",
+      server,
+    )
+    .addOption(folderOption())
+    .option("--out <file>", "the file to write, or - for standard output", "join.json")
+    .action((options) => runner.onServer((core) => createCommand(core, options, runner)));
+  add("list", "list the join tokens").addOption(outputOption(["table", "json"]))
+    .action((options) => runner.onServer((core) => listCommand(core, options, runner)));
+  const checkedIds = (ids: string[]) => ids.map((id) => checked(token, () => tokenId(id, "token")));
+  add("revoke", "let no further device join with a token").argument("<ids...>", "token ids").action(
+    (given: string[]) => {
+      const ids = checkedIds(given);
+      const revoke = (bucket: KvBucket, id: string) => revokeToken(bucket, id, new Date().toISOString());
+      return runner.onServer(async (core) => changeTokens(await loginsBucket(core), ids, revoke, "revoked", runner));
+    },
+  );
+  add("confirm", "trust tokens again after a restore").argument("[ids...]", "token ids").option(
+    "--all",
+    "every unconfirmed token",
+  )
+    .action((given: string[], { all = false }) => {
+      if (all === given.length > 0) token.error("give either token ids or --all");
+      const ids = checkedIds(given);
+      return runner.onServer(async (core) => {
+        const bucket = await loginsBucket(core);
+        const unconfirmed = (await TOKENS.list(bucket)).filter(({ record }) => record.unconfirmed).map(({ name }) =>
+          name
+        );
+        if (all && unconfirmed.length === 0) await note(runner.world.terminal, "no token is unconfirmed");
+        await changeTokens(bucket, all ? unconfirmed : ids, confirmToken, "confirmed", runner);
+      });
+    });
+}
+
+const RENEW = "run this release's 'install.sh --control-plane' or 'fleetctl nats init --join-tokens'";
+
+export async function loginsBucket(core: BusCore): Promise<KvBucket> {
+  try {
+    return await new NatsBus(core).bucket(BUCKETS.logins);
+  } catch (cause) {
+    if (!isFleetError(cause, "E_BUS_NO_BUCKET")) throw cause;
+    const message = `Cannot open ${BUCKETS.logins}, which only administrators may use; after an upgrade, ${RENEW}`;
+    throw new FleetError(message, { code: "E_BUS_NO_BUCKET", cause });
+  }
+}
+
+async function createCommand(core: BusCore, options: CreateOptions, { settings, world }: CommandRunner): Promise<void> {
+  const { expires, group: groups = [], label: labels = {}, out, requireApproval = false, uses } = options;
+  const { terminal } = world;
+  // Without a nonce there is nothing that a device could sign.
+  if (!core.connection.info?.nonce) {
+    throw new FleetError(`Cannot create a token: the server admits no keys; ${RENEW}`, { code: "E_STATE" });
+  }
+  if (out !== "-" && existsSync(out)) throw inputError(`--out: ${out} exists; delete it, or name another file`);
+  const bucket = await loginsBucket(core);
+  const servers = options.deviceServer ?? serversForDevices(core.options.servers, options.dir);
+  const ca = settings?.caFile &&
+    certificatesIn(writtenText(await world.readInput(settings.caFile, JOIN_FILE_MAX_BYTES / 2)));
+  const nowMs = Date.now();
+  const { id, ...secret } = await createToken(bucket, {
+    prefix: options.prefix ?? (accepts(idPrefix, groups[0]) ? groups[0] : "device"),
+    groups,
+    labels,
+    uses,
+    requiresApproval: requireApproval,
+    createdAt: new Date(nowMs).toISOString(),
+    ...expires !== undefined && { expiresAt: new Date(nowMs + 1_000 * expires).toISOString() },
+  });
+  try {
+    const file = joinFile(defined({ schema: 1, servers, ca: ca || undefined, ...secret }), "");
+    const text = `${JSON.stringify(file, null, 2)}\n`;
+    if (out === "-") await terminal.out(text);
+    else await saveSecret(out, text);
+  } catch (error) {
+    // Nobody has its secret.
+    await bucket.delete(TOKENS.key(id));
+    throw error;
+  }
+  const created = `token/${id} created for ${counted(uses, "device")}\n`;
+  await (out === "-" ? terminal.err(created) : terminal.out(created));
+  if (groups.length === 0) await note(terminal, "warning: without --group, nothing will target its devices");
+  if (servers.every((url) => /\/\/(?:localhost|127\.[\d.]+|\[::1\])(?:[:/]|$)/.test(url))) {
+    await note(terminal, `warning: only this machine reaches ${servers[0]}; --device-server names another address`);
+  }
+  if (out !== "-") {
+    await terminal.err(`Copy ${out} to a device, and run as root: ${shell`install.sh --join ${basename(out)}`}\n`);
+  }
+}
+
+/** Only the control plane's folder knows further addresses, and only its own machine has that folder. */
+function serversForDevices(own: readonly string[], dir: string): readonly string[] {
+  try {
+    const plan = readPlan(new Folder(dir));
+    return serverUrls(plan).some((url) => own.includes(url)) ? deviceUrls(plan) : own;
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return own;
+  }
+}
+
+/** A file of CAs may hold a private key too, which must not reach devices. */
+function certificatesIn(pem: string): string {
+  return (pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []).map((one) => `${one}\n`).join(
+    "",
+  );
+}
+
+async function saveSecret(path: string, text: string): Promise<void> {
+  const folder = new Folder(dirname(path));
+  folder.write(basename(path), text);
+  await folder.save(0o600);
+}
+
+const STATES = { TokenRevoked: "Revoked", TokenExpired: "Expired", TokenUsedUp: "UsedUp" };
+
+async function listCommand(
+  core: BusCore,
+  { output }: OutputOptions,
+  { world: { terminal } }: CommandRunner,
+): Promise<void> {
+  const nowMs = Date.now();
+  const items = (await TOKENS.list(await loginsBucket(core))).map(({ name: id, record }) => {
+    const { createdAt, expiresAt, groups, labels, prefix, requiresApproval, used, uses } = record;
+    const refusal = tokenRefusal(record, nowMs);
+    const state = refusal !== null ? STATES[refusal] : record.unconfirmed ? "Unconfirmed" : "Active";
+    return { id, state, used, uses, groups, labels, prefix, requiresApproval, createdAt, expiresAt };
+  }).sort((a, b) => a.createdAt.localeCompare(b.createdAt));
+  if (output === "json") return await terminal.out(printableJson({ items }));
+  if (items.length === 0) return await note(terminal, "no join tokens; 'fleetctl token create' makes one");
+  const columns: Column<(typeof items)[number]>[] = [
+    { title: "ID", cell: ({ id }) => id },
+    { title: "STATE", cell: ({ state }) => state },
+    { title: "USED", cell: ({ used, uses }) => `${used}/${uses}` },
+    { title: "GROUPS", cell: ({ groups }) => groups.join() || undefined, cuttable: true },
+    {
+      title: "LABELS",
+      cell: ({ labels }) => Object.entries(labels).map((pair) => pair.join("=")).join() || undefined,
+      cuttable: true,
+    },
+    { title: "APPROVAL", cell: ({ requiresApproval }) => requiresApproval ? "required" : undefined },
+    { title: "EXPIRES", cell: ({ expiresAt }) => expiresAt },
+    { title: "AGE", cell: ({ createdAt }) => ageOf(createdAt, nowMs) },
+  ];
+  await terminal.out(renderTable(columns, items, terminal));
+}
+
+async function changeTokens(
+  bucket: KvBucket,
+  ids: readonly string[],
+  change: (bucket: KvBucket, id: string) => Promise<TokenRecord | null>,
+  done: string,
+  runner: CommandRunner,
+): Promise<void> {
+  const { terminal } = runner.world;
+  for (const id of new Set(ids)) {
+    if (await change(bucket, id) !== null) await terminal.out(`token/${id} ${done}\n`);
+    else {
+      await note(terminal, `token "${id}" not found`);
+      runner.exitCode = EXIT.notFound;
+    }
+  }
+}

@@ -1,0 +1,38 @@
+import { defined } from "../../contracts/defined.ts";
+import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
+import { connectBusWithin } from "../../lib/bus/connect.ts";
+import type { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { natsAuth, type NatsSettings } from "../../lib/bus/nats_settings.ts";
+import type { Logger } from "../../lib/log.ts";
+
+const BOUNDS = {
+  // No device can log in before the callout is back.
+  reconnectMaxMs: 250,
+  // A watch that has lost its consumer misses revocations until it notices.
+  watchHeartbeatMs: 1_000,
+};
+
+/** Opens one of the callout's connections, however long that takes, and logs its state. */
+export async function connectCallout(nats: NatsSettings, log: Logger, signal: AbortSignal): Promise<NatsBus> {
+  const { servers, user } = nats;
+  const bus = await connectBusWithin({
+    servers,
+    name: "fleet-operator auth-callout",
+    auth: natsAuth(nats),
+    tls: defined({ caFile: nats.caFile }),
+    bounds: BOUNDS,
+  }, {
+    windowMs: Number.MAX_SAFE_INTEGER,
+    signal,
+    onAttempt: ({ error }) =>
+      log.state(`${user} ${error.message}`, "cannot connect to NATS yet", { user, error }, "warn"),
+  });
+  warnOfClearLogin(bus, log);
+  bus.onStatus((status) => {
+    if (status.kind === "connected") log.state(`nats ${user}`, "NATS is connected", { user });
+    if (status.kind === "disconnected") log.state(`nats ${user}`, "disconnected from NATS", { user }, "warn");
+    // Keyed by the text, because the errors of a cluster's servers alternate.
+    if ("message" in status) log.state(status.message, "NATS reported an error", { error: status.message }, "warn");
+  });
+  return bus;
+}

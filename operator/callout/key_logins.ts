@@ -1,0 +1,182 @@
+/**
+ * Decides on logins by key, and lets new keys join (docs/decisions/0055-join-tokens.md).
+ *
+ * @module
+ */
+import { accepts } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { type JoinAnswer, type JoinRefusal, parseCredential, publicKey, signedText } from "../../contracts/joining.ts";
+import {
+  type KeyRecord,
+  KEYS,
+  needsApproval,
+  tokenDigest,
+  type TokenRecord,
+  tokenRefusal,
+  TOKENS,
+} from "../../fleet/logins/records.ts";
+import { isSignedBy } from "../../lib/bus/device_key.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { Answer, LoginRequest } from "./login_protocol.ts";
+import type { Membership, Receipts } from "./receipts.ts";
+import type { Registry } from "./registry.ts";
+import type { RefusalReason, Verdict } from "./verify_token.ts";
+
+/** How long a login by key lasts, in s. The key itself never expires; this ends a revoked login that was not kicked. */
+const KEY_LOGIN_S = 12 * 3_600;
+/** Devices that may wait for approval with one token. A leaked token can fill its own share, and no other. */
+export const WAITING_PER_TOKEN_MAX = 1_000;
+
+type KeyRequest = Pick<LoginRequest, "client" | "key" | "nonce" | "signature" | "token">;
+
+const refuse = (reason: RefusalReason, subject?: string): Verdict => ({ admitted: false, reason, subject });
+const unavailable = (why: string) => new FleetError(why, { code: "E_STATE", retry: "transient" });
+
+export class KeyLogins {
+  readonly #registry: Registry;
+  readonly #receipts: Receipts;
+  readonly #clock: Clock;
+  readonly #log: Logger;
+  /** One join at a time: those with the same token would only undo each other's compare-and-set. */
+  #lastJoin: Promise<unknown> = Promise.resolve();
+
+  constructor(registry: Registry, receipts: Receipts, clock: Clock, log: Logger) {
+    this.#registry = registry;
+    this.#receipts = receipts;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  /** Whether the caches are enough for {@link decide}. */
+  isCached({ key, token }: KeyRequest): boolean {
+    const record = this.#registry.cachedKey(key);
+    return record !== undefined && !needsApproval(record) && parseCredential(token)?.purpose === "device";
+  }
+
+  /** @throws {FleetError} if the registry cannot be read or written */
+  async decide(request: KeyRequest): Promise<Verdict | Answer> {
+    const { key, nonce, signature } = request;
+    const credential = parseCredential(request.token);
+    if (credential === null || !accepts(publicKey, key)) return refuse("MalformedToken");
+    if (nonce === "" || signature === "") return refuse("NoSignature", key);
+    const { purpose } = credential;
+    const receipt = purpose === "join" ? null : this.#receipts.verify(key, credential.receipt);
+    const token = purpose === "join" ? await this.#tokenFor(credential.token) : null;
+    const known = this.isCached(request) ? this.#registry.cachedKey(key) : await this.#read(key);
+    const fleetId = (receipt ?? token ?? known)?.fleetId;
+    if (fleetId !== undefined && !isSignedBy(key, signedText(purpose, fleetId, nonce), signature)) {
+      return refuse("BadSignature", key);
+    }
+    const record = receipt !== null && isForgotten(receipt, known)
+      ? await this.#takeBack(request, receipt)
+      : known ?? (token && await this.#queueJoin(request, token.tokenId));
+    if (record === null) return refuse(purpose === "join" ? "UnknownJoinToken" : "UnknownDevice", key);
+    const answer = this.#answer(key, record);
+    if (purpose !== "device") return { key, answer };
+    if (answer.state !== "admitted") return refuse(answer.state === "waiting" ? "NotApproved" : "Revoked", key);
+    return {
+      admitted: true,
+      deviceId: answer.deviceId,
+      expiresS: Math.floor(this.#clock.nowMs() / 1_000) + KEY_LOGIN_S,
+    };
+  }
+
+  #answer(key: string, record: KeyRecord | JoinRefusal): JoinAnswer {
+    if (typeof record === "string") return { state: "refused", reason: record };
+    const { deviceId } = record;
+    if (record.state === "revoked" || this.#registry.isRevoked(deviceId)) {
+      return { state: "refused", reason: "Revoked" };
+    }
+    if (needsApproval(record)) return { state: "waiting", deviceId };
+    return { state: "admitted", deviceId, receipt: this.#receipts.issue(key, record) };
+  }
+
+  async #read(key: string): Promise<KeyRecord | undefined> {
+    return (await KEYS.get(this.#registry.bucket, key))?.record;
+  }
+
+  /** Null unless the secret is right. */
+  async #tokenFor(token: string): Promise<Omit<Membership, "deviceId"> | null> {
+    const [tokenId = ""] = token.split(".");
+    const record = (await TOKENS.get(this.#registry.bucket, tokenId))?.record;
+    return record?.secretSha256 === tokenDigest(token) ? { tokenId, fleetId: record.fleetId } : null;
+  }
+
+  /** Puts a device that the registry has forgotten on the waiting list: its revocation may be forgotten too. */
+  async #takeBack({ client, key }: KeyRequest, receipt: Membership): Promise<KeyRecord | JoinRefusal> {
+    if (this.#registry.isRevoked(receipt.deviceId)) return "Revoked";
+    const { bucket } = this.#registry;
+    const stored = await KEYS.get(bucket, key);
+    if (stored !== null && !isForgotten(receipt, stored.record)) return stored.record;
+    const record: KeyRecord = { ...receipt, state: "returning", since: this.#now(), address: client.address };
+    if (await KEYS.write(bucket, key, record, stored?.revision)) {
+      this.#log.warn("a forgotten device asks for approval", { ...record, key });
+    }
+    return record;
+  }
+
+  #queueJoin(request: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
+    const join = this.#lastJoin.then(() => this.#join(request, tokenId));
+    this.#lastJoin = join.catch(() => {});
+    return join;
+  }
+
+  /**
+   * First spends a use in the key's name, then writes the key's record. Whoever spends the next use first makes sure
+   * that this record exists. So a key spends one use, wherever a callout stops and however many it asks.
+   */
+  async #join({ client, key }: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
+    const { bucket } = this.#registry;
+    // A restore marks the tokens as unconfirmed only after it has brought them back.
+    if (await this.#registry.isRestoring()) throw unavailable("a restore has not finished");
+    while (true) {
+      const stored = await TOKENS.get(bucket, tokenId);
+      // After the token, so that a use spent on this key shows in one of the two.
+      const known = await this.#read(key);
+      if (known !== undefined || stored === null) return known ?? null;
+      const { record: token, revision } = stored;
+      if (token.revokedAt !== undefined) return "TokenRevoked";
+      if (token.lastKey !== key) {
+        const refusal = tokenRefusal(token, this.#clock.nowMs());
+        if (refusal !== null) return refusal;
+        if (mustWait(token) && this.#registry.waitingWith(tokenId) >= WAITING_PER_TOKEN_MAX) return "TooManyWaiting";
+        if (token.lastKey !== undefined && this.#registry.cachedKey(token.lastKey) === undefined) {
+          await this.#register(token.lastKey, tokenId, token);
+        }
+        if (!await TOKENS.write(bucket, tokenId, { ...token, used: token.used + 1, lastKey: key }, revision)) continue;
+      }
+      return await this.#register(key, tokenId, token, client.address) ?? await this.#read(key) ?? null;
+    }
+  }
+
+  /** Undefined if the key has a record already. */
+  async #register(key: string, tokenId: string, token: TokenRecord, address?: string): Promise<KeyRecord | undefined> {
+    const record: KeyRecord = {
+      fleetId: token.fleetId,
+      deviceId: this.#receipts.deviceId(token.prefix, key),
+      tokenId,
+      state: mustWait(token) ? "waiting" : "joined",
+      since: this.#now(),
+      ...defined({ address }),
+    };
+    if (!await KEYS.write(this.#registry.bucket, key, record)) return undefined;
+    this.#log.info(mustWait(token) ? "a new device asks for approval" : "device joined", { ...record, key });
+    return record;
+  }
+
+  #now(): string {
+    return new Date(this.#clock.nowMs()).toISOString();
+  }
+}
+
+function mustWait({ requiresApproval, unconfirmed }: TokenRecord): boolean {
+  return requiresApproval || unconfirmed === true;
+}
+
+/** Whether the registry lacks an admission that the receipt proves. A backup may have the key from before its approval. */
+function isForgotten(receipt: Membership, record: KeyRecord | undefined): boolean {
+  if (record === undefined) return true;
+  return record.state === "waiting" || (record.state !== "revoked" && record.deviceId !== receipt.deviceId);
+}

@@ -1,0 +1,46 @@
+/**
+ * What callouts derive from the secret that they share: the ids of new devices, and the receipts that prove them.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { createHmac, timingSafeEqual } from "node:crypto";
+import { ID_SUFFIX_CHARS, type KeyRecord } from "../../fleet/logins/records.ts";
+
+const SECRET_MIN_CHARS = 32;
+/** Without i, l, o and u, which people misread. */
+const ID_LETTERS = "0123456789abcdefghjkmnpqrstvwxyz";
+
+export type Membership = Pick<KeyRecord, "deviceId" | "fleetId" | "tokenId">;
+
+export class Receipts {
+  readonly #secret: string;
+
+  constructor(secret: string) {
+    this.#secret = secret.trim();
+    if (this.#secret.length < SECRET_MIN_CHARS) throw new Error(`it must have at least ${SECRET_MIN_CHARS} characters`);
+  }
+
+  /** The same at every callout and every try, yet no client can choose a key that yields an existing device's id. */
+  deviceId(prefix: string, key: string): string {
+    const bytes = this.#mac(`id ${key}`).subarray(0, ID_SUFFIX_CHARS);
+    return `${prefix}-${Array.from(bytes, (byte) => ID_LETTERS[byte % ID_LETTERS.length]).join("")}`;
+  }
+
+  issue(key: string, { deviceId, fleetId, tokenId }: Membership): string {
+    const facts = `${fleetId}_${tokenId}_${deviceId}`;
+    return `${facts}_${this.#mac(`receipt ${key} ${facts}`).toString("hex")}`;
+  }
+
+  /** Null unless a callout issued the receipt for this key. */
+  verify(key: string, receipt: string): Membership | null {
+    const [fleetId = "", tokenId = "", deviceId = ""] = receipt.split("_");
+    const membership = { deviceId, fleetId, tokenId };
+    const [given, expected] = [Buffer.from(receipt), Buffer.from(this.issue(key, membership))];
+    return given.length === expected.length && timingSafeEqual(given, expected) ? membership : null;
+  }
+
+  #mac(text: string): Buffer {
+    return createHmac("sha256", this.#secret).update(text).digest();
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * Creates the Devices of those that have joined, and reports who waits for approval. It runs beside the controllers
+ * rather than among them, because they must not wait for a bucket that the server may deny.
+ *
+ * @module
+ */
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { ALARM_NAMES_MAX, type AlarmOf } from "../../fleet/alarms.ts";
+import { ID_SUFFIX_CHARS, type KeyRecord, KEYS, needsApproval, TOKENS } from "../../fleet/logins/records.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { Informer } from "../../lib/informer.ts";
+import type { Logger } from "../../lib/log.ts";
+import { PACING, RECONCILE_CONCURRENCY, WorkQueue } from "../runtime/work_queue.ts";
+
+interface JoinsOptions {
+  readonly bucket: () => Promise<KvBucket>;
+  /** Without it, nothing is written. */
+  readonly store: ResourceStore | undefined;
+  readonly clock: Clock;
+  readonly log: Logger;
+}
+
+export class Joins {
+  readonly #options: JoinsOptions;
+  readonly #queue: WorkQueue;
+  readonly #keyInformer: Informer<BusEntry>;
+  readonly #tokenInformer: Informer<BusEntry>;
+  /** The keys of devices that have no Device yet, by id. */
+  readonly #joined = new Map<string, string>();
+  /** Both by their key in the bucket. */
+  readonly #waiting = new Map<string, KeyRecord>();
+  readonly #unconfirmed = new Set<string>();
+  /** Of the last key that the watch has delivered. */
+  #revision = 0;
+
+  constructor(options: JoinsOptions) {
+    const { bucket, clock, log } = this.#options = options;
+    this.#queue = new WorkQueue({
+      ...PACING,
+      concurrency: RECONCILE_CONCURRENCY,
+      handle: (id) => this.#admit(id),
+      onError: (_key, error) =>
+        log.state("joins", "cannot create a joined device", { error: errorText(error) }, "warn"),
+      clock,
+    });
+    const informing = { ...PACING, clock, log };
+    this.#keyInformer = new Informer(bucketSource("device keys", bucket, KEYS.filter), {
+      cachedKeys: () => {
+        // A listing starts, and the bucket may have been recreated with lower revisions.
+        this.#revision = 0;
+        return new Set(this.#waiting.keys());
+      },
+      onPut: (entry) => this.#onKey(entry),
+      onDelete: (key) => this.#waiting.delete(key),
+    }, informing);
+    this.#tokenInformer = new Informer(bucketSource("join tokens", bucket, TOKENS.filter), {
+      cachedKeys: () => new Set(this.#unconfirmed),
+      onPut: (entry) => {
+        if (TOKENS.decode(entry)?.record.unconfirmed) this.#unconfirmed.add(entry.key);
+        else this.#unconfirmed.delete(entry.key);
+      },
+      onDelete: (key) => this.#unconfirmed.delete(key),
+    }, informing);
+  }
+
+  /**
+   * Whether this class is about to create the Device. The device's first report may overtake the watch, and a Device
+   * made from that would stay without groups: in Kubernetes an operator may create one, but not change it.
+   *
+   * @throws {FleetError} while that cannot be told
+   */
+  async isJoining(id: string): Promise<boolean> {
+    if (id.at(-ID_SUFFIX_CHARS - 1) !== "-") return false;
+    const bucket = await this.#options.bucket().catch((error) =>
+      isFleetError(error, "E_BUS_NO_BUCKET") ? null : Promise.reject(error)
+    );
+    if (bucket === null) return false;
+    if (this.#joined.has(id)) return true;
+    if (!this.#keyInformer.isCurrent) {
+      throw new FleetError(`Cannot tell yet whether ${id} has just joined`, { code: "E_STATE", retry: "transient" });
+    }
+    let isJoining = false;
+    await bucket.snapshot(KEYS.filter, (entry) => {
+      const record = KEYS.decode(entry)?.record;
+      isJoining ||= record?.deviceId === id && record.state === "joined";
+    }, this.#revision);
+    return isJoining;
+  }
+
+  /** What needs a person, if anything does. */
+  alarm(): AlarmOf["joins"] | undefined {
+    if (this.#waiting.size + this.#unconfirmed.size === 0) return undefined;
+    const inState = (state: KeyRecord["state"]) => {
+      const ids = this.#waiting.values().filter((record) => record.state === state).map(({ deviceId }) => deviceId)
+        .toArray();
+      return { count: ids.length, names: ids.sort().slice(0, ALARM_NAMES_MAX) };
+    };
+    return { waiting: inState("waiting"), returning: inState("returning"), unconfirmedTokens: this.#unconfirmed.size };
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    await Promise.all([this.#queue, this.#keyInformer, this.#tokenInformer].map((part) => part.run(signal)));
+  }
+
+  #onKey(entry: BusEntry): void {
+    this.#revision = entry.revision;
+    const record = KEYS.decode(entry)?.record;
+    if (record !== undefined && needsApproval(record)) this.#waiting.set(entry.key, record);
+    else this.#waiting.delete(entry.key);
+    if (record?.state !== "joined") return;
+    this.#joined.set(record.deviceId, KEYS.nameOf(entry.key));
+    this.#queue.add(record.deviceId);
+  }
+
+  async #admit(id: string): Promise<null> {
+    const { log, store } = this.#options;
+    const key = this.#joined.get(id);
+    if (store === undefined || key === undefined) return null;
+    const bucket = await this.#options.bucket();
+    // Read again: another operator may have admitted it, and a person deleted its Device since.
+    const record = (await KEYS.get(bucket, key))?.record;
+    if (record?.state === "joined") {
+      const { groups = [], labels = {} } = (await TOKENS.get(bucket, record.tokenId))?.record ?? {};
+      const { ok } = await store.create("Device", { name: id, labels, spec: { groups } });
+      if (ok) log.info("device joined", { device: id, token: record.tokenId });
+      await KEYS.change(bucket, key, (stored) => stored.state === "joined" ? { ...stored, state: "admitted" } : stored);
+    }
+    this.#joined.delete(id);
+    return null;
+  }
+}

@@ -1,0 +1,71 @@
+import { assertEquals } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { KEYS } from "../../fleet/logins/records.ts";
+import { createToken } from "../../fleet/logins/tokens.ts";
+import { aborted } from "../../lib/async.ts";
+import { busError } from "../../lib/bus/bus_error.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import { systemClock as clock } from "../../lib/deadline.ts";
+import { silentLogger as log } from "../../lib/log.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
+import { Joins } from "./joins.ts";
+
+const [ID, OTHER_ID] = ["edge-0123456789ab", "edge-ba9876543210"];
+
+async function openWorld() {
+  const { bus, store } = await MemoryFleet.open();
+  const bucket = await bus.bucket(BUCKETS.logins);
+  const since = new Date().toISOString();
+  const placement = { groups: ["edge"], labels: { site: "harbour" } };
+  const terms = { ...placement, prefix: "edge", uses: 2, requiresApproval: false, createdAt: since };
+  const { fleetId, id: tokenId } = await createToken(bucket, terms);
+  return {
+    bucket,
+    store,
+    join: (deviceId: string) => KEYS.write(bucket, deviceId, { fleetId, deviceId, tokenId, state: "joined", since }),
+    admitted: (id: string) => waitUntil(id, async () => (await KEYS.get(bucket, id))?.record.state === "admitted"),
+    start(seen: KvBucket = bucket) {
+      const stopping = new AbortController();
+      const joins = new Joins({ bucket: () => Promise.resolve(seen), store, clock, log });
+      const running = joins.run(stopping.signal);
+      return Object.assign(joins, { [Symbol.asyncDispose]: () => (stopping.abort(), running) });
+    },
+  };
+}
+
+Deno.test("a joined device gets its token's groups and labels once, and not again after its deletion", async () => {
+  const { admitted, join, start, store } = await openWorld();
+  await join(ID);
+  {
+    await using _ = start();
+    await admitted(ID);
+  }
+  const device = await store.get("Device", ID);
+  assertEquals([device?.spec.groups, device?.metadata.labels?.site], [["edge"], "harbour"]);
+  await store.delete("Device", ID);
+  await using _ = start();
+  await join(OTHER_ID);
+  await admitted(OTHER_ID);
+  assertEquals(await store.get("Device", ID), null);
+});
+
+Deno.test("a device counts as joining even if the watch has not delivered its key", async () => {
+  const { bucket, join, start } = await openWorld();
+  await using joins = start({
+    ...bucket,
+    snapshot: bucket.snapshot.bind(bucket),
+    async *watch(_filter, signal) {
+      yield { kind: "current" };
+      await aborted(signal);
+    },
+  });
+  await join(ID);
+  assertEquals(await waitUntil("an answer", () => joins.isJoining(ID).catch(() => null)), true);
+  assertEquals(await joins.isJoining(OTHER_ID), false);
+});
+
+Deno.test("no device waits for a bucket that the server denies", async () => {
+  const bucket = () => Promise.reject(busError("E_BUS_NO_BUCKET", "denied"));
+  assertEquals(await new Joins({ bucket, store: undefined, clock, log }).isJoining(ID), false);
+});
