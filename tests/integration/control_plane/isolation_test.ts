@@ -7,11 +7,17 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import { askerId } from "../../../contracts/joining.ts";
+import { devicePermissions, USER_INFO_SUBJECT } from "../../../contracts/subjects.ts";
+import type { DeviceKey, KeyLogin } from "../../../lib/bus/device_key.ts";
 import { NatsBucket } from "../../../lib/bus/kv_bucket.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import type { RefusalReason } from "../../../operator/callout/verify_token.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
-import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { asAdmin, fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { JoiningDevice } from "../../../testing/servers/identity/joining_device.ts";
+import { readyCallout } from "../../../testing/servers/identity/running_callout.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
@@ -102,6 +108,34 @@ const A_DEVICE_CAN: Partial<Record<BucketName, readonly string[]>> = {
   "device-settings": ["read servers"],
 };
 
+interface Signers {
+  readonly key: DeviceKey;
+  readonly other: DeviceKey;
+  /** One that the server has accepted. */
+  readonly earlier: KeyLogin;
+}
+
+const A_KEY_IS_REFUSED_WITH: readonly [
+  what: string,
+  RefusalReason,
+  (signers: Signers, ...signed: Parameters<DeviceKey["login"]>) => KeyLogin,
+][] = [
+  ["no signature", "NoSignature", ({ key }, ...signed) => ({ ...key.login(...signed), sig: "" })],
+  ["a malformed signature", "BadSignature", ({ key }, ...signed) => ({ ...key.login(...signed), sig: "signed" })],
+  [
+    "another key's signature",
+    "BadSignature",
+    ({ key, other }, ...signed) => ({ ...other.login(...signed), nkey: key.publicKey }),
+  ],
+  ["a replayed signature", "BadSignature", ({ earlier }) => earlier],
+  ["a signature for another fleet", "BadSignature", ({ key }, _fleet, ...rest) => key.login("0".repeat(32), ...rest)],
+  ["a signature for another purpose", "BadSignature", ({ key }, fleet, credential, nonce) => ({
+    ...key.login(fleet, credential, nonce),
+    sig: key.login(fleet, { purpose: "ask", receipt: "x" }, nonce).sig,
+  })],
+  ["no credential", "MalformedToken", ({ key }, ...signed) => ({ ...key.login(...signed), auth_token: "" })],
+];
+
 function expand(patterns: readonly string[]): readonly string[] {
   const places = { "<api>": API_PREFIXES, "<b>": Object.values(BUCKETS), "<key>": OTHER_KEYS };
   return Object.entries(places).reduce(
@@ -155,14 +189,21 @@ async function abilities({ core }: TestBus, name: BucketName): Promise<string[]>
   return able;
 }
 
-Deno.test("a device, whether it logs in by token or by password", async (t) => {
+Deno.test("a device, whether it logs in by token, by key or by password", async (t) => {
   await using plane = await startSecuredPlane({ deviceIds: ["me"] });
-  await plane.startCalloutProcess();
   const operator = await seed(plane);
+  await using callout = await readyCallout(plane);
+  const byKey = await JoiningDevice.withToken(plane, "--require-approval");
+  await succeeds(`${asAdmin(plane)} device approve ${await byKey.waitsAs()} --as me`);
+  await byKey.join();
+  const joining = await JoiningDevice.withToken(plane, "--group edge");
+  const waiting = await JoiningDevice.withToken(plane, "--group edge --require-approval");
+  await Promise.all([joining.join(), waiting.waitsAs()]);
   const before = await allEntries(operator);
   const token = { value: plane.issuer.token("me") };
   const logins = [
     await plane.open({ deviceId: "me", auth: { kind: "token", token } }),
+    await byKey.logIn(),
     await plane.connectDevice("me"),
   ];
   const step = (name: string, check: (me: TestBus) => Promise<void>) =>
@@ -175,6 +216,29 @@ Deno.test("a device, whether it logs in by token or by password", async (t) => {
     "cannot listen to others",
     (me) => assertCannotListen(me, [...NOBODY_LISTENS_TO, "_INBOX_fleet.>", "fleet.view.>"]),
   );
+  for (const [state, device] of Object.entries({ joining, waiting })) {
+    await t.step(`can only read its answer while it is ${state}`, async () => {
+      await using stack = new AsyncDisposableStack();
+      const bus = stack.adopt(await device.openForAnswer(), (each) => each.close());
+      const own = devicePermissions(device.id);
+      const subjects = [...A_DEVICE_CANNOT.flatMap(([, ...patterns]) => patterns), ...own.publish.allow]
+        .map((subject) => subject.replaceAll("<b>", BUCKETS.logins).replaceAll("<key>", "other"));
+      await assertDenied(bus, expand(subjects).filter((subject) => subject !== USER_INFO_SUBJECT));
+      const otherAnswers = [`_INBOX_${askerId(byKey.key.publicKey)}.>`, "fleet.join.>", "_INBOX_fleet.>"];
+      await assertCannotListen(bus, [...NOBODY_LISTENS_TO, ...own.subscribe.allow, ...otherAnswers]);
+    });
+  }
+  for (const [what, reason, alter] of A_KEY_IS_REFUSED_WITH) {
+    await t.step(`is refused with ${what}`, async () => {
+      for (const [device, connect] of [[byKey, "logIn"], [waiting, "openForAnswer"]] as const) {
+        const login: DeviceKey["login"] = (...signed) =>
+          alter({ key: device.key, other: joining.key, earlier: device.lastLogin }, ...signed);
+        callout.lines.length = 0;
+        await assertRejects(() => device[connect](login), FleetError, "Authorization Violation");
+        await callout.logged(`"reason":"${reason}"`);
+      }
+    });
+  }
   assertEquals(await allEntries(operator), before);
   await step("can do exactly what an agent needs with its own keys", async (me) => {
     for (const { name } of BUCKET_SPECS) assertEquals(await abilities(me, name), A_DEVICE_CAN[name] ?? [], name);
