@@ -10,6 +10,7 @@ import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_direc
 import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
 import { measureAgents } from "./agent_fleet.ts";
 import { measureHawkbit } from "./hawkbit.ts";
+import { measureJoins } from "./joins.ts";
 import { measureLogins } from "./logins.ts";
 import { type Readings, renderSizes } from "./report.ts";
 import type { FleetRun } from "./processes.ts";
@@ -22,6 +23,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --agents N,...     fleets of real agents: at rest, a server restart, one release
   --scripted N,...   fleets of devices that only report: one release
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
+  --joins N,...      fleets that join with one token at once, then log in by key and by token
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
   --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}
@@ -35,6 +37,7 @@ interface FleetRequest {
   readonly agents: readonly number[];
   readonly scripted: readonly number[];
   readonly logins: readonly number[];
+  readonly joins: readonly number[];
   readonly hawkbitJar: string | undefined;
   readonly restS: number;
   readonly heartbeatS: number;
@@ -54,13 +57,21 @@ function wholeNumber(option: string, text: string, max: number): number {
 export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
   try {
     const text = { type: "string" } as const;
-    const options = { agents: text, scripted: text, logins: text, hawkbit: text, rest: text, heartbeat: text };
+    const options = {
+      agents: text,
+      scripted: text,
+      logins: text,
+      joins: text,
+      hawkbit: text,
+      rest: text,
+      heartbeat: text,
+    };
     const { values } = parseArgs({ args: [...args], options });
-    const lists: typeof values = (values.agents ?? values.scripted ?? values.logins) === undefined
+    const lists: typeof values = (values.agents ?? values.scripted ?? values.logins ?? values.joins) === undefined
       ? { agents: "1000,10000", scripted: "2000,20000" }
       : values;
     if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
-    const sizes = (option: "agents" | "scripted" | "logins") =>
+    const sizes = (option: "agents" | "scripted" | "logins" | "joins") =>
       lists[option]?.split(",").map((size) => wholeNumber(option, size, FLEET_SIZE_MAX)) ?? [];
     const restS = wholeNumber("rest", values.rest ?? "60", REST_MAX_S);
     const heartbeatS = wholeNumber("heartbeat", values.heartbeat ?? `${HEARTBEAT_S}`, HEARTBEAT_S);
@@ -68,6 +79,7 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
       agents: sizes("agents"),
       scripted: sizes("scripted"),
       logins: sizes("logins"),
+      joins: sizes("joins"),
       hawkbitJar: values.hawkbit,
       restS,
       heartbeatS,
@@ -83,7 +95,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { agents, hawkbitJar, heartbeatS, logins, restS, scripted } = request;
+  const { agents, hawkbitJar, heartbeatS, joins, logins, restS, scripted } = request;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
@@ -110,6 +122,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   await series("agents", agents, measureAgents);
   await series("scripted", scripted, measureScripted);
   await series("logins", logins, measureLogins);
+  await series("joins", joins, measureJoins);
   if (hawkbitJar !== undefined) await series("hawkbit", scripted.slice(0, 1), (run) => measureHawkbit(run, hawkbitJar));
   write(`\n${JSON.stringify(results)}\n`);
   return exitCode;
