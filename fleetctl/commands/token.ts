@@ -14,12 +14,14 @@ import { groups as groupsFormat } from "../../contracts/formats.ts";
 import { JOIN_FILE_MAX_BYTES, joinFile, tokenId } from "../../contracts/joining.ts";
 import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
+import { READ_ONLY_DELIVERY_PREFIX } from "../../contracts/subjects.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf, counted } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
 import { idPrefix, type TokenRecord, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
 import { confirmToken, createToken, revokeToken } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { busError } from "../../lib/bus/bus_error.ts";
 import { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
@@ -139,12 +141,15 @@ export function addToken(root: Command, runner: CommandRunner): void {
 const RENEW = "run this release's 'install.sh --control-plane' or 'fleetctl nats init --join-tokens'";
 
 export async function loginsBucket(core: BusCore): Promise<KvBucket> {
+  // Its request would only time out.
+  if (core.options.deliveryPrefix === READ_ONLY_DELIVERY_PREFIX) {
+    throw busError("E_BUS_AUTH", `Cannot open ${BUCKETS.logins}: only administrators may, and this login is read-only`);
+  }
   try {
     return await new NatsBus(core).bucket(BUCKETS.logins);
   } catch (cause) {
     if (!isFleetError(cause, "E_BUS_NO_BUCKET")) throw cause;
-    const message = `Cannot open ${BUCKETS.logins}, which only administrators may use; after an upgrade, ${RENEW}`;
-    throw new FleetError(message, { code: "E_BUS_NO_BUCKET", cause });
+    throw busError("E_BUS_NO_BUCKET", `Cannot open ${BUCKETS.logins}; after an upgrade, ${RENEW}`, cause);
   }
 }
 
