@@ -32,7 +32,9 @@ export class NewestLines {
   }
 
   add({ atUs, text }: LogLine): void {
-    const line = { atUs, text: bounded(printableLogLine(text), LOG_LINE_MAX_CHARS) };
+    // Cut first too, since escaping can make a line six times as long.
+    const shown = printableLogLine(bounded(text, 2 * LOG_LINE_MAX_CHARS));
+    const line = { atUs, text: bounded(shown, LOG_LINE_MAX_CHARS) };
     const bytes = Buffer.byteLength(`${JSON.stringify(line)},`);
     this.#kept.push({ line, bytes });
     this.#bytes += bytes;

@@ -45,6 +45,14 @@ const CHANGES: readonly Row[] = [
   ["change the cluster", "<api>.META.LEADER.STEPDOWN", "<api>.SERVER.REMOVE"],
   ["start or end a restore's hold", "<api>.STREAM.CREATE.FLEET_RESTORE_HOLD", "<api>.STREAM.DELETE.FLEET_RESTORE_HOLD"],
   ["send a reply or a notice", "_INBOX_other.x", "_INBOX_fleet.x", "fleet.deliver.other.<b>", "fleet.view.x"],
+  [
+    "ask for logs, or answer for another device",
+    "fleet.deliver.other.logs",
+    "fleet.deliver.me.logs",
+    "fleet.answer.other.x",
+    "fleet.answer.me2.x",
+    "fleet.probe.answers",
+  ],
   ["request or answer a login", "$SYS.REQ.USER.AUTH", "$SYS._INBOX.x.x"],
   ["disconnect a client", "$SYS.REQ.SERVER.x.KICK", "$SYS.REQ.SERVER.x.RELOAD"],
 ];
@@ -92,6 +100,10 @@ const NOBODY_LISTENS_TO = [
   "fleet.deliver.>",
   "fleet.deliver.*.<b>",
   "fleet.deliver.other.>",
+  "fleet.deliver.*.logs",
+  "fleet.answer.>",
+  "fleet.answer.me.*",
+  "fleet.answer.other.*",
 ];
 
 /** All that the device `me` can do with its own keys. A bucket that is not listed is closed to it. */
