@@ -7,7 +7,6 @@ import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { accepts } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { deviceId } from "../../contracts/formats.ts";
-import { READ_ONLY_USER } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import type { Bus, RestoreHold } from "../../lib/bus/port.ts";
 import { readRestoreHold } from "../../lib/bus/restore_hold.ts";
@@ -72,9 +71,8 @@ async function readAlarms(bus: Pick<Bus, "bucket">, brokerNowMs: number): Promis
 
 /** Asks the server about the hold, which works without an operator. The viewers' account has no way to ask. */
 export function holdReader(core: BusCore): () => Promise<RestoreHold | undefined> {
-  const { auth } = core.options;
   // The server logs every refusal, and a dashboard asks every few seconds.
-  let isDenied = auth.kind === "password" && auth.user === READ_ONLY_USER;
+  let isDenied = false;
   return async () => {
     try {
       return isDenied ? undefined : await readRestoreHold(core);

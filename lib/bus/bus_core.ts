@@ -12,6 +12,7 @@ import { type ApiError, apiError, busError } from "./bus_error.ts";
 import { errors, type NatsClient } from "./nats_core.ts";
 import { type Endpoints, requiresTls, type ResolvedBusOptions } from "./nats_settings.ts";
 import type { BusStatus } from "./port.ts";
+import { isRefusedSilently, ReadOnlyError, readOnlyUser } from "./read_only.ts";
 import { ReconnectPace } from "./reconnect_pace.ts";
 import { BusTransport } from "./transport.ts";
 
@@ -138,13 +139,17 @@ export class BusCore {
       send().then(resolve, reject);
       return await promise;
     } catch (error) {
-      throw requestError(error, what, isWrite);
+      const failure = requestError(error, what, isWrite);
+      const viewer = readOnlyUser(this.options.auth);
+      throw viewer !== undefined && failure.code === "E_BUS_AUTH" ? new ReadOnlyError(what, viewer) : failure;
     } finally {
       this.#pending.delete(reject);
     }
   }
 
   request({ subject, what, data, headers, isWrite, timeoutMs }: BusRequest): Promise<Msg> {
+    const viewer = readOnlyUser(this.options.auth);
+    if (viewer !== undefined && isRefusedSilently(subject)) return Promise.reject(new ReadOnlyError(what, viewer));
     const timeout = timeoutMs ?? this.options.bounds.requestTimeoutMs;
     const options = headers === undefined ? { timeout } : { timeout, headers };
     return this.call(what, () => this.connection.request(subject, data, options), isWrite);

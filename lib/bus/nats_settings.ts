@@ -24,10 +24,10 @@ import {
   deliveryPrefix,
   inboxPrefix,
   READ_ONLY_DELIVERY_PREFIX,
-  READ_ONLY_USER,
 } from "../../contracts/subjects.ts";
 import type { BackoffOptions } from "../deadline.ts";
 import type { DeviceKey } from "./device_key.ts";
+import { readOnlyUser } from "./read_only.ts";
 
 /** First interval between connection attempts, in ms. */
 export const NATS_RECONNECT_MIN_MS = 500;
@@ -242,7 +242,7 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
     }
   }
   const bounds = { ...DEFAULT_BOUNDS, ...options.bounds };
-  const isReadOnly = auth.kind === "password" && auth.user === READ_ONLY_USER;
+  const isReadOnly = readOnlyUser(auth) !== undefined;
   const programDeliveries = isReadOnly ? READ_ONLY_DELIVERY_PREFIX : PROGRAM_INBOX_PREFIX;
   const endpoints = { servers, caFile: tls.caFile, authorities: tls.authorities ?? [] };
   return {

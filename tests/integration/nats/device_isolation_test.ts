@@ -302,19 +302,22 @@ fleetTest("a device's reads leave no consumer behind", async ({ operator, b }) =
   }, 30_000);
 });
 
-fleetTest("what a device has delivered to another's subject for logs has no reply subject of its choice", async (fleet) => {
-  const { a, b, operator } = fleet;
-  const [logs, reply] = ["fleet.deliver.a.logs", "fleet.answer.a.x"];
-  const replies: string[] = [];
-  a.core.connection.subscribe(logs, { callback: (_error, message) => void replies.push(message.reply ?? "") });
-  await a.flush(5_000);
-  b.core.connection.publish(`${API}.DIRECT.GET.KV_desired-state.$KV.desired-state.b.x`, "", { reply: logs });
-  const filter = "$KV.desired-state.b.>";
-  const config = { name: "b_x", ack_policy: "none", deliver_subject: logs, filter_subject: filter };
-  const body = JSON.stringify({ stream_name: "KV_desired-state", config });
-  b.core.connection.publish(`${API}.CONSUMER.CREATE.KV_desired-state.b_x.${filter}`, body, { reply });
-  await waitUntil("a direct get and two deliveries", () => replies.length >= 3);
-  assertEquals(replies.filter((subject) => subject !== "" && !subject.startsWith("$JS.ACK.")), []);
-  operator.core.connection.publish(logs, "", { reply });
-  await waitUntil("an administrator's request", () => replies.includes(reply));
-});
+fleetTest(
+  "what a device has delivered to another's subject for logs has no reply subject of its choice",
+  async (fleet) => {
+    const { a, b, operator } = fleet;
+    const [logs, reply] = ["fleet.deliver.a.logs", "fleet.answer.a.x"];
+    const replies: string[] = [];
+    a.core.connection.subscribe(logs, { callback: (_error, message) => void replies.push(message.reply ?? "") });
+    await a.flush(5_000);
+    b.core.connection.publish(`${API}.DIRECT.GET.KV_desired-state.$KV.desired-state.b.x`, "", { reply: logs });
+    const filter = "$KV.desired-state.b.>";
+    const config = { name: "b_x", ack_policy: "none", deliver_subject: logs, filter_subject: filter };
+    const body = JSON.stringify({ stream_name: "KV_desired-state", config });
+    b.core.connection.publish(`${API}.CONSUMER.CREATE.KV_desired-state.b_x.${filter}`, body, { reply });
+    await waitUntil("a direct get and two deliveries", () => replies.length >= 3);
+    assertEquals(replies.filter((subject) => subject !== "" && !subject.startsWith("$JS.ACK.")), []);
+    operator.core.connection.publish(logs, "", { reply });
+    await waitUntil("an administrator's request", () => replies.includes(reply));
+  },
+);
