@@ -9,16 +9,16 @@ import { basename, dirname } from "node:path";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { accepts, integer } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { groups as groupsFormat } from "../../contracts/formats.ts";
 import { JOIN_FILE_MAX_BYTES, joinFile, tokenId } from "../../contracts/joining.ts";
 import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
-import { READ_ONLY_DELIVERY_PREFIX } from "../../contracts/subjects.ts";
+import { API_PREFIX, keySubject, READ_ONLY_DELIVERY_PREFIX, streamName } from "../../contracts/subjects.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf, counted } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
-import { idPrefix, type TokenRecord, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
+import { idPrefix, REVOCATIONS, type TokenRecord, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
 import { confirmToken, createToken, revokeToken } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
@@ -156,10 +156,6 @@ export async function loginsBucket(core: BusCore): Promise<KvBucket> {
 async function createCommand(core: BusCore, options: CreateOptions, { settings, world }: CommandRunner): Promise<void> {
   const { expires, group: groups = [], label: labels = {}, out, requireApproval = false, uses } = options;
   const { terminal } = world;
-  // Without a nonce there is nothing that a device could sign.
-  if (!core.connection.info?.nonce) {
-    throw new FleetError(`Cannot create a token: the server admits no keys; ${RENEW}`, { code: "E_STATE" });
-  }
   if (out !== "-" && existsSync(out)) throw inputError(`--out: ${out} exists; delete it, or name another file`);
   const bucket = await loginsBucket(core);
   const servers = options.deviceServer ?? serversForDevices(core.options.servers, options.dir);
@@ -187,6 +183,9 @@ async function createCommand(core: BusCore, options: CreateOptions, { settings, 
   }
   const created = `token/${id} created for ${counted(uses, "device")}\n`;
   await (out === "-" ? terminal.err(created) : terminal.out(created));
+  if (await lacksCallout(core)) {
+    await note(terminal, `warning: no auth callout admits keys, so no device can join yet; start it, or ${RENEW}`);
+  }
   if (groups.length === 0) await note(terminal, "warning: without --group, nothing will target its devices");
   if (servers.every((url) => /\/\/(?:localhost|127\.[\d.]+|\[::1\])(?:[:/]|$)/.test(url))) {
     await note(terminal, `warning: only this machine reaches ${servers[0]}; --device-server names another address`);
@@ -194,6 +193,15 @@ async function createCommand(core: BusCore, options: CreateOptions, { settings, 
   if (out !== "-") {
     await terminal.err(`Copy ${out} to a device, and run as root: ${shell`install.sh --join ${basename(out)}`}\n`);
   }
+}
+
+/** Only a callout watches the revocations. False if the login may not ask. */
+async function lacksCallout(core: BusCore): Promise<boolean> {
+  const subject = `${API_PREFIX}.CONSUMER.LIST.${streamName(BUCKETS.logins)}`;
+  const { consumers } = await core.apiCall(subject, null, "look for a callout").catch(() => ({ consumers: null }));
+  const revocations = keySubject(BUCKETS.logins, REVOCATIONS.filter);
+  return Array.isArray(consumers) &&
+    !consumers.some((each) => each.push_bound && each.config.filter_subject === revocations);
 }
 
 /** Only the control plane's folder knows further addresses, and only its own machine has that folder. */

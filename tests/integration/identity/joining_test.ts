@@ -128,9 +128,17 @@ Deno.test("with join tokens and an issuer", async (t) => {
   const byToken = (id: string) =>
     plane.open({ deviceId: id, auth: { kind: "token", token: { value: plane.issuer.token(id) } } });
 
+  await t.step("token create warns unless a callout admits keys", async () => {
+    const warns = async () =>
+      (await fleetctl(`${asAdmin(plane)} token create --out -`)).err.includes("no auth callout");
+    assertEquals(await warns(), true);
+    await using _ = await readyCallout(plane);
+    assertEquals(await warns(), false);
+  });
+
   await t.step("a key joins and logs in although the issuer has never answered", async () => {
     plane.issuer.fault = () => new Response(null, { status: 503 });
-    await using callout = await runCallout(plane);
+    await using callout = await runCallout(plane, { savedKeySet: null });
     await callout.logged("admitting only keys");
     const device = await JoiningDevice.withToken(plane, "--group edge");
     await device.join();
