@@ -24,7 +24,7 @@ ACCOUNT=fleet-agent
 PROGRAMS='fleet-agent fleet-updater'
 TEMP=.harmony-install
 # The files in $CONFIG.
-SECRETS='nats-password nats-token nats.creds zitadel-key.json oidc-key.json'
+SECRETS='nats-password nats-token nats.creds zitadel-key.json oidc-key.json proxy.env'
 SETTINGS="$SECRETS ca.pem artifact-ca.pem agent.json updater.json"
 # The agent's own files on a device that joins.
 JOIN_TOKEN=$STATE/agent/join-token
@@ -37,8 +37,15 @@ DEVICES_SCRIPT=/usr/local/sbin/fleet-allow-devices
 DEVICES_UNIT=fleet-allow-devices.service
 DEVICES_RULES=/etc/udev/rules.d/99-harmony-fleet.rules
 PORTS_FILE=/etc/sysctl.d/60-harmony-fleet.conf
+# The units of agent, updater and Podman read the proxy from this file. apt's files are derived from it.
+PROXY_FILE=$CONFIG/proxy.env
+PROXY_APT=/etc/apt/apt.conf.d/90harmony-fleet-proxy
+PROXY_APT_LOGIN=/etc/apt/auth.conf.d/harmony-fleet-proxy.conf
+PROXY_PODMAN=/etc/systemd/user/podman.service.d/harmony-fleet-proxy.conf
 # A release lists this file if its compiled programs are laid out for pages larger than 4 KiB.
 LARGE_PAGES=bin/aarch64/LARGE-PAGES
+
+HOST_PATTERN='(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+)'
 
 EXIT_BUSY=4
 EXIT_USAGE=64
@@ -74,7 +81,7 @@ release:
 configuration (any of these rewrites the whole configuration; omit them all to keep it):
   --join FILE                join with the file of fleetctl token create; --nats-server and --ca-file override it
   --device-id ID             name of a device that does not join
-  --nats-server URL          tls://host:4222 or nats://host:4222; may be repeated
+  --nats-server URL          tls://host:4222, wss://host/path or nats://host:4222; may be repeated
   --nats-user NAME           log in as this user, with --nats-password-file FILE
   --token-file FILE          log in with a token
   --creds-file FILE          log in with a NATS credentials file
@@ -92,11 +99,17 @@ what containers may use (remembered; the configuration stays as it is):
                              and adds to earlier grants; none withdraws those
   --lowest-port N            let containers, and every other user, listen on ports from N up; 1024 withdraws that
 
+proxy for agent, updater, apt and Podman (remembered; the configuration stays as it is):
+  --proxy URL                http://[user:password@]host:port, or none; the agent needs a wss:// server to use it
+  --proxy-file FILE          the same URL from a file, which keeps a password out of the process list and sudo's log
+  --no-proxy LIST            with either: hosts, .domains and address ranges to reach directly, separated by commas
+
 control plane (NATS, operator and auth callout on this machine; options are remembered):
   --host NAME                name or address at which devices reach this machine
   --nats-binary FILE         nats-server 2.10 or newer, 2.10.4 with an issuer (default: the installed one, then PATH)
   --zitadel-url URL          admit devices with tokens from this issuer, with --zitadel-project ID
   --oidc-issuer URL          or from another OpenID issuer, with --oidc-audience NAME and --oidc-claim NAME=VALUE
+  --websocket-port N         also accept wss:// on this port, such as 443; --websocket-url URL names a reverse proxy for it
   --oidc-device-claim NAME, --oidc-scope SCOPE,
   --fleet-size N, --admin NAME, --viewer NAME, --no-viewers, --listen ADDRESS, --port N,
   --tls-cert FILE, --tls-key FILE, --tls-ca FILE
@@ -142,6 +155,7 @@ parse() {
   podman='' no_logs='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port=''
+  proxy='' proxy_exceptions=''
   control=no nats_binary='' init_options=''
   while [ $# -gt 0 ]; do
     case $1 in
@@ -167,6 +181,7 @@ parse() {
         --nats-password-file | --token-file | --creds-file | --ca-file | --artifact-ca-file | --agent-config | \
         --updater-config | --zitadel-key | --zitadel-url | --zitadel-project | --nats-binary | --host | --fleet-size | \
         --admin | --viewer | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
+        --proxy | --proxy-file | --no-proxy | --websocket-port | --websocket-url | \
         --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
@@ -190,8 +205,8 @@ parse_value() {
     --join) join_file=$2 ;;
     --device-id) device_id=$2 ;;
     --nats-server)
-      matches "$2" '(nats|tls)://(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?/?' ||
-        usage_error '--nats-server: must look like tls://host:4222, without a user'
+      matches "$2" "(nats|tls)://$HOST_PATTERN(:[0-9]{1,5})?/?|wss://$HOST_PATTERN(:[0-9]{1,5})?(/[A-Za-z0-9._~/-]*)?" ||
+        usage_error '--nats-server: must look like tls://host:4222 or wss://host/path, without a user'
       servers="$servers${servers:+ }$2"
       ;;
     --nats-user) user=$2 ;;
@@ -215,6 +230,16 @@ parse_value() {
     --lowest-port)
       { matches "$2" '0|[1-9][0-9]{0,3}' && [ "$2" -le 1024 ]; } || usage_error '--lowest-port: must be a number from 0 to 1024'
       lowest_port=$2
+      ;;
+    --proxy) parse_proxy "$1" "$2" ;;
+    --proxy-file)
+      { [ -r "$2" ] && [ ! -d "$2" ]; } || die "cannot read $2"
+      # Drops line ends, a byte order mark and the NUL bytes of UTF-16.
+      parse_proxy "$1" "$(head -c 4096 -- "$2" | tr -d '\000\r\n' | sed 's/^[^!-~]*//; s/ *$//')"
+      ;;
+    --no-proxy)
+      proxy_exceptions=$proxy_exceptions,$(printf '%s' "$2" | tr -s ', ' ,)
+      matches "$proxy_exceptions" '[A-Za-z0-9._:/*,-]+' || usage_error '--no-proxy: must look like mirror.example,.lan,10.0.0.0/8'
       ;;
     --nats-binary) nats_binary=$2 ;;
     *) for_init "$1" "$2" ;;
@@ -240,6 +265,16 @@ allow_device() {
       ;;
   esac
   allowed_devices="$allowed_devices $1"
+}
+
+# parse_proxy OPTION URL. Its messages omit the URL, which may hold a password.
+parse_proxy() {
+  proxy=${2%/}
+  proxy_word='([A-Za-z0-9._~!$&*+,=-]|%[0-9A-Fa-f]{2})+'
+  { matches "$proxy" "none|http://($proxy_word:$proxy_word@)?$HOST_PATTERN:[1-9][0-9]{0,4}" &&
+    { [ "$proxy" = none ] || [ "${proxy##*:}" -le 65535 ]; }; } ||
+    usage_error "$1: must look like http://host:3128 or http://user:password@host:3128, with signs such as @ written as %40"
+  ! matches "$proxy" '.*%([01].|20).*' || usage_error "$1: apt cannot use a login with a space or a control character"
 }
 
 # Collects an option for fleetctl nats init, one word per line.
@@ -272,6 +307,8 @@ check_command_line() {
   [ -z "$agent_config$updater_config$zitadel_key$oidc_key$join_file" ] || configured=yes
   [ "$allowed_devices$lowest_port/$keep_devices" = /yes ] || [ "$control/$action" = no/install ] ||
     usage_error '--allow-device and --lowest-port cannot be combined with --control-plane or --uninstall'
+  [ -z "$proxy" ] || [ "$control/$action" = no/install ] || usage_error '--proxy cannot be combined with --control-plane or --uninstall'
+  [ -z "$proxy_exceptions" ] || [ "${proxy:-none}" != none ] || usage_error '--no-proxy needs a proxy: repeat --proxy or --proxy-file'
   if [ "$control" = yes ]; then
     [ "$configured/$switch_agent/$live" = no/no/yes ] || usage_error "--control-plane cannot be combined with --root or a device's options"
     for_init --zitadel-url "$zitadel_url"
@@ -480,6 +517,8 @@ undo=:
 finish() {
   trap '' INT TERM
   $undo || :
+  # The previous proxy may be back.
+  [ "${proxy_shared:-no}" = no ] || share_proxy
   remove_leftovers
   rm -rf -- "$work"
 }
@@ -735,7 +774,7 @@ remove() {
 remove_leftovers() {
   [ "$dry" = no ] || return 0
   for leftover_folder in "$LIBRARY" "$CONFIG" "$STATE" "$UNITS" /usr/local/bin /usr/local/sbin "${DEVICES_RULES%/*}" \
-    "${PORTS_FILE%/*}"; do
+    "${PORTS_FILE%/*}" "${PROXY_APT%/*}" "${PROXY_APT_LOGIN%/*}" "${PROXY_PODMAN%/*}"; do
     rm -rf -- "$root$leftover_folder/$TEMP".*
   done
 }
@@ -816,6 +855,7 @@ require_idle() {
 
 install() {
   check_systemd
+  fetch_through_proxy
   open_release
   check_package
   if [ "$configured" = no ] && ! { [ -f "$root$CONFIG/agent.json" ] && [ -f "$root$CONFIG/updater.json" ]; }; then
@@ -844,6 +884,7 @@ install() {
   accept_proven_settings
   put_programs
   put_configuration
+  put_proxy
   put_units
   [ "$live" = yes ] || put_image_files
   if [ "$live" = yes ]; then put_podman; else put_image_podman; fi
@@ -1142,7 +1183,7 @@ revert_settings() {
 restart_updater_for() {
   may_start || return 0
   case " $1 " in
-    *' updater.json '* | *' artifact-ca.pem '*)
+    *' updater.json '* | *' proxy.env '* | *' artifact-ca.pem '*)
       systemctl restart fleet-updater.service || warn 'fleet-updater failed to start; see journalctl -u fleet-updater'
       ;;
   esac
@@ -1478,6 +1519,87 @@ set_lowest_port() {
     warn "cannot set the lowest port to $1 now; it takes effect at the next boot"
 }
 
+# ---- The proxy ----
+
+# Go and curl read the lower-case names, and prefer them.
+proxy_document() {
+  [ "$proxy" != none ] || return 0
+  printf 'https_proxy=%s\nhttp_proxy=%s\nno_proxy=localhost,127.0.0.1,::1%s\n' "$proxy" "$proxy" "$proxy_exceptions"
+}
+
+stored_proxy() { sed -n "s/^$1=//p" "$root$PROXY_FILE" 2>/dev/null || :; }
+
+# An image is prepared on another network than the one that it will boot in.
+fetch_through_proxy() {
+  [ "$live" = yes ] || return 0
+  if [ -n "$proxy" ]; then proxy_variables=$(proxy_document); else proxy_variables=$(cat -- "$root$PROXY_FILE" 2>/dev/null) || :; fi
+  while IFS= read -r proxy_variable; do
+    case $proxy_variable in https_proxy=* | no_proxy=*) export "${proxy_variable?}" ;; esac
+  done <<END
+$proxy_variables
+END
+}
+
+put_proxy() {
+  if [ -n "$proxy" ]; then
+    # An empty file stands for no proxy, so that a device can fall back on that too.
+    [ -f "$root$PROXY_FILE" ] || [ ! -L "$root$AGENT_LINK" ] || put_file /dev/null "$PROXY_FILE" 640 "root:$ACCOUNT" ''
+    put_document '' proxy.env 'updater agent' proxy_document
+    [ "$proxy" = none ] || grep -qs '"wss://' "$work/agent.json" "$root$CONFIG/agent.json" ||
+      say 'Note: only wss:// goes through the proxy, and this device has no such server; it connects to NATS directly'
+  fi
+  share_proxy
+  [ "$dry" = yes ] || proxy_shared=yes
+}
+
+# Makes apt and Podman follow the proxy's file. Only root can read the file with apt's password.
+share_proxy() {
+  proxy_url=$(stored_proxy https_proxy)
+  [ "$dry" = no ] || [ -z "$proxy" ] || proxy_url=${proxy#none}
+  if [ -z "$proxy_url" ]; then
+    unshare_proxy
+    return 0
+  fi
+  proxy_address=${proxy_url#http://}
+  proxy_login=${proxy_address%@*} proxy_address=http://${proxy_address##*@}
+  if [ -d "$root/etc/apt" ]; then
+    case $proxy_url in
+      *@*)
+        printf 'machine %s login %s password %s\n' "$proxy_address" "$(percent_decoded "${proxy_login%%:*}")" \
+          "$(percent_decoded "${proxy_login#*:}")" >"$work/proxy"
+        put_proxy_file "$PROXY_APT_LOGIN" 600 ''
+        ;;
+      *) remove "$PROXY_APT_LOGIN" ;;
+    esac
+    for proxy_scheme in http https; do
+      printf 'Acquire::%s::Proxy "%s";\n' "$proxy_scheme" "$proxy_address"
+      # apt's exceptions are single hosts.
+      stored_proxy no_proxy | tr , '\n' | sed -n "s/^[A-Za-z0-9][A-Za-z0-9._-]*\$/Acquire::$proxy_scheme::Proxy::& \"DIRECT\";/p"
+    done >"$work/proxy"
+    put_proxy_file "$PROXY_APT" 644 ''
+  fi
+  # This applies to every user, but the others cannot read the file that it names.
+  printf '[Service]\nEnvironmentFile=-%s\n' "$PROXY_FILE" >"$work/proxy"
+  put_proxy_file "$PROXY_PODMAN" 644 podman
+  # Podman's service rereads the file whenever it starts, and exits after seconds without a request.
+  [ "$dry" = no ] && marked podman || return 0
+  as_agent --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- systemctl --user daemon-reload || :
+  unmark podman
+}
+
+# put_proxy_file PATH MODE MARKS
+put_proxy_file() {
+  put_parent "${1%/*}"
+  put_file "$work/proxy" "$1" "$2" root:root "$3"
+}
+
+unshare_proxy() { for proxy_path in "$PROXY_APT" "$PROXY_APT_LOGIN" "$PROXY_PODMAN"; do remove "$proxy_path"; done; }
+
+percent_decoded() {
+  printf '%s\n' "$1" | awk -F% 'function digit(at) { return index("0123456789abcdef", tolower(substr($i, at, 1))) - 1 }
+    { printf "%s", $1; for (i = 2; i <= NF; i++) printf "%c%s", 16 * digit(1) + digit(2), substr($i, 3) }'
+}
+
 # ---- Services ----
 
 reload() {
@@ -1575,9 +1697,9 @@ put_agent() {
 # Runs the same self-test as the updater, while the current agent keeps running. The last line of output is the report,
 # or the error of a program that failed earlier.
 self_test() {
-  # The token issuer may be reachable only through the agent's proxy.
+  # NATS and the token issuer may be reachable only through the agent's proxy.
   test_environment=$(property_of fleet-agent.service Environment | grep -i _proxy= || :)
-  as_agent ${test_environment:+"--property=Environment=$test_environment"} -- \
+  as_agent --property=EnvironmentFile="-$root$PROXY_FILE" ${test_environment:+"--property=Environment=$test_environment"} -- \
     "$root$agent_path" --self-test --config "$root$CONFIG/agent.json"
 }
 self_test_failure() {
@@ -1713,6 +1835,7 @@ uninstall() {
   done
   remove_devices
   remove_lowest_port
+  unshare_proxy
   [ "$live" = no ] || [ "$dry" = yes ] || systemctl daemon-reload
   remove "$AGENT_LINK"
   remove /usr/lib/sysusers.d/harmony-fleet.conf

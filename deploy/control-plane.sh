@@ -29,6 +29,7 @@ control_install() {
   fi
   [ "$(printf '%s' "$init_options" | grep -cx -e --host)" -le 1 ] ||
     usage_error '--control-plane sets up one machine; for a cluster, use fleetctl nats init'
+  check_websocket_port
   put_directory "$CONFIG" 755 root:root
   put_directory "$STATE" 755 root:root
   [ "$dry" = yes ] || nats_init
@@ -50,6 +51,14 @@ control_install() {
 
 is_too_old_for_callout() { matches "$nats_version" 'nats-server: v2\.10\.[0-3]([^0-9].*)?'; }
 has_callout() { [ -f "$root$CONFIG/callout/callout.json" ] || grep -q callout.json "$work/init"; }
+
+# A web server often has port 443, and NATS does not start at all if one of its ports is taken.
+check_websocket_port() {
+  websocket_port=$(printf '%s\n' "$init_options" | sed -n '/^--websocket-port$/{n;p;}' | tail -n 1)
+  matches "$websocket_port" '[0-9]+' && has ss || return 0
+  ss -Hltnp "sport = :$websocket_port" 2>/dev/null | grep -qv '"nats-server"' || return 0
+  die "cannot use --websocket-port $websocket_port: another program listens there; choose another port, and let that program forward to it (--websocket-url)"
+}
 
 # The installed server comes before PATH, so that a rerun never downgrades it.
 choose_nats() {
@@ -153,7 +162,10 @@ start_services() {
 }
 
 control_plane_works() {
-  "$root$FLEETCTL" nats check --dir "$root$CONFIG" >"$work/output" 2>&1 || return 1
+  # The wss:// address may depend on a reverse proxy that is not set up yet.
+  "$root$FLEETCTL" nats check --dir "$root$CONFIG" >"$work/output" 2>&1 || grep -q '^tls://.*: no differences$' "$work/output" ||
+    return 1
+  websocket_problem=$(sed -n '/: no differences$/d; /^wss:/p' "$work/output" | printable)
   env -i "$root$FLEETCTL" --config "$root$CONFIG/dashboard/fleetctl.json" get releases >"$work/output" 2>&1 || return 1
   for service in $services; do
     say "$service is not running" >"$work/output"
@@ -171,6 +183,7 @@ wait_for_control_plane() {
     say "  ... waiting: $(first_output_line)"
     sleep 2
   done
+  [ -z "$websocket_problem" ] || warn "$websocket_problem; test it again with: fleetctl nats check"
   set -- "$root$CONFIG"/admins/*/fleetctl.json
   say "The control plane is ready. To manage the fleet: export FLEETCTL_CONFIG=$1"
 }

@@ -110,6 +110,8 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     assertEquals(await withoutIssuer(), { code: 0, hasCallout: true });
     await refuses(world, control, 64, "--host is required");
     await refuses(world, [...first, "--port", "x"], 64, "Expected a whole number");
+    await printing(world.path("fakes/ss"), 'LISTEN 0 511 *:443 *:* users:(("nginx",pid=1,fd=6))');
+    await refuses(world, [...first, "--websocket-port", "443"], 1, "another program listens there");
     const before = await world.tree();
     assertStringIncludes((await world.live([...first, "--dry-run"])).out, "would create the user fleet-callout");
     assertEquals(await world.tree(), before);
