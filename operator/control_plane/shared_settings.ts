@@ -16,7 +16,7 @@ import { documentBytes } from "../runtime/documents.ts";
 
 type Buckets = Pick<Bus, "bucket">;
 
-const SETTINGS_KEY = "operator.settings";
+export const SETTINGS_KEY = "operator.settings";
 /** In the heartbeat bucket, like the alarms. An operator that stands by calls, and those that work answer. */
 const CALL_KEY = "_operator.call";
 const ANSWER_KEY = "_operator.answer";
@@ -24,7 +24,7 @@ const ANSWER_KEY = "_operator.answer";
 export const UNANSWERED_CALLS_MIN = 10;
 
 /** Named as in `operator.json`. */
-const sharedSettings = object({
+export const sharedSettings = object({
   "groups.source": shortText,
   fleetSize: integer(1),
   replicas: integer(1),

@@ -9,7 +9,7 @@ import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import * as today from "../../mod.ts";
 import { productNumbers } from "../architecture/product_numbers.ts";
 import { importFrom, testWithRelease } from "./earlier_release.ts";
-import { STORED_RELEASES, StoredRelease } from "./stored_release.ts";
+import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
 import { runProgram } from "../../testing/run_program.ts";
 
 /** Types with parameters, with arguments that show them. */
@@ -73,7 +73,7 @@ Deno.test("every export of the earlier releases still exists, with the same kind
       symbols.flatMap(({ declarations, name }) => declarations.map(({ kind }) => `${name} ${kind}`))
     ),
   );
-  const earlier = (await Promise.all(STORED_RELEASES.map(earlierExports))).flat();
+  const earlier = (await Promise.all(PUBLISHED_RELEASES.map(earlierExports))).flat();
   const gone = earlier.map(({ kind, name }) => `${name} ${kind}`).filter((item) => !found.has(item));
   assertEquals(gone, []);
 });

@@ -7,7 +7,7 @@ import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { FIRST_RELEASE, nameOf, testWithRelease } from "./earlier_release.ts";
 import { operatorLogin, runWell } from "./mixed_fleet.ts";
-import { STORED_RELEASES, StoredRelease } from "./stored_release.ts";
+import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
 
 /** One line for every option of the earlier release, as people wrote them. */
 const LINES = `
@@ -78,7 +78,7 @@ Deno.test("every command and option of the earlier fleetctl is accepted", async 
   for (const line of LINES) {
     assertEquals((await parseLine(line)).kind, /^(?:completion|version --client) /.test(line) ? "text" : "run", line);
   }
-  for (const fact of (await Promise.all(STORED_RELEASES.map((release) => release.lines("fleetctl.txt")))).flat()) {
+  for (const fact of (await Promise.all(PUBLISHED_RELEASES.map((release) => release.lines("fleetctl.txt")))).flat()) {
     const [, command = "", option = ""] = /^([^-]*?) ?(--.*)?$/.exec(fact) ?? [];
     const isText = option === "--help" || option === "--version" ||
       ["artifact", "deployment", "device", "nats", "release", "schedule", "task"].includes(fact);

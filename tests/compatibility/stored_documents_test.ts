@@ -23,6 +23,7 @@ import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contra
 import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
+import { SETTINGS_KEY, sharedSettings } from "../../operator/control_plane/shared_settings.ts";
 import { JournalStore } from "../../updater/agent_upgrade/journal.ts";
 import { ProcessRecordFile } from "../../updater/services/supervisor/agent_files.ts";
 import { LedgerStore } from "../../updater/system_upgrade/ledger.ts";
@@ -64,6 +65,7 @@ function decoded({ bucket, bytes, key }: StoredEntry): Record<string, unknown> {
     return decodeBytes(decoder, bytes, documentMaxBytes(bucket));
   }
   if (key === OPERATOR_INFO_KEY) return decodeBytes(operatorInfo, bytes, documentMaxBytes(bucket));
+  if (key === SETTINGS_KEY) return decodeBytes(sharedSettings, bytes, documentMaxBytes(bucket));
   const kind = RESOURCE_KINDS.find((candidate) => key.startsWith(`${candidate.toLowerCase()}.`));
   return kind === undefined ? {} : { schema: 1, ...decodeDocument(kind, key, bytes, 1).resource };
 }

@@ -6,7 +6,7 @@
 import { fileURLToPath } from "node:url";
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { FIXTURES } from "./earlier_release.ts";
+import { FIRST_RELEASE, FIXTURES, LATER_RELEASES, nameOf } from "./earlier_release.ts";
 
 /** A document with the place where it was. */
 export interface StoredEntry {
@@ -81,3 +81,7 @@ export class StoredRelease {
 /** Every release of which there is a record. */
 export const STORED_RELEASES: readonly StoredRelease[] = [...Deno.readDirSync(FIXTURES)]
   .map(({ name }) => new StoredRelease(name)).sort((a, b) => a.name < b.name ? -1 : 1);
+
+/** Those that were published. The others only record a schema, and promise no exports or command lines. */
+export const PUBLISHED_RELEASES: readonly StoredRelease[] = [FIRST_RELEASE, ...LATER_RELEASES]
+  .map((commit) => new StoredRelease(nameOf(commit)));
