@@ -56,7 +56,15 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
         // The `package-` scenarios cause one.
         packageProblem: is(undefined),
       }),
-    workloads: (workloads) => check(workloads, { enabled: is(true), schema: is(DESIRED_ENTRY_SCHEMA_NEWEST) }),
+    workloads: (workloads) =>
+      check(workloads, {
+        enabled: is(true),
+        schema: is(DESIRED_ENTRY_SCHEMA_NEWEST),
+        allowedDevices: is(undefined),
+        lowestPort: is(1_024),
+        missingPackages: is(undefined),
+      }),
+    logs: is(true),
     binarySha256: prints(`sha256sum <${paths.agentLink} | cut -c 1-64`),
     hold: (hold) => assertEquals([hold, hold?.reason], [state?.hold, "inventory"]),
     step: is("ready"),
