@@ -1,7 +1,10 @@
 /** The real agent as a process, with a real broker and a real Podman. */
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertNotMatch } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import type { EngineContainer } from "../../../agent/podman/port.ts";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { deviceSecretKey, registryOf, valuesDigest } from "../../../contracts/secrets.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
@@ -298,4 +301,44 @@ podmanTest("a crash loop is stopped for a backoff, and an unhealthy container is
     const now = (await list())[1];
     return now?.id === sick?.id && now?.phase === "running" && now.startedAtS !== sick?.startedAtS;
   }, 60_000);
+});
+
+podmanTest("secrets and a registry login are delivered, rotated and removed", async (setting) => {
+  const { desired, fixture, list, podman } = setting;
+  const image = podman.registry.add("private/app", podman.layer);
+  podman.registry.login = "fleet:hunter3";
+  const deliver = (version: string, document: object) =>
+    fixture.put(BUCKETS.deviceSecrets, deviceSecretKey(DEVICE_ID, version), { schema: 1, ...document });
+  const command = ["/bin/sh", "-c", `echo $KEY $(cat /run/secrets/key /run/secrets/local) >/out/seen; ${LONG[2]}`];
+  const secrets = [{ name: "key" }, { name: "key", env: "KEY" }, { name: "local" }];
+  const volumes = [{ type: "bind" as const, source: `${podman.directory}/tmp`, target: "/out" }];
+  const entry = { ...entryDocument(1, [app({ image, command, secrets, volumes })]), schema: 4 };
+  const desire = (key: string, login: string) =>
+    desired.write([{ ...entry, values: { secrets: { key } }, logins: { [registryOf(image)]: login } }]);
+  const untilSeen = (text: string) =>
+    waitUntil(
+      text,
+      async () => await Deno.readTextFile(`${podman.directory}/tmp/seen`).catch(() => "") === text,
+      60_000,
+    );
+  const { secretStore } = new PodmanEngine(podman.socket);
+  await secretStore.create("local", new TextEncoder().encode("+mine"));
+  await deliver("a1", { base64: btoa("hunter1") });
+  await deliver("a2", { base64: btoa("hunter2") });
+  await deliver("b1", { username: "fleet", password: "hunter0" });
+  await deliver("b2", { username: "fleet", password: "hunter3" });
+  await desire("a1", "b1");
+  const agent = await fixture.startReady();
+  const refused = await untilReported(fixture.operator, ["web-1 1 failed ImageUnavailable"]);
+  await desire("a1", "b2");
+  await untilSeen("hunter1 hunter1+mine\n");
+  await desire("a2", "b2");
+  await untilSeen("hunter2 hunter2+mine\n");
+  const ready = await untilReported(fixture.operator, ["web-1 1 ready"]);
+  assertEquals(ready[0]?.values, valuesDigest({ secrets: { key: "a2" } }));
+  const kept = await Deno.readTextFile(managedPaths(fixture.root).keptWorkloads);
+  assertNotMatch(JSON.stringify([refused, ready, await list(), kept, agent.output]), /hunter|aHVudGVy/);
+  await desired.write([]);
+  await waitUntil("only the device's own secret", async () => `${await secretStore.names()}` === "local", 60_000);
+  assertEquals(await agent.stop(), 0);
 });
