@@ -86,8 +86,8 @@ export interface BucketSpec {
   readonly confidential?: boolean;
 }
 
-/** A stored secret with its name and version. */
-const SECRET_DOCUMENT_MAX_BYTES = 96 * 1_024;
+/** A stored secret with its earlier values. */
+const SECRET_DOCUMENT_MAX_BYTES = 192 * 1_024;
 /** A device's secrets on average: a few passwords, or a key with its certificate. */
 const SECRETS_DEVICE_BYTES = 8 * 1_024;
 /** A join token's or a device's record, with the most groups and labels. */

@@ -5,11 +5,13 @@
  *
  * @module
  */
-import { type Decoder, integer, list, object, optional } from "./codec.ts";
+import { type Decoder, flag, integer, list, object, optional } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
 import { type DesiredDeployment, desiredDeployment, type FleetDeploymentSpec } from "./fleet_deployment.ts";
-import { shortText } from "./formats.ts";
+import { sha256Hex, shortText, uuid } from "./formats.ts";
 import type { PodmanV0 } from "./podman_workload.ts";
+import { secretVersion } from "./secrets.ts";
+import { type ValueChange, valueChange } from "./value_change.ts";
 
 /** Followed by a deployment's name, the key of its rollout record. */
 export const DEPLOYMENT_ROLLOUT_PREFIX = "_deployment.";
@@ -21,18 +23,59 @@ export const GOOD_WORKLOADS_SCHEMA = 1;
 /** The last good workload, and the one before it in case that fails after all. */
 export const GOOD_WORKLOADS_MAX = 2;
 
+const valueRound = object({
+  deploymentId: uuid,
+  id: integer(1),
+  since: integer(1),
+  over: optional(sha256Hex),
+  change: valueChange,
+  versions: list(secretVersion, Infinity),
+  earlier: list(secretVersion, Infinity),
+  isGood: flag,
+});
+/** A rollout of changed secrets or labels. */
+export type ValueRound = {
+  readonly deploymentId: string;
+  /** When it began, in ms by the broker's clock. The entries that it gives out carry this number. */
+  readonly id: number;
+  /** The first round after the last good one. The devices of all rounds since have yet to prove their values. */
+  readonly since: number;
+  /** The identity of the workload, if that was good when the round began. */
+  readonly over?: string;
+  readonly change: ValueChange;
+  /** The versions of the groups' secrets that it rolls out, and those that were good before. */
+  readonly versions: string[];
+  readonly earlier: string[];
+  readonly isGood: boolean;
+};
+
+/** The versions of groups' secrets that were last rolled out well. */
+export function goodVersions(round: ValueRound | undefined): string[] {
+  return (round?.isGood ? round.versions : round?.earlier) ?? [];
+}
+
 /** Decodes the workloads of a deployment that were rolled out well. */
 export const goodWorkloads: Decoder<GoodWorkloads> = object({
   schema: integer(1, GOOD_WORKLOADS_SCHEMA),
   entries: list(desiredDeployment, GOOD_WORKLOADS_MAX),
+  round: optional(valueRound),
 });
-/** The entries that devices got, newest first. No two have the same workload. */
-export type GoodWorkloads = { readonly schema: number; readonly entries: DesiredDeployment[] };
+export type GoodWorkloads = {
+  readonly schema: number;
+  /** The entries that devices got, without their values, newest first. No two have the same workload. */
+  readonly entries: DesiredDeployment[];
+  /** The latest round, if there has been one. */
+  readonly round?: ValueRound;
+};
 
 /** How many earlier workloads of its device an entry remembers. */
 export const RAN_WELL_MAX = 4;
 
-const devicePast = object({ ranWell: optional(list(shortText, RAN_WELL_MAX)), retried: optional(integer(1)) });
+const devicePast = object({
+  ranWell: optional(list(shortText, RAN_WELL_MAX)),
+  retried: optional(integer(1)),
+  round: optional(integer(1)),
+});
 
 /** Decodes an entry with the members that only operators read. */
 export const stagedEntry: Decoder<StagedEntry> = (value, path) => ({
@@ -41,10 +84,12 @@ export const stagedEntry: Decoder<StagedEntry> = (value, path) => ({
 });
 /** An entry, and its device's past. */
 export type StagedEntry = DesiredDeployment & {
-  /** The versions of the good workloads that the device ran before, newest first. */
+  /** The good workloads that the device ran before, newest first: each one's version, and the digest of its values. */
   readonly ranWell?: string[];
   /** The generation under which the device took this workload before a retry. Its report may still name that one. */
   readonly retried?: number;
+  /** The round in which the device got its values. */
+  readonly round?: number;
 };
 
 /** Long enough to tell the workloads of one deployment apart. */
@@ -75,6 +120,9 @@ export interface EntryContent {
   readonly attempt: string;
   readonly ranWell: readonly string[];
   readonly retried?: number;
+  readonly round?: number;
+  /** The digest of its values, if it has any. */
+  readonly values?: string;
 }
 
 export interface DeviceEntry extends EntryContent {

@@ -17,6 +17,7 @@ import { type RolloutStatus, rolloutStatus } from "./rollout.ts";
 import { described } from "./schema.ts";
 import { type DeviceValues, deviceValues, registryLogins } from "./secrets.ts";
 import { waitForOffline } from "./spec_fields.ts";
+import { type SecretProblem, secretProblems, type ValueChange, valueChange } from "./value_change.ts";
 
 /** Decodes the spec of a deployment. */
 export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
@@ -71,6 +72,11 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
     "The generation of the last workload that was rolled out well. Devices that join get it until their turn.",
     optional(integer(1)),
   ),
+  valueChange: described(
+    "The secret or label that is being rolled out, until that has gone well.",
+    optional(valueChange),
+  ),
+  secretProblems: described("Why targets may not have the secrets that you expect.", optional(secretProblems)),
   conditions: optional(conditions),
   observedGeneration,
 });
@@ -85,6 +91,8 @@ export type FleetDeploymentStatus = {
   readonly rollout?: RolloutStatus;
   readonly workloadGeneration?: number;
   readonly lastGoodGeneration?: number;
+  readonly valueChange?: ValueChange;
+  readonly secretProblems?: SecretProblem[];
   readonly conditions?: Condition[];
   readonly observedGeneration?: number;
 };

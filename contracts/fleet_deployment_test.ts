@@ -80,6 +80,8 @@ pure("FleetDeployment validates every field", () => {
     rollout,
     workloadGeneration: 3,
     lastGoodGeneration: 1,
+    valueChange: { type: "secret", name: "key", group: "edge", device: "device-1" },
+    secretProblems: [{ reason: "NotSet", secret: "key", devices: 1 }],
   });
   assertRejected(fleetDeploymentSpec, { ...deployment.spec, allowedGroups: [] }, "allowedGroups");
   for (const count of ["targets", "ready", "failed", "pending"]) {

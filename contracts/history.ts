@@ -12,6 +12,7 @@ import { type FleetDeploymentSpec, fleetDeploymentSpec } from "./fleet_deploymen
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid, version } from "./formats.ts";
 import { HISTORY_DEAD_MAX, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX, RELEASE_ARTIFACTS_MAX } from "./limits.ts";
 import { type PodmanV0, podmanV0 } from "./podman_workload.ts";
+import { type ValueChange, valueChange } from "./value_change.ts";
 
 /** Schema version of the documents in this file. */
 export const HISTORY_SCHEMA = 1;
@@ -140,9 +141,10 @@ export const deploymentChangeRecord: Decoder<DeploymentChangeRecord> = object({
   ...change,
   previous: optional(fleetDeploymentSpec),
   spec: optional(fleetDeploymentSpec),
+  valueChange: optional(valueChange),
 });
-/** One change or deletion of a deployment. */
-export type DeploymentChangeRecord = ChangeRecord<FleetDeploymentSpec>;
+/** One change or deletion of a deployment, or, with `valueChange` and no spec, the start of a rollout of values. */
+export type DeploymentChangeRecord = ChangeRecord<FleetDeploymentSpec> & { readonly valueChange?: ValueChange };
 
 /** One change or deletion of a resource. */
 export type ChangeRecord<Spec> = {
@@ -187,13 +189,13 @@ export type TickRecord = {
 export type HistoryRecordType = "rollout" | "change" | "tick";
 
 /** A name may have dots and be too long for a key, so its digest stands in. */
-function keyPrefix(type: HistoryRecordType | "deployment-rollout" | "deployment-change", name: string): string {
+function keyPrefix(type: Parameters<typeof historyFilter>[0], name: string): string {
   return `${type}.${canonicalDigest({ name })}`;
 }
 
 /** Key filter for the records of one name, or of all. */
 export function historyFilter(
-  type: HistoryRecordType | "deployment-rollout" | "deployment-change",
+  type: HistoryRecordType | "deployment-rollout" | "deployment-change" | "deployment-values",
   name?: string,
 ): string {
   return `${name === undefined ? type : keyPrefix(type, name)}.>`;

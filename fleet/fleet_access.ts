@@ -25,6 +25,7 @@ import type { BucketUsage, BusEntry } from "../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
 import type { DeviceEntry } from "../contracts/deployment_rollout.ts";
 import type { ResourceStore, StagedKind, StagedResource } from "./resource_store.ts";
+import type { SecretStore } from "./secrets/secret_store.ts";
 
 /** A document in a NATS bucket. `receivedAtMs` is on the broker's clock. */
 export type Reported<T> =
@@ -137,6 +138,8 @@ export type DeploymentScope = { readonly deploymentId: string } | { readonly dev
 /** An unavailable bucket never makes these reads throw, so a resource can still be shown without it. */
 export interface FleetAccess {
   readonly store: ResourceStore;
+  /** For administrators only. Unlike the other reads, these throw. */
+  readonly secrets: SecretStore;
   /** The store that the operators used when this connection was opened, if one is on record. */
   readonly activeStore?: Pick<ResourceStore, "namespace"> | undefined;
   /** Whether that is not {@link store}. */

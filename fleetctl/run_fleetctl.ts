@@ -9,8 +9,8 @@ import { isFleetError } from "../contracts/errors.ts";
 import { RESOURCE_KINDS } from "../contracts/resource.ts";
 import { KINDS } from "../fleet/kinds/registry.ts";
 import { printable } from "../lib/printable.ts";
-import { addApply } from "./commands/apply.ts";
 import { collect, parseTimeout } from "./arguments.ts";
+import { addApply } from "./commands/apply.ts";
 import { addArtifact } from "./commands/artifact.ts";
 import { addCompletion } from "./commands/completion.ts";
 import { addDashboard } from "./commands/dashboard.ts";
@@ -23,11 +23,11 @@ import { addExplain } from "./commands/explain.ts";
 import { addGet } from "./commands/get.ts";
 import { addLabel } from "./commands/label.ts";
 import { addLogs } from "./commands/logs.ts";
-import { addNats } from "./commands/nats.ts";
 import { addExport, addImport } from "./commands/move.ts";
+import { addNats } from "./commands/nats.ts";
 import { addRelease } from "./commands/release.ts";
-import { CommandRunner, type FleetctlWorld } from "./runner.ts";
 import { addSchedule } from "./commands/schedule.ts";
+import { addSecret } from "./commands/secret.ts";
 import { addStatus } from "./commands/status.ts";
 import { addTask } from "./commands/task.ts";
 import { addToken } from "./commands/token.ts";
@@ -35,8 +35,9 @@ import { addVersion } from "./commands/version.ts";
 import { addWait } from "./commands/wait.ts";
 import { addWatch } from "./commands/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
-import { indentedLines } from "./render/description.ts";
 import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
+import { indentedLines } from "./render/description.ts";
+import { CommandRunner, type FleetctlWorld } from "./runner.ts";
 
 /** Under the headings of the help, and in its order. */
 const COMMANDS = {
@@ -50,7 +51,7 @@ const COMMANDS = {
     addWait,
   ],
   "Change resources:": [addApply, addLabel, addDelete],
-  "Work with one kind:": [addDevice, addRelease, addDeployment, addTask, addSchedule],
+  "Work with one kind:": [addDevice, addRelease, addDeployment, addSecret, addTask, addSchedule],
   "Set up and maintain:": [addArtifact, addNats, addToken, addExport, addImport],
   "Other commands:": [addDemo, addExplain, addCompletion, addVersion],
 };

@@ -47,6 +47,7 @@ export interface FleetctlWorld {
 export interface CommandContext {
   readonly fleet: FleetAccess;
   readonly terminal: Terminal;
+  readonly author?: ChangeAuthor;
   /** The resources that lists have skipped so far, by qualified name, each with its problem. */
   readonly malformed?: ReadonlyMap<string, string>;
 }
@@ -140,8 +141,9 @@ export class CommandRunner {
             kind === "AgentRelease" ? "release" : "deployment"
           }/${name} will not name you as the author: ${problem}`,
         );
-      const store = recordingStore(fleet, this.#author(settings), warn);
-      this.exitCode = await command({ fleet: { ...fleet, store }, malformed, terminal });
+      const author = this.#author(settings);
+      const store = recordingStore(fleet, author, warn);
+      this.exitCode = await command({ fleet: { ...fleet, store }, author, malformed, terminal });
     } finally {
       for (const [name, problem] of [...malformed].slice(0, FLEETCTL_PROBLEMS_MAX)) {
         await note(terminal, `warning: skipping unreadable ${name}: ${problem}`);

@@ -71,6 +71,7 @@ export class Operator {
       ...shared,
       bucket: bindOnce(bus),
       space: admin?.space,
+      unavailable: admin?.unavailable,
       fleet: new FleetCache(clock),
       time,
       durations: this.#durations,

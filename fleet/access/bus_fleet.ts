@@ -8,13 +8,7 @@ import { type BucketName, BUCKETS, deviceKey, documentMaxBytes } from "../../con
 import type { Decoder } from "../../contracts/codec.ts";
 import { deviceInfo, heartbeat } from "../../contracts/device.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import {
-  deploymentChangeRecord,
-  historyFilter,
-  OPERATOR_HEARTBEAT_KEY,
-  releaseChangeRecord,
-  tickRecord,
-} from "../../contracts/history.ts";
+import { historyFilter, OPERATOR_HEARTBEAT_KEY, releaseChangeRecord, tickRecord } from "../../contracts/history.ts";
 import { ATTEMPT_MAX_BYTES, DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
 import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
@@ -23,6 +17,7 @@ import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import { decodeEntry, type FleetAccess } from "../fleet_access.ts";
 import type { OnMalformed, ResourceStore } from "../resource_store.ts";
 import { pastTicksIn } from "../schedules/past_ticks.ts";
+import { SecretStore } from "../secrets/secret_store.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
 import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } from "./control_plane.ts";
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
@@ -31,6 +26,7 @@ import { rolloutRecord } from "../../contracts/rollout.ts";
 import { storedChange } from "../rollout/changes.ts";
 import {
   readBucketUsage,
+  readDeploymentChanges,
   readDeployments,
   readDeviceReports,
   readGoodWorkloads,
@@ -101,6 +97,7 @@ export function busFleet(
   };
   return {
     store,
+    secrets: new SecretStore(bus),
     activateStore: () => activateStore(bus, store),
     loginInClear: bus.loginInClear,
     nowMs: brokerNowMs,
@@ -131,11 +128,7 @@ export function busFleet(
       ),
     deploymentRollouts: (name) =>
       orUnavailable(readRollouts(bus, name, "deployment-rollout"), { found: [], unreadable: [] }),
-    deploymentChanges: (name) =>
-      orUnavailable(readHistory(bus, historyFilter("deployment-change", name), deploymentChangeRecord), {
-        found: [],
-        unreadable: [],
-      }),
+    deploymentChanges: (name) => orUnavailable(readDeploymentChanges(bus, name), { found: [], unreadable: [] }),
     goodWorkloads: (name, uid) => orUnavailable(readGoodWorkloads(bus, name, uid), { found: [] }),
     recordChange: async (kind, change) => {
       const [key, record] = storedChange(kind, change);

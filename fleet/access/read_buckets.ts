@@ -22,6 +22,7 @@ import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import {
+  deploymentChangeRecord,
   deploymentRolloutRecord,
   historyFilter,
   type RolloutHistoryRecord,
@@ -33,6 +34,7 @@ import {
   SYSTEM_ATTEMPT_MAX_BYTES,
   SYSTEM_STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord } from "../../contracts/task_run.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
@@ -82,10 +84,12 @@ export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.deploymentStatus), filter);
   // Most devices have the same bytes.
   const contents = new Map<string, EntryContent | undefined>();
+  const workloads = new Map<string, PodmanV0>();
+  const share = (version: string, own: PodmanV0) => workloads.get(version) ?? (workloads.set(version, own), own);
   const entryOf = (stored: BusEntry | undefined) => {
     if (stored === undefined) return undefined;
     const digest = sha256Hex(stored.value);
-    if (!contents.has(digest)) contents.set(digest, readEntryContent(stored.value));
+    if (!contents.has(digest)) contents.set(digest, readEntryContent(stored.value, share));
     const content = contents.get(digest);
     return content && { ...content, receivedAtMs: stored.receivedAtMs };
   };
@@ -210,6 +214,12 @@ export async function readRollouts(
   const { found, unreadable } = await readHistory(bus, historyFilter(type, name), decoder);
   found.sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt) || b.generation - a.generation);
   return { found, unreadable };
+}
+
+export async function readDeploymentChanges(bus: Bus, name: string) {
+  const specs = await readHistory(bus, historyFilter("deployment-change", name), deploymentChangeRecord);
+  const values = await readHistory(bus, historyFilter("deployment-values", name), deploymentChangeRecord);
+  return { found: [...specs.found, ...values.found], unreadable: [...specs.unreadable, ...values.unreadable] };
 }
 
 export async function readGoodWorkloads(bus: Bus, name: string, uid: string) {

@@ -20,7 +20,15 @@ export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 export interface ReportFacts {
   /** Absent if the device cannot read its entry. */
   readonly generation?: number;
+  /** The digest of the entry's values. */
+  readonly values?: string;
   readonly phase: DeploymentPhase;
+  readonly reason?: string;
+}
+
+/** Whether a report is about an entry's values. An agent that is too old for them refuses the entry without naming any. */
+export function hasValues(report: ReportFacts, values: string | undefined): boolean {
+  return report.values === values || report.generation === undefined || report.reason === "UnknownWorkload";
 }
 
 /**
@@ -28,8 +36,14 @@ export interface ReportFacts {
  * alike, and fleetctl lists exactly the devices behind a count.
  *
  * @param generation The one in the entry
+ * @param values The digest of the entry's values
  */
-export function entryState(generation: number, report: ReportFacts | null | undefined): DeploymentTargetState {
+export function entryState(
+  generation: number,
+  report: ReportFacts | null | undefined,
+  values?: string,
+): DeploymentTargetState {
+  if (report && !hasValues(report, values)) return "pending";
   // A device that cannot read its entry reports no generation, and runs none of it.
   if (report?.phase === "failed" && (report.generation ?? generation) === generation) return "failed";
   return report?.phase === "ready" && report.generation === generation ? "ready" : "pending";
@@ -37,7 +51,6 @@ export function entryState(generation: number, report: ReportFacts | null | unde
 
 /** A device's report on a deployment. */
 export interface ReportedState extends ReportFacts {
-  readonly reason?: string;
   readonly error?: string;
   /** When the device entered this phase, by its own clock. It only tells one spell from the next. */
   readonly spell?: number;
@@ -46,16 +59,19 @@ export interface ReportedState extends ReportFacts {
 }
 
 export function reportedState(status: DeploymentStatus, receivedAtMs: number): ReportedState {
-  const { error, generation, phase, reason, since } = status;
-  return defined({ generation, phase, reason, error, spell: Math.max(0, Date.parse(since)), receivedAtMs });
+  const { error, generation, phase, reason, since, values } = status;
+  return defined({ generation, values, phase, reason, error, spell: Math.max(0, Date.parse(since)), receivedAtMs });
 }
 
 /** What one device adds to a deployment's counts. */
 export interface Contribution {
-  /** The workload and revision in its entry; undefined if it has none that can be read. */
+  /** The workload and revision in its entry; undefined if it has none that can be read, or waits for other values. */
   readonly identity: string | undefined;
   /** Generation of the entry. */
   readonly generation: number;
+  readonly values?: string | undefined;
+  /** Whether a round of values passes it by, so that it proves nothing. */
+  readonly isBystander?: boolean;
   readonly report: ReportedState | null;
   /** Whether it is online and not on hold. */
   readonly isAvailable: boolean;
@@ -73,7 +89,7 @@ export type DeploymentFigures = Readonly<Record<DeploymentTargetState, number>> 
 /** Counts of every deployment. */
 export class DeploymentCounts {
   /** By the deployment's UID and the identity of the entries. */
-  readonly #tallies = new Tallies<"finished">();
+  readonly #tallies = new Tallies<"finished" | "readyBystanders">();
   /** By UID. */
   readonly #targets = new Map<string, number>();
   readonly #available = new Map<string, number>();
@@ -84,7 +100,8 @@ export class DeploymentCounts {
     addCount(this.#available, uid, Number(after?.isAvailable ?? false) - Number(before?.isAvailable ?? false));
     const standing = (each: Contribution) => {
       const outcome = deploymentOutcome(each);
-      return { outcome, counts: { finished: Number(each.isAvailable && outcome !== undefined) } };
+      const readyBystanders = Number(each.isBystander === true && outcome?.kind === "succeeded");
+      return { outcome, counts: { finished: Number(each.isAvailable && outcome !== undefined), readyBystanders } };
     };
     if (before?.identity) this.#tallies.move(`${uid} ${before.identity}`, deviceId, standing(before), undefined);
     if (after?.identity) this.#tallies.move(`${uid} ${after.identity}`, deviceId, undefined, standing(after));
@@ -100,6 +117,12 @@ export class DeploymentCounts {
     return { targets, ready, failed, pending: targets - ready - failed, waiting: targets - tally.size, due };
   }
 
+  /** How many of the ready targets speak for the present rollout. */
+  succeededOf(uid: string, identity: string): number {
+    const tally = this.#tallies.of(`${uid} ${identity}`);
+    return tally.succeeded.size - tally.count("readyBystanders");
+  }
+
   /** How many of the failed targets run the previous workload again. */
   rolledBackOf(uid: string, identity: string): number {
     return this.#tallies.of(`${uid} ${identity}`).failedWith("RolledBack");
@@ -113,9 +136,9 @@ export class DeploymentCounts {
 
 /** How the workload in a device's entry went there; undefined while it is pending. */
 export function deploymentOutcome(
-  { generation, report }: Pick<Contribution, "generation" | "report">,
+  { generation, report, values }: Pick<Contribution, "generation" | "report" | "values">,
 ): Outcome | undefined {
-  const state = entryState(generation, report);
+  const state = entryState(generation, report, values);
   if (report === null || state === "pending") return undefined;
   const { error, reason, receivedAtMs: atMs } = report;
   return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error };
@@ -124,6 +147,7 @@ export function deploymentOutcome(
 function sameContribution(a: Contribution | undefined, b: Contribution | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;
   if (a.identity !== b.identity || a.isAvailable !== b.isAvailable) return false;
+  if (a.values !== b.values || a.isBystander !== b.isBystander || a.report?.values !== b.report?.values) return false;
   if (a.generation !== b.generation || (a.report === null) !== (b.report === null)) return false;
   const [left, right] = [a.report, b.report];
   return left?.generation === right?.generation && left?.phase === right?.phase && left?.error === right?.error &&

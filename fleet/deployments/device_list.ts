@@ -19,7 +19,7 @@ export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES];
 function targetState(deployment: FleetDeployment, { entry, status }: DeploymentOnDevice) {
   // The operator counts with the same function, so a list always matches its count.
   return entry?.identity === deploymentChange(deployment).identity
-    ? entryState(entry.generation, reportedValue(status))
+    ? entryState(entry.generation, reportedValue(status), entry.values)
     : "pending";
 }
 

@@ -16,7 +16,9 @@ import {
 import { sha256Hex } from "../../contracts/digest.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { type DesiredDeployment, entrySchemaOf, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { valuesDigest } from "../../contracts/secrets.ts";
 
 /** Tells a workload and revision from the same ones of an earlier deployment with the same name. */
 export function attemptOf(uid: string, identity: string): string {
@@ -31,17 +33,36 @@ export function presentEntry({ metadata, spec }: FleetDeployment, generation: nu
   return defined({ schema: entrySchemaOf(podmanV0), deploymentId, name, generation, revision, rollBack, podmanV0 });
 }
 
-export function entryContent({ ranWell = [], retried, ...document }: StagedEntry): EntryContent {
+export function entryContent({ ranWell = [], retried, round, ...document }: StagedEntry): EntryContent {
   const { deploymentId, generation, podmanV0 } = document;
   const identity = workloadIdentity(document);
   const attempt = attemptOf(deploymentId, identity);
-  return defined({ document, generation, version: workloadVersion(podmanV0), identity, attempt, ranWell, retried });
+  const [version, values] = [workloadVersion(podmanV0), valuesDigest(document.values)];
+  return defined({ document, generation, version, identity, attempt, ranWell, retried, round, values });
 }
 
-/** Undefined if the bytes hold no workload that this version can read. */
-export function readEntryContent(bytes: Uint8Array): EntryContent | undefined {
+/** The reverse of {@link entryContent}. */
+export function storedEntry({ document, ranWell, retried, round }: EntryContent): StagedEntry {
+  return defined({ ...document, ranWell: ranWell.length > 0 ? [...ranWell] : undefined, retried, round });
+}
+
+/** An entry without what belongs to its device. */
+export function sharedEntry({ logins: _logins, values, ...entry }: DesiredDeployment): DesiredDeployment {
+  return values === undefined ? entry : { ...entry, schema: entrySchemaOf(entry.podmanV0) };
+}
+
+/**
+ * Undefined if the bytes hold no workload that this version can read.
+ *
+ * @param share Returns one copy of each workload, which may be large: entries with a device's own values all differ
+ */
+export function readEntryContent(
+  bytes: Uint8Array,
+  share = (_version: string, own: PodmanV0) => own,
+): EntryContent | undefined {
   try {
-    return entryContent(decodeBytes(stagedEntry, bytes, documentMaxBytes(BUCKETS.desiredState)));
+    const entry = decodeBytes(stagedEntry, bytes, documentMaxBytes(BUCKETS.desiredState));
+    return entryContent({ ...entry, podmanV0: share(workloadVersion(entry.podmanV0), entry.podmanV0) });
   } catch (error) {
     if (!isFleetError(error)) throw error;
     return undefined;

@@ -3,15 +3,32 @@
  *
  * @module
  */
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { defined } from "../../contracts/defined.ts";
+import { type ValueRound, workloadVersion } from "../../contracts/deployment_rollout.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { type DeploymentChangeRecord, HISTORY_SCHEMA, historyFilter } from "../../contracts/history.ts";
 import type { RolloutSnapshot, Versioned } from "../rollout/history.ts";
 import { Tally } from "../rollout/tally.ts";
+import type { SecretCatalog } from "../secrets/catalog.ts";
 import { type Contribution, deploymentOutcome } from "./deployment_counts.ts";
 import { deploymentChange } from "./rollout.ts";
 
 export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 } }: FleetDeployment): Versioned {
   return { metadata, spec: { version: workloadVersion(podmanV0), revision, podmanV0 } };
+}
+
+/** A round's line in the history. It has keys of its own, because an earlier client would take it for a deletion. */
+export function roundRecord(
+  { metadata: { generation, name, uid } }: FleetDeployment,
+  { change: valueChange, id }: ValueRound,
+  catalog: SecretCatalog,
+): [key: string, DeploymentChangeRecord] {
+  const { device = "", group, type } = valueChange;
+  const to = { id: device, groups: group === undefined ? [] : [group] };
+  const author = type === "secret" ? catalog.candidates(type, valueChange.name, to)[0]?.versions[0]?.author : undefined;
+  const at = new Date(id).toISOString();
+  const key = historyFilter("deployment-values", name).replace(">", `${uid}.${id}`);
+  return [key, defined({ schema: HISTORY_SCHEMA, name, uid, generation, at, author, valueChange })];
 }
 
 /** @param contributions Of all its targets, by device id */

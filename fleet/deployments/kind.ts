@@ -49,6 +49,8 @@ import {
   placementWarnings,
 } from "../kind.ts";
 import { offersUndo } from "../rollout/way_back.ts";
+import { wayBackOf } from "../secrets/advice.ts";
+import { secretText } from "../secrets/catalog.ts";
 import {
   holdAdvice,
   isWithCanaries,
@@ -171,6 +173,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
     ["Revision", String(spec.revision ?? 1)],
     ...placementFields(spec),
     ["State", stateCell(deployment)],
+    ["Rolling out", status?.valueChange && secretText(status.valueChange)],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
     ["Last error", toned(status?.lastError, "bad")],
@@ -208,6 +211,7 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
     ["Name", metadata.name],
     ["Workload", workloadText(spec.podmanV0)],
     ["State", stateCell(deployment)],
+    ["Rolling out", status?.valueChange && secretText(status.valueChange)],
     ["Devices", counts],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
   ];
@@ -221,7 +225,15 @@ export function workloadText(workload: PodmanV0): string {
 
 export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): Advice[] {
   const { metadata: { name }, spec, status: { failed = 0, pending = 0, rollout, waiting = 0 } = {} } = deployment;
-  const hold = holdAdvice("deployment", name, rollout?.hold, canUndo);
+  const change = deployment.status?.valueChange;
+  const hold = [
+    ...change === undefined || (failed === 0 && rollout?.hold === undefined) ? [] : [{
+      code: "ValueChanged",
+      problem: `What is being rolled out is the new ${secretText(change)}`,
+      steps: [`set a corrected value; ${wayBackOf(change).text}`],
+    }],
+    ...holdAdvice("deployment", name, rollout?.hold, canUndo),
+  ];
   const failures: Advice[] = failed === 0 ? [] : [{
     code: "DevicesFailed",
     problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,

@@ -6,7 +6,12 @@
  *
  * @module
  */
-import { type DeviceEntry, workloadIdentity, workloadVersion } from "../../contracts/deployment_rollout.ts";
+import {
+  type DeviceEntry,
+  type ValueRound,
+  workloadIdentity,
+  workloadVersion,
+} from "../../contracts/deployment_rollout.ts";
 import { whyUnfit } from "../../contracts/device_fitness.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
@@ -16,10 +21,10 @@ import { joined } from "../display/format.ts";
 import { isCanary, type Target } from "../rollout/canaries.ts";
 import type { Entrant } from "../rollout/gate.ts";
 import type { Change } from "../rollout/rollout.ts";
-import type { IndexEntry } from "../rollout/rollout_index.ts";
 import { type Life, silentSinceMs } from "../rollout/survival_index.ts";
 import { cohortName } from "../rollout/waves.ts";
-import { entryState, type ReportedState } from "./deployment_counts.ts";
+import { secretText } from "../secrets/catalog.ts";
+import { entryState, hasValues, type ReportedState } from "./deployment_counts.ts";
 import { attemptOf } from "./entries.ts";
 
 /**
@@ -35,6 +40,7 @@ export interface StagedDeployment {
   readonly workloadGeneration: number;
   /** See `goodWorkloads`. */
   readonly good: readonly DesiredDeployment[];
+  readonly round?: ValueRound | undefined;
 }
 
 /** What is known about a deployment on one device. */
@@ -44,6 +50,8 @@ export interface WorkloadView {
   /** Undefined if it has none that can be read. */
   readonly entry: DeviceEntry | undefined;
   readonly report: (ReportedState & { readonly revision?: number }) | undefined;
+  /** The digest of its latest values, if it has any. Without this member, those in its entry are taken for them. */
+  readonly latest?: { readonly values: string | undefined } | undefined;
   readonly heartbeatAtMs: number | undefined;
   /** Identifies the device's present boot, which began before `receivedAtMs`. */
   readonly info?: { readonly boot?: number | undefined; readonly receivedAtMs: number } | null | undefined;
@@ -89,6 +97,47 @@ export function deploymentChange(deployment: FleetDeployment): Change {
   return change;
 }
 
+/** The present workload, as the latest round of values has started it over. */
+export function stagedChange(deployment: StagedDeployment): Change {
+  const { resource, round } = deployment;
+  const change = deploymentChange(resource);
+  if (round === undefined) return change;
+  const again = { ...change, sinceMs: round.id, attempts: change.attempts.map((id) => roundAttempt(id, round)) };
+  if (!isOnlyValues(deployment)) return again;
+  return { ...again, title: `the new ${secretText(round.change)}`, content: `${change.content}.${round.since}` };
+}
+
+/** As long as a digest, which a record expects. Every device asks for it, so it must be cheap. */
+export function roundAttempt(attempt: string, { id }: ValueRound): string {
+  return id.toString(16).padStart(16, "0") + attempt.slice(16);
+}
+
+/** Whether the present rollout changes nothing but values. */
+export function isOnlyValues(deployment: StagedDeployment): deployment is StagedDeployment & { round: ValueRound } {
+  return deployment.round?.over === deploymentChange(deployment.resource).identity;
+}
+
+/** Whether the workload is good, and no round of values has yet to end well. */
+export function isGoodChange(deployment: StagedDeployment): boolean {
+  return isGoodWorkload(deployment) && deployment.round?.isGood !== false;
+}
+
+/** Whether a device's entry holds the present workload and its latest values. */
+function hasChange({ resource }: StagedDeployment, { entry, latest }: WorkloadView): boolean {
+  return entry?.identity === deploymentChange(resource).identity && entry.values === (latest ?? entry).values;
+}
+
+/** Whether a device got its entry in the present rollout, or in one that it continues. */
+function isTakingPart(deployment: StagedDeployment, { entry }: WorkloadView): boolean {
+  if (entry?.identity !== deploymentChange(deployment.resource).identity) return false;
+  return !isOnlyValues(deployment) || (entry.round ?? 0) >= deployment.round.since;
+}
+
+/** A device that a round passes by is no target of its rollout. */
+export function isBystander(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return hasChange(deployment, view) && !isTakingPart(deployment, view);
+}
+
 /** Whether the deployment goes back to a workload that was good, or has stayed with one. */
 export function isGoodWorkload(
   { good, resource }: StagedDeployment,
@@ -97,36 +146,45 @@ export function isGoodWorkload(
   return good.some(({ podmanV0 }) => workloadVersion(podmanV0) === version);
 }
 
-/** The versions of the workloads that a device ran well before the present rollout, newest first. */
-export function ranWell(deployment: StagedDeployment, { entry, report }: WorkloadView): readonly string[] {
+/** What a device runs, as `ranWell` lists it. */
+function contentName(version: string, values: string | undefined): string {
+  return values === undefined ? version : `${version}.${values}`;
+}
+
+/** The workloads that a device ran well before the present rollout, newest first. */
+export function ranWell(deployment: StagedDeployment, view: WorkloadView): readonly string[] {
+  const [{ round }, { entry, report }] = [deployment, view];
   if (entry === undefined) return [];
-  const { generation, identity, ranWell: earlier, version } = entry;
-  const isPresent = identity === deploymentChange(deployment.resource).identity;
-  if (isPresent && generation >= deployment.workloadGeneration) return earlier;
-  const [state, others] = [entryState(generation, report), earlier.filter((one) => one !== version)];
+  const { generation, ranWell: earlier, values, version } = entry;
+  if (hasChange(deployment, view) && generation >= deployment.workloadGeneration) return earlier;
+  const name = contentName(version, values);
+  const [state, others] = [entryState(generation, report, values), earlier.filter((one) => one !== name)];
   if (state === "failed") return others;
+  const hasGoodValues = round === undefined || round.isGood || (entry.round ?? 0) < round.since;
   // Ready is not enough: so is a container in the seconds before it crashes.
-  return state === "ready" && isGoodWorkload(deployment, version) ? [version, ...others] : earlier;
+  return state === "ready" && isGoodWorkload(deployment, version) && hasGoodValues ? [name, ...others] : earlier;
 }
 
 export function deploymentEntrant(deployment: StagedDeployment, view: WorkloadView): Entrant {
+  const latest = contentName(workloadVersion(deployment.resource.spec.podmanV0), (view.latest ?? view.entry)?.values);
   return {
     cohort: cohortName(view.device.status?.arch),
-    hasRunBefore: ranWell(deployment, view).includes(workloadVersion(deployment.resource.spec.podmanV0)),
+    hasRunBefore: ranWell(deployment, view).includes(latest),
     ...whyUnfit(view.device.status?.workloads, deployment.resource.spec.podmanV0) && { isUnfit: true },
   };
 }
 
 /** Whether a device has answered its entry. One that cannot read it names no generation. */
-function hasAnswered({ generation }: DeviceEntry, report: ReportedState | undefined): boolean {
-  return report?.generation === generation || entryState(generation, report) === "failed";
+export function hasAnswered({ generation, values }: DeviceEntry, report: ReportedState | undefined): boolean {
+  if (report !== undefined && !hasValues(report, values)) return false;
+  return report?.generation === generation || entryState(generation, report, values) === "failed";
 }
 
 /** The generation under which a device has taken the workload in its entry, if it has. A retry does not undo that. */
 export function takenGeneration({ entry, report }: Pick<WorkloadView, "entry" | "report">): number | undefined {
   if (entry === undefined) return undefined;
   if (hasAnswered(entry, report)) return entry.generation;
-  return entry.retried === report?.generation ? entry.retried : undefined;
+  return entry.retried === report?.generation && entry.values === report?.values ? entry.retried : undefined;
 }
 
 /** Whether a device has been gone since before it got its entry, which can then be taken back unnoticed. */
@@ -148,10 +206,14 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
   const entrant = deploymentEntrant(deployment, view);
   return {
     ...entrant,
-    life: lifeOf({ ...entrant, isOnHold, silentSinceMs: device.status && silentSinceMs(device.status) }, view),
+    life: lifeOf(
+      { ...entrant, isOnHold, silentSinceMs: device.status && silentSinceMs(device.status) },
+      view,
+      hasChange(deployment, view) ? stagedChange(deployment).content : undefined,
+    ),
     ...problem === undefined ? {} : { problem },
     stage,
-    goesFirst: runsUnknown(deployment, view),
+    goesFirst: goesFirst(deployment, view),
     slot: isOnline && !isOnHold ? slot : undefined,
     isOnline,
     isOnHold,
@@ -162,7 +224,7 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
       ? { id: report.spell ?? 0, boot: info?.boot, sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0) }
       : undefined,
     heartbeatAtMs,
-    toldAtMs: device.status && entry?.identity === deploymentChange(deployment.resource).identity
+    toldAtMs: device.status && entry !== undefined && hasChange(deployment, view)
       // A device may be at work on the same entry again long after it got it, as after a reboot.
       ? Math.max(entry.receivedAtMs, report?.receivedAtMs ?? 0, Date.parse(device.status.livenessSince))
       : undefined,
@@ -177,10 +239,10 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView): { stage: Tar
   const mayHaveIt = runsUnknown(deployment, view) && (report?.generation ?? 0) >= workloadGeneration;
   const isSilent = device.status !== undefined && silentSinceMs(device.status) !== undefined;
   if (mayHaveIt && isSilent && !isGoodWorkload(deployment)) return { stage: "underWay" };
-  if (entry?.identity !== deploymentChange(resource).identity) {
+  if (entry === undefined || !hasChange(deployment, view)) {
     return { stage: resource.spec.paused ? "waiting" : "due" };
   }
-  const state = entryState(entry.generation, report);
+  const state = entryState(entry.generation, report, entry.values);
   if (state === "ready") return { stage: "done" };
   if (state === "failed") {
     const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
@@ -191,70 +253,16 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView): { stage: Tar
   return { stage: mayHaveStarted ? "underWay" : "due" };
 }
 
-/** What the last plan of a device found about one deployment that is placed on it. */
-export interface Turn extends Entrant {
-  readonly name: string;
-  /** See {@link attemptOf}. */
-  readonly attempt: string;
-  readonly isOnline: boolean;
-  readonly isOnHold: boolean;
-  readonly silentSinceMs: number | undefined;
-  /** Whether it waits for nothing but a slot. */
-  readonly isQueued: boolean;
-  /** See {@link runsUnknown}. */
-  readonly goesFirst?: boolean;
+/** A device that may have a bad change gets the next one first. Others in its place would add to those it has reached. */
+export function goesFirst(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return runsUnknown(deployment, view) ||
+    (deployment.round?.isGood === false && isTakingPart(deployment, view) && !hasChange(deployment, view));
 }
 
-/**
- * Whether a device has lost the entry of a workload that is not known to be good. That may well be the present one, so
- * the device goes first: others in its place would add to those that a bad change has reached.
- */
-export function runsUnknown({ good }: StagedDeployment, { entry, report }: WorkloadView): boolean {
+/** Whether a device has lost the entry of a workload that is not known to be good. That may well be the present one. */
+function runsUnknown({ good }: StagedDeployment, { entry, report }: WorkloadView): boolean {
   return entry === undefined && report !== undefined &&
     good.every(({ generation }) => generation !== report.generation);
-}
-
-/** Failures that say more about the device, the network or the registry than about the workload. */
-const BLAMELESS: ReadonlySet<string | undefined> = new Set([
-  "ImageUnavailable",
-  "NameTaken",
-  "SecretMissing",
-  "UnknownWorkload",
-  "EntryUnreadable",
-  "TooManyContainers",
-  "PodmanDisabled",
-  "NotGranted",
-  "PackageMissing",
-  "HardwareMissing",
-  "LabelMissing",
-]);
-
-export function isToBlame({ phase, reason }: Pick<ReportedState, "phase" | "reason">): boolean {
-  return phase === "failed" && !BLAMELESS.has(reason);
-}
-
-export function deploymentIndexEntry(
-  turn: Turn,
-  { entry, report }: Pick<WorkloadView, "entry" | "report">,
-): IndexEntry {
-  const { attempt, cohort, hasRunBefore, isOnHold, isOnline, isQueued, isUnfit, name } = turn;
-  const needsPlace = !hasRunBefore && !isUnfit;
-  const hasChange = entry?.attempt === attempt;
-  const hasEnded = hasChange && entryState(entry.generation, report) !== "pending";
-  const hasStarted = hasChange && hasAnswered(entry, report);
-  // A device that needs no place stays out of the line for one, which each step would have to search past it.
-  const waits = isOnline && isQueued ? "queued" : !needsPlace ? undefined : isOnline ? "ready" : "offline";
-  return {
-    rollout: name,
-    cohort,
-    line: isOnHold || hasEnded ? undefined : !hasStarted ? waits : isOnline ? "underWay" : undefined,
-    goesFirst: turn.goesFirst,
-    life: lifeOf(turn, { entry, report }),
-    taken: hasStarted && needsPlace ? attempt : undefined,
-    ended: hasEnded && report
-      ? { identity: attempt, isToBlame: isToBlame(report), atMs: report.receivedAtMs }
-      : undefined,
-  };
 }
 
 /** How a container fails that has started. */
@@ -264,15 +272,18 @@ const CRASHES: ReadonlySet<string | undefined> = new Set([
   "ContainerFailed",
 ]);
 
-function lifeOf(
-  { cohort, isOnHold, silentSinceMs }: Pick<Turn, "cohort" | "isOnHold" | "silentSinceMs">,
+/** @param content What the device runs, if the workload's version does not tell */
+export function lifeOf(
+  { cohort, isOnHold, silentSinceMs }: Pick<Life, "cohort" | "silentSinceMs"> & Pick<WorkloadView, "isOnHold">,
   { entry, report }: Pick<WorkloadView, "entry" | "report">,
+  content: string | undefined,
 ): Life | undefined {
   if (isOnHold) return undefined;
   if (entry === undefined) return { cohort, content: "", tookAtMs: 0, silentSinceMs, restartingSinceMs: undefined };
   const taken = takenGeneration({ entry, report });
   // A silent device cannot answer a retry, so its last report stands.
-  const state = entryState(silentSinceMs === undefined ? entry.generation : taken ?? entry.generation, report);
+  const generation = silentSinceMs === undefined ? entry.generation : taken ?? entry.generation;
+  const state = entryState(generation, report, entry.values);
   const hasCrashed = state === "failed" && CRASHES.has(report?.reason);
   // A workload may cut its device off before that can report how the change went.
   const hasVanished = state === "pending" && taken !== undefined && silentSinceMs !== undefined;
@@ -281,7 +292,7 @@ function lifeOf(
   const tookAtMs = Math.min(entry.receivedAtMs, report.receivedAtMs);
   return {
     cohort,
-    content: entry.version,
+    content: content ?? entry.version,
     tookAtMs,
     silentSinceMs,
     restartingSinceMs: hasCrashed ? tookAtMs : undefined,

@@ -1,7 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { deployment, deviceWith } from "../../testing/samples/operator_samples.ts";
 import { entryContent, presentEntry } from "./entries.ts";
-import { deploymentIndexEntry, deploymentTarget, type Turn } from "./rollout.ts";
+import { deploymentTarget } from "./rollout.ts";
+import { deploymentIndexEntry, type Turn } from "./turn.ts";
 
 Deno.test("a device that goes back lines up for a slot, but not for a place in a wave", () => {
   const turn = { name: "web", attempt: "a", cohort: "x86_64", isOnHold: false, silentSinceMs: undefined };

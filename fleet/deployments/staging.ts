@@ -24,7 +24,9 @@ import { presentEntry } from "./entries.ts";
 import {
   deploymentChange,
   deploymentEntrant,
+  isGoodChange,
   isGoodWorkload,
+  isOnlyValues,
   isUntaken,
   ranWell,
   type StagedDeployment,
@@ -49,16 +51,21 @@ export interface AssignmentFacts extends WorkloadView {
 
 /** The workload of the devices that wait. There is none if the deployment has gone back to it, or is still at it. */
 function interimOf(deployment: StagedDeployment): DesiredDeployment | undefined {
-  return isGoodWorkload(deployment) ? undefined : deployment.good[0];
+  return isGoodChange(deployment) ? undefined : deployment.good[0];
+}
+
+/** Whether it is a device's turn, and whether it is known not to be. */
+export function turnState({ resource }: StagedDeployment, { gate }: AssignmentFacts) {
+  const { paused = false } = resource.spec;
+  return { isOpen: gate === "open" && !paused, isClosed: paused || (gate !== "open" && gate !== "undecided") };
 }
 
 /** Decides for a device on which the deployment is placed, and which is not on hold. */
 export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFacts): Assignment {
   const { resource, resource: { spec: { paused = false, rollBack } }, workloadGeneration } = deployment;
-  const { device, entry, gate, report } = facts;
+  const { device, entry, report } = facts;
   const hasChange = entry?.identity === deploymentChange(resource).identity;
-  const isOpen = gate === "open" && !paused;
-  const isClosed = paused || (gate !== "open" && gate !== "undecided");
+  const { isClosed, isOpen } = turnState(deployment, facts);
   const interim = interimOf(deployment);
   const given = (document: DesiredDeployment): StagedEntry => {
     const past = ranWell(deployment, facts).slice(0, RAN_WELL_MAX);
@@ -148,6 +155,8 @@ function reportedWorkload(
 /** The good workloads after a verdict on the present one. The same list if nothing changes. */
 export function nextGoodWorkloads(deployment: StagedDeployment, verdict: Verdict): readonly DesiredDeployment[] {
   const { good, resource, workloadGeneration } = deployment;
+  // A bad secret says nothing against the workload.
+  if (verdict === "bad" && isOnlyValues(deployment)) return good;
   const at = good.findIndex(({ podmanV0 }) => workloadVersion(podmanV0) === workloadVersion(resource.spec.podmanV0));
   // Going back abandons what came later. Otherwise devices that wait for the next change would get what was undone.
   const others = good.slice(at + 1);
@@ -157,7 +166,7 @@ export function nextGoodWorkloads(deployment: StagedDeployment, verdict: Verdict
 }
 
 /** Whether the present workload and revision has been rolled out well. */
-function isLastGood({ good: [last], resource }: StagedDeployment): boolean {
+export function isLastGood({ good: [last], resource }: StagedDeployment): boolean {
   return last !== undefined && workloadIdentity(last) === deploymentChange(resource).identity;
 }
 

@@ -184,8 +184,9 @@ function deploymentsBlock({ deployments: { found, problem }, nowMs }: DeviceDeta
 }
 
 /** Whether a device has yet to report a result for the workload in its entry. */
-export function isReportOutdated({ desired, status }: DeploymentOnDevice): boolean {
-  return desired.kind === "value" && entryState(desired.value.generation, reportedValue(status)) === "pending";
+export function isReportOutdated({ desired, entry, status }: DeploymentOnDevice): boolean {
+  return desired.kind === "value" &&
+    entryState(desired.value.generation, reportedValue(status), entry?.values) === "pending";
 }
 
 function desiredCell({ desired }: DeploymentOnDevice): CellValue {

@@ -11,13 +11,20 @@ import { defined } from "../../contracts/defined.ts";
 import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { type ChangeAuthor, changeKey, type ChangeRecord, HISTORY_SCHEMA } from "../../contracts/history.ts";
+import {
+  type ChangeAuthor,
+  changeKey,
+  type ChangeRecord,
+  type DeploymentChangeRecord,
+  HISTORY_SCHEMA,
+} from "../../contracts/history.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { type Block, section } from "../display/blocks.ts";
 import { type FieldChange, fieldChanges, fieldChangeText } from "../display/field_changes.ts";
 import { instantWithAge, withDetail } from "../display/format.ts";
 import type { FleetAccess } from "../fleet_access.ts";
 import type { ResourceStore, StagedKind, StagedResource, StoreDelete, StoreWrite } from "../resource_store.ts";
+import { secretText } from "../secrets/catalog.ts";
 import { fitsHistory } from "./history.ts";
 
 type Spec = AgentReleaseSpec | FleetDeploymentSpec;
@@ -102,33 +109,40 @@ export function recordingStore(
   };
 }
 
-export interface ExplainedChange extends ChangeRecord<Spec> {
+type AnyChange = ChangeRecord<Spec> & Pick<DeploymentChangeRecord, "valueChange">;
+
+export interface ExplainedChange extends AnyChange {
   readonly action: "created" | "changed" | "deleted";
   /** Empty unless it is `changed` and the previous spec is known. */
   readonly fields: readonly FieldChange[];
 }
 
 /** The changes of one name, newest first. They are ordered by generation, because their times come from several clocks. */
-export function explainChanges(records: readonly ChangeRecord<Spec>[]): ExplainedChange[] {
+export function explainChanges(records: readonly AnyChange[]): ExplainedChange[] {
   const byTime = records.toSorted((a, b) => Date.parse(a.at) - Date.parse(b.at));
-  const position = (record: ChangeRecord<Spec>) => isDeletion(record) ? Infinity : record.generation;
+  const position = (record: AnyChange) =>
+    isDeletion(record) ? Infinity : 2 * record.generation + Number(record.valueChange !== undefined);
   return [...Map.groupBy(byTime, ({ uid }) => uid).values()].flatMap((life) =>
     life.sort((a, b) => position(a) - position(b)).map((record, index): ExplainedChange => {
-      const { generation, previous = life[index - 1]?.spec, spec } = record;
+      if (record.valueChange !== undefined) return { ...record, action: "changed", fields: [] };
+      const before = life.findLast(({ valueChange }, at) => at < index && valueChange === undefined);
+      const { generation, previous = before?.spec, spec } = record;
       const action = isDeletion(record) ? "deleted" : generation === 1 ? "created" : "changed";
       return { ...record, action, fields: previous && spec ? fieldChanges(previous, spec, "spec") : [] };
     })
   ).reverse();
 }
 
-function isDeletion({ spec, tooLarge }: ChangeRecord<Spec>): boolean {
-  return spec === undefined && !tooLarge;
+function isDeletion({ spec, tooLarge, valueChange }: AnyChange): boolean {
+  return spec === undefined && !tooLarge && valueChange === undefined;
 }
 
 export function changesSection(changes: readonly ExplainedChange[], nowMs: number): Block {
-  const lines = changes.flatMap(({ action, at, author, fields, previous, spec = previous }) => {
+  const lines = changes.flatMap(({ action, at, author, fields, previous, spec = previous, valueChange }) => {
     const who = withDetail(author?.name ?? "an unknown author", author?.login && `login ${author.login}`);
-    const details = fields.length > 0 || spec === undefined
+    const details = valueChange !== undefined
+      ? [`a new value of the ${secretText(valueChange)}`]
+      : fields.length > 0 || spec === undefined
       ? fields.map(fieldChangeText)
       : [`${contentText(spec)}, revision ${spec.revision ?? 1}, groups ${spec.allowedGroups.join(",")}`];
     const how = author === undefined ? "" : `: ${author.command}`;

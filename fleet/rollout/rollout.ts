@@ -75,27 +75,33 @@ export interface Change {
   /** The identities under which devices report their attempts at it. */
   readonly attempts: readonly string[];
   readonly settings: RolloutSettings;
+  /** When the identity was started over, for a reason outside the spec. A rollout that began earlier is over. */
+  readonly sinceMs?: number;
   /** Lengthens the default soak, for a kind whose devices are slow to notice a failure. */
   readonly defaultSoakFactor?: number;
   /** The summary in the resource's status; `unguarded` if an operator that knew no rollouts has acted on this spec. */
   readonly summary: RolloutStatus | "unguarded" | undefined;
 }
 
-export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): boolean {
-  return record.releaseUid === uid && record.identity === identity;
+export function isRolloutOf(change: Change, record: RolloutRecord): boolean {
+  return record.releaseUid === change.uid && isSummaryOf(change, record);
+}
+
+function isSummaryOf({ identity, sinceMs }: Change, summary: RolloutStatus): boolean {
+  return summary.identity === identity && (sinceMs === undefined || Date.parse(summary.startedAt) >= sinceMs);
 }
 
 /** The stored record if it belongs to this change, or else a new one. */
 export function currentRollout(change: Change, stored: RolloutRecord | undefined, nowMs: number): RolloutRecord {
   if (stored !== undefined && isRolloutOf(change, stored)) return stored;
-  const { identity, summary, uid } = change;
+  const { identity, sinceMs = 0, summary, uid } = change;
   const earlier = stored?.releaseUid === uid ? stored : undefined;
   const fresh: RolloutRecord = {
     schema: ROLLOUT_SCHEMA,
     releaseUid: uid,
     identity,
     rule: "Undecided",
-    startedAt: new Date(nowMs).toISOString(),
+    startedAt: new Date(Math.max(nowMs, sinceMs)).toISOString(),
     canaries: 0,
     canariesPassed: 0,
     members: [],
@@ -106,10 +112,10 @@ export function currentRollout(change: Change, stored: RolloutRecord | undefined
     content: contentAfter(earlier, change.content, nowMs),
   };
   if (earlier !== undefined) return fresh;
-  if (summary === "unguarded") {
+  if (summary === "unguarded" && sinceMs === 0) {
     return defined({ ...fresh, rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
   }
-  if (summary?.identity !== identity || summary.openedAt === undefined) return fresh;
+  if (typeof summary !== "object" || !isSummaryOf(change, summary) || summary.openedAt === undefined) return fresh;
   // The record was lost. The status remembers the waves and the brake, but canaries must be chosen again.
   const { waves, ...remembered } = summary;
   return defined({ ...fresh, ...remembered, cohorts: waves?.map(resumedCohort) });

@@ -37,6 +37,8 @@ export async function readWayBack(resource: StagedResource, fleet: FleetAccess):
 
 /** Whether advice should offer an undo. It reads nothing unless the rollout is in trouble. */
 export async function offersUndo(resource: StagedResource, fleet: FleetAccess): Promise<boolean> {
+  // The workload is not what has changed.
+  if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) return false;
   const { rollout } = resource.status ?? {};
   const failed = resource.kind === "AgentRelease"
     ? resource.status?.failed || resource.status?.rolledBack || resource.status?.lost

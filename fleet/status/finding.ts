@@ -50,6 +50,7 @@ export const FINDING_CODES = [
   "ReleaseStuck",
   "ReleasePaused",
   "DeploymentPaused",
+  "SecretProblem",
   "DevicesIneligible",
   "Conflict",
   "NotAccepted",

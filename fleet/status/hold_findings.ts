@@ -10,6 +10,7 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { HISTORY_DEAD_MAX } from "../../contracts/limits.ts";
 import type { RolloutHold } from "../../contracts/rollout.ts";
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import type { ValueChange } from "../../contracts/value_change.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
@@ -17,6 +18,8 @@ import { counted, someNames } from "../display/format.ts";
 import { dyingText, holdInForce } from "../rollout/conditions.ts";
 import { isDyingHold } from "../rollout/survival.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
+import { wayBackOf } from "../secrets/advice.ts";
+import { secretText } from "../secrets/catalog.ts";
 import type { Finding } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
@@ -28,8 +31,14 @@ const WORDS = {
   FleetDeployment: { noun: "deployment", held: "DeploymentHeld", dying: "DeploymentDying" },
 } as const;
 
+function valueChangeOf(resource: Staged): ValueChange | undefined {
+  return resource.kind === "FleetDeployment" ? resource.status?.valueChange : undefined;
+}
+
 /** Such as `Version 1.2.0`. */
 export function changeTitle(resource: Staged): string {
+  const change = valueChangeOf(resource);
+  if (change !== undefined) return `The new ${secretText(change)}`;
   return resource.kind === "AgentRelease"
     ? `Version ${resource.spec.version}`
     : `Workload ${workloadVersion(resource.spec.podmanV0)}`;
@@ -44,7 +53,9 @@ export function holdOn(resource: Staged): RolloutHold | undefined {
 }
 
 /** The end of a finding's `next`; empty if there is nothing to go back to. */
-export function undoHint({ kind, metadata }: Staged, { undoable }: FleetView): string {
+export function undoHint(resource: Staged, { undoable }: FleetView): string {
+  const [{ kind, metadata }, change] = [resource, valueChangeOf(resource)];
+  if (change !== undefined) return `; ${wayBackOf(change).text}`;
   return undoable.has(metadata.uid)
     ? `; '${shell`fleetctl ${WORDS[kind].noun} undo ${metadata.name}`}' takes it back`
     : "";
@@ -84,6 +95,7 @@ export function holdFinding(resource: Staged, view: FleetView, failures: readonl
       command: describe,
     };
   }
+  const change = valueChangeOf(resource);
   const areSilent = hold.reason === "DevicesSilent";
   return {
     ...common,
@@ -94,7 +106,7 @@ export function holdFinding(resource: Staged, view: FleetView, failures: readonl
     next: areSilent
       ? `No more devices get it until these are heard from again; if they were only switched off, run '${proceed}'`
       : "No more devices get it, but those that have it keep it until someone takes it back",
-    command: undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`,
+    command: change ? wayBackOf(change).command : undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`,
   };
 }
 

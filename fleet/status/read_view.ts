@@ -8,10 +8,11 @@ import { OPERATOR_HEARTBEAT_MS, STALE_AFTER_MS } from "../../contracts/limits.ts
 import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
-import { deploymentOutcome, entryState } from "../deployments/deployment_counts.ts";
+import { deploymentOutcome } from "../deployments/deployment_counts.ts";
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { overdueLiveness } from "../devices/liveness.ts";
-import { type FleetAccess, reportedValue } from "../fleet_access.ts";
+import { isReportOutdated } from "../devices/sections.ts";
+import { type FleetAccess } from "../fleet_access.ts";
 import { offersUndo } from "../rollout/way_back.ts";
 import { lateFromMs } from "../tasks/history.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
@@ -67,11 +68,9 @@ async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): P
   const counts = new Map<string, number>();
   if (offline.length > OFFLINE_ONE_BY_ONE_MAX) return counts;
   for (const [deviceId] of offline) {
-    for (const { desired, status } of (await fleet.deployments({ deviceId })).found) {
-      const entry = reportedValue(desired);
-      if (entry === undefined) continue;
-      const { deploymentId, generation } = entry;
-      if (entryState(generation, reportedValue(status)) !== "pending") continue;
+    for (const onDevice of (await fleet.deployments({ deviceId })).found) {
+      if (!isReportOutdated(onDevice)) continue;
+      const { deploymentId } = onDevice;
       counts.set(deploymentId, (counts.get(deploymentId) ?? 0) + 1);
     }
   }
@@ -165,7 +164,7 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
       continue;
     }
     const report = status.kind === "value" ? { ...status.value, receivedAtMs: status.receivedAtMs } : null;
-    const outcome = deploymentOutcome({ generation: entry.generation, report });
+    const outcome = deploymentOutcome({ ...entry, report });
     const device = view.devices.get(deviceId);
     tally.add(deviceId, { device, outcome });
     const isWaiting = outcome === undefined && desired.kind === "value" && device !== undefined;

@@ -14,6 +14,7 @@ import { logsCommand } from "../logs_command.ts";
 import { problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
+import { secretProblemText } from "../secrets/advice.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { changeTitle, holdFinding, holdOn, undoHint } from "./hold_findings.ts";
@@ -212,6 +213,17 @@ function* deploymentObstacles(deployment: FleetDeployment, view: FleetView): Gen
       since: undefined,
       next: "It starts on a device as soon as one matches",
       command: shell`fleetctl describe deployment ${metadata.name}`,
+    };
+  }
+  if (status?.secretProblems !== undefined) {
+    yield {
+      ...common,
+      code: "SecretProblem",
+      what: "Some devices may not have the secrets that you expect",
+      why: status.secretProblems.map(secretProblemText),
+      since: undefined,
+      next: "Their containers keep running",
+      command: shell`fleetctl secret list`,
     };
   }
   if (spec.paused && status?.waiting) {

@@ -7,6 +7,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import type { Tone } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";
+import { inputError } from "../../lib/program.ts";
 
 /** How long `fleetctl` works before it shows progress, in ms. */
 const PROGRESS_AFTER_MS = 2_000;
@@ -34,6 +35,8 @@ export interface Terminal {
   readonly canAsk: boolean;
   /** Null if there is no terminal to ask on. Anything but a clear yes is a no. */
   confirm(question: string): Promise<boolean | null>;
+  /** Reads one line without showing it. Absent if standard input is no terminal. */
+  readonly askHidden?: ((question: string) => Promise<Uint8Array>) | undefined;
 }
 
 interface Sink {
@@ -53,6 +56,7 @@ export function processTerminal(environment: (name: string) => string | undefine
     errIsTerminal: Deno.stderr.isTerminal(),
     canAsk: canAsk(),
     confirm,
+    askHidden: Deno.stdin.isTerminal() ? askHidden : undefined,
   };
 }
 
@@ -68,6 +72,31 @@ async function confirm(question: string): Promise<boolean | null> {
   const buffer = new Uint8Array(ANSWER_MAX_BYTES);
   const length = await Deno.stdin.read(buffer) ?? 0;
   return /^y(?:es)?$/i.test(new TextDecoder().decode(buffer.subarray(0, length)).trim());
+}
+
+async function askHidden(question: string): Promise<Uint8Array> {
+  // Raw mode also turns off the editing keys and Ctrl-C, so they are handled here.
+  Deno.stdin.setRaw(true);
+  try {
+    await writeAll(Deno.stderr, `${question} `);
+    const [decoder, buffer] = [new TextDecoder(), new Uint8Array(4_096)];
+    let typed: string[] = [];
+    for (;;) {
+      const length = await Deno.stdin.read(buffer);
+      const keys = length === null ? "\n" : decoder.decode(buffer.subarray(0, length), { stream: true });
+      if (/[\r\n][^\r\n]/.test(keys)) throw inputError("Cannot take several lines at a prompt: pass --from-file");
+      for (const key of keys) {
+        if (key === "\x03") throw new FleetError("Nothing was changed", { code: "E_NOT_CONFIRMED" });
+        if ("\r\n\x04".includes(key)) return new TextEncoder().encode(typed.join(""));
+        if (key === "\x15") typed = [];
+        else if (key === "\x7f" || key === "\b") typed.pop();
+        else typed.push(key);
+      }
+    }
+  } finally {
+    Deno.stdin.setRaw(false);
+    await writeAll(Deno.stderr, "\n");
+  }
 }
 
 function consoleWidth(): number | null {

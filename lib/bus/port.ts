@@ -177,7 +177,7 @@ export interface BusAdmin {
   /** Absent if no real server is behind the bus. */
   readonly servers?: ServerFacts;
   /** The optional buckets that `ensureBuckets` last found forbidden, or had no room for. */
-  readonly unavailable?: ReadonlySet<BucketName>;
+  readonly unavailable?: ReadonlySet<BucketName> | undefined;
   /** `none` also for a login that may not ask, as those of earlier releases may not. */
   restoreHold(): Promise<RestoreHold>;
   /**

@@ -19,12 +19,9 @@ import type {
   HeldDesired,
   PlacedDeployment,
 } from "../../fleet/deployments/desired_plan.ts";
-import {
-  deploymentChange,
-  deploymentIndexEntry,
-  type Turn,
-  workloadGenerationOf,
-} from "../../fleet/deployments/rollout.ts";
+import { sharedEntry } from "../../fleet/deployments/entries.ts";
+import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import { deploymentIndexEntry, partIn, type Turn } from "../../fleet/deployments/turn.ts";
 import { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { addCount } from "../../fleet/rollout/timeline.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -33,6 +30,7 @@ import type { KeySet } from "../../lib/informer.ts";
 import { Deletions } from "./deletions.ts";
 import type { HeldEntry, HeldReport } from "./deployment_documents.ts";
 import { type ResourceChange, resourceChange } from "./fleet_cache.ts";
+import { ValueIndex } from "./value_index.ts";
 
 export interface KnownDeployment extends PlacedDeployment {
   readonly resource: FleetDeployment;
@@ -57,6 +55,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly deletions: Deletions;
   readonly counts = new DeploymentCounts();
   readonly rollouts = new RolloutIndex();
+  readonly values = new ValueIndex();
   /** Deployments whose devices have not all been reconciled since the spec changed. */
   readonly placing = new Set<string>();
   readonly #byName = new Map<string, KnownDeployment>();
@@ -128,7 +127,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   /** Scans the fleet until it finds one. */
   entryOfGeneration(uid: string, generation: number): DesiredDeployment | undefined {
     const contents = this.#devices.values().map(({ entries }) => entries.get(uid)?.content);
-    return contents.find((content) => content?.generation === generation)?.document;
+    const found = contents.find((content) => content?.generation === generation);
+    return found && sharedEntry(found.document);
   }
 
   /** The deployment names in all entries and reports. Scans the whole fleet. */
@@ -246,6 +246,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     const turn = turns.get(uid);
     if (turn === undefined) return;
     addCount(this.#turns, turn.name, isPresent ? 1 : -1);
+    this.values.set(id, turn, isPresent);
     const view = { entry: deviceEntry(entries.get(uid)), report: reports.get(uid) };
     this.rollouts.set(id, deploymentIndexEntry(turn, view), isPresent);
   }
@@ -270,9 +271,12 @@ const NO_REPORTS: ReadonlyMap<string, HeldReport> = new Map();
 function contributionOf({ entries, reports, turns }: DeviceRecord, uid: string): Contribution | undefined {
   const [entry, turn] = [entries.get(uid), turns.get(uid)];
   if (entry === undefined && turn === undefined) return undefined;
-  const { generation = 0, identity } = entry?.content ?? {};
+  const { generation = 0, identity, values } = entry?.content ?? {};
   const isAvailable = turn !== undefined && turn.isOnline && !turn.isOnHold;
-  return { identity, generation, report: reports.get(uid) ?? null, isAvailable };
+  const contribution = { identity, generation, values, report: reports.get(uid) ?? null, isAvailable };
+  if (turn?.latest === undefined) return contribution;
+  if (values !== turn.latest.values) return { ...contribution, identity: undefined };
+  return { ...contribution, isBystander: partIn(turn, entry?.content) === "bystander" };
 }
 
 export function deviceEntry(held: HeldEntry | undefined): DeviceEntry | undefined {

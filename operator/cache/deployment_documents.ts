@@ -47,7 +47,11 @@ export function readEntry(entry: BusEntry, token: string, interner: Interner): R
   const decode = () => {
     const { deploymentId, name } = decodeBytes(desiredEntry, entry.value, DESIRED_MAX_BYTES);
     if (deploymentId !== token) throw decodeError("deploymentId", "is not the one of the key");
-    return { name, content: readEntryContent(entry.value) };
+    const content = readEntryContent(
+      entry.value,
+      (version, own) => interner.sharedBy(`workload ${version}`, () => own),
+    );
+    return { name, content };
   };
   const shared = interner.sharedBy(`${token} ${sha256}`, () => tryDecode(decode));
   const { name = null, content } = shared.value ?? {};
@@ -81,6 +85,7 @@ export function readReport(entry: BusEntry, id: string, uid: string, interner: I
       ...reportedState(value, receivedAtMs),
       revision,
       name: name && interner.text(name),
+      values: value.values && interner.text(value.values),
       reason,
       error,
     }),

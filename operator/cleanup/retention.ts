@@ -58,6 +58,10 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.upgradeIntent, neededMarkers: () => (id) => context.fleet.device(id) !== undefined },
     { bucket: BUCKETS.upgradeStatus },
     { bucket: BUCKETS.releaseRollout },
+    { bucket: BUCKETS.secrets },
+    { bucket: BUCKETS.deviceSecrets },
+    { bucket: BUCKETS.logins },
+    { bucket: BUCKETS.settings },
     { bucket: BUCKETS.deviceInfo },
     { bucket: BUCKETS.deviceHeartbeat },
     // The group source's filter, so that the newest entry that it has seen is the one that stays.

@@ -32,7 +32,7 @@ const SWEEP_GROWTH_PERCENT = 5;
 const SWEEP_CONCURRENCY = 8;
 
 export interface SweeperContext
-  extends Pick<OperatorContext, "bucket" | "clock" | "fleet" | "log" | "space" | "store" | "time"> {
+  extends Pick<OperatorContext, "bucket" | "clock" | "fleet" | "log" | "space" | "store" | "time" | "unavailable"> {
   readonly specs: readonly BucketSpec[];
   readonly deployments: DeploymentCache;
   /** Whether the caches and the broker's time can be relied on. */
@@ -84,6 +84,7 @@ export class Sweeper {
     if (space === undefined) return;
     for (const rule of rules) {
       const { bucket } = rule;
+      if (this.#context.unavailable?.has(bucket)) continue;
       const sweep = new Sweep(this.#context, space, rule, signal);
       if (sweep.isInterrupted) return;
       try {

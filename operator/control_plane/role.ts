@@ -74,6 +74,7 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
 export function untilHeld(admin: BusAdmin, onHold: () => void): BusAdmin {
   return {
     space: admin.space,
+    unavailable: admin.unavailable,
     restoreHold: () => admin.restoreHold(),
     async ensureBuckets(...buckets) {
       if (await admin.restoreHold() === "none") return await admin.ensureBuckets(...buckets);

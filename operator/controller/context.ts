@@ -26,6 +26,8 @@ export interface OperatorContext {
   readonly bucket: (name: BucketName) => Promise<KvBucket>;
   /** Absent in observe mode. */
   readonly space?: BucketSpace | undefined;
+  /** The optional buckets that the server denies. */
+  readonly unavailable?: ReadonlySet<BucketName> | undefined;
   readonly fleet: FleetCache;
   readonly groups: GroupSource;
   readonly time: WatchedTime;

@@ -6,6 +6,7 @@
 import { defined } from "../../contracts/defined.ts";
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
+import type { SecretProblem, ValueChange } from "../../contracts/value_change.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import {
   acceptedCondition,
@@ -32,6 +33,8 @@ export interface DeploymentStatusFacts {
   readonly workloadGeneration?: number;
   readonly lastGoodGeneration?: number | undefined;
   readonly lastError?: string | undefined;
+  readonly valueChange?: ValueChange | undefined;
+  readonly secretProblems?: SecretProblem[] | undefined;
 }
 
 /** Counts, the latest error, and conditions that say in one line what is stuck. */
@@ -68,6 +71,8 @@ export function nextDeploymentStatus(
     rollout,
     workloadGeneration: facts.workloadGeneration,
     lastGoodGeneration: facts.lastGoodGeneration,
+    valueChange: facts.valueChange,
+    secretProblems: facts.secretProblems,
     conditions: nextConditions(previous?.conditions, stated, nowMs, generation),
     observedGeneration: generation,
   });

@@ -6,11 +6,13 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeError } from "../../contracts/codec.ts";
+import type { ValueRound } from "../../contracts/deployment_rollout.ts";
 import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../../fleet/conditions.ts";
-import { deploymentSnapshot, versionedDeployment } from "../../fleet/deployments/history.ts";
+import { deploymentSnapshot, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
+import { isOnlyValues } from "../../fleet/deployments/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
@@ -22,6 +24,7 @@ import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { RolloutHistory } from "../rollout/history.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import { Secrets } from "../secrets/secrets.ts";
 import { nextDeploymentStatus } from "./deployment_status.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
 import { Staging } from "./staging.ts";
@@ -41,6 +44,7 @@ export interface DeploymentsContext extends OperatorContext {
 export class Deployments {
   readonly #context: OperatorContext;
   readonly #cache: DeploymentCache;
+  readonly #secrets: Secrets;
   readonly #staging: Staging;
   readonly #history: RolloutHistory;
   readonly #desired: DesiredStateReconciler;
@@ -49,15 +53,23 @@ export class Deployments {
   readonly #deployments: Queue;
   /** Markers that have come up once. They go round again so that reconciles still in flight can finish. */
   readonly #almostPlaced = new Set<string>();
-  /** Deployments that were under way before this operator saw them, until they are placed. */
+  /** Deployments that were under way before this operator saw them, or have begun a round, until they are placed. */
   readonly #resuming = new Set<string>();
   readonly #unreadable = new Set<string>();
 
   constructor(context: DeploymentsContext, cache: DeploymentCache = new DeploymentCache()) {
     const { bucket, inform, queue, store, time } = this.#context = context;
     this.#cache = cache;
+    const secrets = this.#secrets = new Secrets(context, {
+      onRecord: ({ device, group = "" }) => {
+        for (const id of device === undefined ? context.fleet.devicesIn([group]) : [device]) this.enqueueDevice(id);
+      },
+      onDelivery: (id) => this.#enqueueDeviceLater(id),
+    });
     this.#staging = new Staging({
       ...context,
+      secrets,
+      onRound: (name, round) => this.#onRound(name, round),
       enqueue: (name) => this.#deployments.add(name),
       enqueueDevice: (id) => this.enqueueDevice(id),
     }, cache);
@@ -74,7 +86,12 @@ export class Deployments {
           deploymentSnapshot(known, cache.contributions(known.uid), time.nowMs())
         ),
     });
-    this.#desired = new DesiredStateReconciler(context, cache, this.#staging, (uid) => this.#enqueueByUid(uid));
+    this.#desired = new DesiredStateReconciler(
+      { ...context, secrets },
+      cache,
+      this.#staging,
+      (uid) => this.#enqueueByUid(uid),
+    );
     this.#status = new StatusWriter("FleetDeployment", context, (written) => cache.putDeployment(written));
     this.#devices = queue("desired-state", (key) => this.#reconcileDeviceOrMarker(key));
     this.#deployments = queue("deployment", (name) => this.reconcile(name));
@@ -119,8 +136,11 @@ export class Deployments {
     // The brake would judge by the few devices that a starting operator has looked at.
     if (this.#resuming.has(name)) return null;
     const retryMs = await this.#staging.step(deployment);
-    this.#history.onDeaths(name, this.#staging.rollouts.deaths(deployment.resource));
-    this.#history.onVerdict(name, this.#staging.verdict(deployment));
+    // A bad secret says nothing against the workload, which must stay one to go back to.
+    if (!isOnlyValues(this.#staging.staged(deployment))) {
+      this.#history.onDeaths(name, this.#staging.rollouts.deaths(deployment.resource));
+      this.#history.onVerdict(name, this.#staging.verdict(deployment));
+    }
     return soonest(retryMs, await this.#writeStatus(name));
   }
 
@@ -133,6 +153,7 @@ export class Deployments {
     const placing = this.#cache.placing.has(name);
     // An operator restart must not send a placed deployment back to `Placing`.
     if (placing && wasPlaced(resource)) return null;
+    const staged = this.#staging.staged(deployment);
     const status = nextDeploymentStatus(resource.status, {
       nowMs: this.#context.time.nowMs(),
       generation: resource.metadata.generation,
@@ -142,7 +163,9 @@ export class Deployments {
       rollout,
       isUnderWay: !Iterator.from(this.#cache.rollouts.inLine(name, "underWay")).next().done,
       workloadGeneration,
-      lastGoodGeneration: this.#staging.staged(deployment).good[0]?.generation,
+      lastGoodGeneration: staged.good[0]?.generation,
+      valueChange: isOnlyValues(staged) && !staged.round.isGood ? staged.round.change : undefined,
+      secretProblems: this.#cache.values.problemsOf(name),
       lastError: this.#cache.counts.lastErrorOf(uid, identity),
     });
     return await this.#status.write(resource, status);
@@ -185,6 +208,16 @@ export class Deployments {
     const groups = [...before?.spec.allowedGroups ?? [], ...resource.spec.allowedGroups];
     for (const id of fleet.devicesIn(groups)) this.enqueueDevice(id);
     for (const id of this.#cache.holders(name, resourceIdentity(resource.metadata).uid)) this.enqueueDevice(id);
+    this.#devices.add(PLACED_MARK + name);
+  }
+
+  /** The rollout waits for every device's plan, so that those that have a bad change keep their places. */
+  #onRound(name: string, round: ValueRound | undefined): void {
+    const known = this.#cache.named(name);
+    if (known && round) this.#history.record(...roundRecord(known.resource, round, this.#secrets.catalog));
+    this.#resuming.add(name);
+    this.#cache.placing.add(name);
+    this.#almostPlaced.delete(name);
     this.#devices.add(PLACED_MARK + name);
   }
 
@@ -251,9 +284,9 @@ export class Deployments {
     if (recounted) this.#enqueueByUid(uid);
     // A device's reports decide whether it may get its first generation, and what it runs until its turn.
     const { entries, generation } = this.#cache.held(id);
-    const isOfEarlier =
-      entries.get(uid)?.content?.identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
-    if (generation === null || isOfEarlier) this.#enqueueDeviceLater(id);
+    const { identity, values } = entries.get(uid)?.content ?? {};
+    const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
+    if (generation === null || isOfEarlier || values !== undefined) this.#enqueueDeviceLater(id);
   }
 
   #enqueueDeviceLater(id: string): void {

@@ -3,7 +3,7 @@
  *
  * Every write is a compare-and-set on what the plan saw, made only after the device, its groups, the deployments and their
  * rollouts were re-read and found unchanged, so any number of operators can run. Entries go first and the generation that counts
- * them last: a device that sees an interrupted update removes nothing.
+ * them last: a device that sees an interrupted update removes nothing. Its secrets come before the entries that name them, and go after.
  *
  * @module
  */
@@ -28,9 +28,11 @@ import {
   planEntries,
 } from "../../fleet/deployments/desired_plan.ts";
 import { entryContent } from "../../fleet/deployments/entries.ts";
-import type { Turn } from "../../fleet/deployments/rollout.ts";
 import type { Assignment } from "../../fleet/deployments/staging.ts";
+import type { Turn } from "../../fleet/deployments/turn.ts";
 import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import { namedBy } from "../../fleet/secrets/device_values.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import type { DeploymentCache, KnownDeployment } from "../cache/deployment_cache.ts";
 import type { HeldEntry } from "../cache/deployment_documents.ts";
@@ -41,12 +43,15 @@ import { RecentReads } from "../runtime/recent_reads.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import type { Secrets } from "../secrets/secrets.ts";
 import type { Staging } from "./staging.ts";
 
 /** How long one read of a deployment is reused for the changes of all devices, in ms. */
 export const DEPLOYMENT_REREAD_MS = 1_000;
 
 type DesiredPlan = Plan<KnownDeployment>;
+
+type Context = OperatorContext & { readonly secrets: Secrets };
 
 const GENERATION_SCHEMA = 1;
 
@@ -55,14 +60,14 @@ const LOST_RACE = Symbol("lost race");
 
 /** Reconciles desired state, by device id. */
 export class DesiredStateReconciler {
-  readonly #context: OperatorContext;
+  readonly #context: Context;
   readonly #cache: DeploymentCache;
   readonly #staging: Staging;
   readonly #onRecount: (uid: string) => void;
   readonly #deployments: RecentReads<FleetDeployment | null>;
 
   /** @param onRecount Called for a deployment whose counts have changed */
-  constructor(context: OperatorContext, cache: DeploymentCache, staging: Staging, onRecount: (uid: string) => void) {
+  constructor(context: Context, cache: DeploymentCache, staging: Staging, onRecount: (uid: string) => void) {
     const { clock, store } = this.#context = context;
     this.#cache = cache;
     this.#staging = staging;
@@ -85,7 +90,7 @@ export class DesiredStateReconciler {
     const reliance = new Map<KnownDeployment, Assignment["reliesOn"]>();
     const plan = planEntries(subject, this.#cache, this.#cache.held(id), (deployment) => {
       if (!device) return {};
-      const { assignment, turn } = this.#staging.assign(deployment, device);
+      const { assignment, turn } = this.#staging.assign(deployment, device, subject?.groups ?? []);
       turns.set(deployment.uid, turn);
       if (assignment.reliesOn !== undefined) reliance.set(deployment, assignment.reliesOn);
       return assignment;
@@ -100,6 +105,7 @@ export class DesiredStateReconciler {
       const isStored = !hasChanged || await this.#writeEntries(id, subject, plan);
       if (isStored) await this.#writeGeneration(id, hasChanged, plan);
       if (subject === null) await this.#deleteReports(id);
+      if (isStored && this.#context.secrets.concerns(id)) await this.#syncSecrets(id);
       return null;
     } catch (error) {
       if (error === LOST_RACE) return LOST_RACE_PAUSE_MS;
@@ -128,10 +134,12 @@ export class DesiredStateReconciler {
 
   /** @returns false in observe mode, which stores no entries for a generation to count */
   async #writeEntries(id: string, subject: PlacementSubject | null, plan: DesiredPlan): Promise<boolean> {
-    const { bucket, fleet, time } = this.#context;
+    const { bucket, fleet, secrets, time } = this.#context;
     const device = fleet.device(id)?.device ?? null;
     if (!await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
     if (!await this.#deploymentsMatchStore(plan)) throw LOST_RACE;
+    if (!await this.#secretsMatchBucket(id, subject?.groups ?? [], plan)) throw LOST_RACE;
+    await secrets.deliver(id, plan.puts.map(({ entry }) => entry));
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
     const { generation } = this.#cache.held(id);
@@ -157,8 +165,38 @@ export class DesiredStateReconciler {
 
   /** Most devices get the same entry, which may be large. */
   #encoded(entry: StagedEntry) {
+    const encode = () => ({ bytes: documentBytes(entry), content: entryContent(entry) });
+    // These may differ on every device.
+    if ((entry.values ?? entry.logins) !== undefined) return encode();
     const key = JSON.stringify({ ...entry, podmanV0: workloadVersion(entry.podmanV0) });
-    return this.#context.interner.sharedBy(key, () => ({ bytes: documentBytes(entry), content: entryContent(entry) }));
+    return this.#context.interner.sharedBy(key, encode);
+  }
+
+  /** A lagging watch must not take a device back to the value before. */
+  async #secretsMatchBucket(id: string, groups: readonly string[], { puts }: DesiredPlan): Promise<boolean> {
+    const names = puts.flatMap(({ deployment, entry: { logins, podmanV0, values } }) => {
+      const held = this.#cache.held(id).entries.get(deployment.uid)?.content?.document;
+      const { registries, secrets } = namedBy(podmanV0);
+      return [
+        ...sameJson(values?.secrets, held?.values?.secrets)
+          ? []
+          : secrets.map((name) => ({ type: "secret", name } as const)),
+        ...sameJson(logins, held?.logins) ? [] : registries.map((name) => ({ type: "login", name } as const)),
+      ];
+    });
+    return await this.#context.secrets.matchBucket(names, { id, groups });
+  }
+
+  /** Restores lost values, and deletes those that no entry names. */
+  async #syncSecrets(id: string): Promise<void> {
+    const { secrets } = this.#context;
+    const { entries, generation } = this.#cache.held(id);
+    const documents = [...entries.values()].flatMap(({ content }) => content?.document ?? []);
+    await secrets.deliver(id, documents);
+    // An entry that is lost or unreadable may name any of them.
+    const areAllKnown = documents.length === entries.size &&
+      (generation !== null || this.#cache.reports(id).size === 0);
+    if (areAllKnown) await secrets.withdraw(id, documents);
   }
 
   /** A lagging watch must neither start a change that is held, nor take back one whose turn has just come. */

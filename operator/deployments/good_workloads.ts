@@ -1,11 +1,17 @@
 /**
- * Keeps the last good workloads of each deployment, beside its rollout record.
+ * Keeps the last good workloads of each deployment and its latest round of values, beside its rollout record.
  *
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
-import { GOOD_WORKLOADS_PREFIX, GOOD_WORKLOADS_SCHEMA, goodWorkloads } from "../../contracts/deployment_rollout.ts";
+import {
+  GOOD_WORKLOADS_PREFIX,
+  GOOD_WORKLOADS_SCHEMA,
+  goodWorkloads,
+  type ValueRound,
+} from "../../contracts/deployment_rollout.ts";
+import { defined } from "../../contracts/defined.ts";
 import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceName } from "../../contracts/formats.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
@@ -20,16 +26,19 @@ const NONE: readonly DesiredDeployment[] = [];
 interface Stored {
   /** Undefined if the document cannot be read. It is then rebuilt like a lost one. */
   readonly entries: readonly DesiredDeployment[] | undefined;
+  readonly round: ValueRound | undefined;
   readonly revision: number | null;
 }
+
+type OnChange = (name: string, isNewRound: boolean) => void;
 
 /** By the name of the deployment. */
 export class GoodWorkloadStore {
   readonly #context: OperatorContext;
-  readonly #onChange: (name: string) => void;
+  readonly #onChange: OnChange;
   readonly #stored = new Map<string, Stored>();
 
-  constructor(context: OperatorContext, onChange: (name: string) => void) {
+  constructor(context: OperatorContext, onChange: OnChange) {
     const { bucket, inform, malformed } = this.#context = context;
     this.#onChange = onChange;
     const onEvent = (key: string, entry: BusEntry | null) => {
@@ -50,18 +59,33 @@ export class GoodWorkloadStore {
     return entries?.[0]?.deploymentId === uid ? entries : NONE;
   }
 
+  roundOf(name: string, uid: string): ValueRound | undefined {
+    const round = this.#stored.get(name)?.round;
+    return round?.deploymentId === uid ? round : undefined;
+  }
+
+  /** Reads the bucket, because the watch may lag. @returns whether the cache was right */
+  async refresh(name: string): Promise<boolean> {
+    const revision = this.#stored.get(name)?.revision ?? null;
+    const entry = await (await this.#context.bucket(BUCKET)).get(GOOD_WORKLOADS_PREFIX + name);
+    if ((entry?.revision ?? null) === revision) return true;
+    // The watch may have overtaken the read.
+    if ((this.#stored.get(name)?.revision ?? null) === revision) this.#take(name, entry);
+    return false;
+  }
+
   isStored(name: string): boolean {
     return this.#stored.get(name)?.entries !== undefined;
   }
 
   /** @returns false if another operator was first */
-  async write(name: string, entries: readonly DesiredDeployment[]): Promise<boolean> {
+  async write(name: string, entries: readonly DesiredDeployment[], round?: ValueRound): Promise<boolean> {
     const [bucket, key] = [await this.#context.bucket(BUCKET), GOOD_WORKLOADS_PREFIX + name];
     const revision = this.#stored.get(name)?.revision ?? null;
     const result = await compareAndSet(
       bucket,
       key,
-      documentBytes({ schema: GOOD_WORKLOADS_SCHEMA, entries }),
+      documentBytes(defined({ schema: GOOD_WORKLOADS_SCHEMA, entries, round })),
       revision,
     );
     if (!result.ok && !wasObserved(result)) {
@@ -69,8 +93,7 @@ export class GoodWorkloadStore {
       return false;
     }
     // Observe mode carries on as if it had written, to show the entries that would follow.
-    this.#stored.set(name, { entries, revision: result.ok ? result.revision : revision });
-    this.#onChange(name);
+    this.#put(name, { entries, round, revision: result.ok ? result.revision : revision });
     return true;
   }
 
@@ -82,12 +105,16 @@ export class GoodWorkloadStore {
 
   #take(name: string, entry: BusEntry | null): void {
     if (this.#stored.get(name)?.revision === entry?.revision) return;
-    if (entry === null) this.#stored.delete(name);
-    else {
-      const { problem, value } = tryDecode(() => decodeBytes(goodWorkloads, entry.value, documentMaxBytes(BUCKET)));
-      this.#context.malformed.report(BUCKET, entry.key, problem);
-      this.#stored.set(name, { entries: value?.entries, revision: entry.revision });
-    }
-    this.#onChange(name);
+    if (entry === null) return this.#put(name, undefined);
+    const { problem, value } = tryDecode(() => decodeBytes(goodWorkloads, entry.value, documentMaxBytes(BUCKET)));
+    this.#context.malformed.report(BUCKET, entry.key, problem);
+    this.#put(name, { entries: value?.entries, round: value?.round, revision: entry.revision });
+  }
+
+  #put(name: string, stored: Stored | undefined): void {
+    const isNewRound = this.#stored.get(name)?.round?.id !== stored?.round?.id;
+    if (stored === undefined) this.#stored.delete(name);
+    else this.#stored.set(name, stored);
+    this.#onChange(name, isNewRound);
   }
 }

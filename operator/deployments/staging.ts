@@ -4,27 +4,33 @@
  * @module
  */
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, deviceKey } from "../../contracts/buckets.ts";
-import { DEPLOYMENT_ROLLOUT_PREFIX } from "../../contracts/deployment_rollout.ts";
+import { DEPLOYMENT_ROLLOUT_PREFIX, type DeviceEntry, type ValueRound } from "../../contracts/deployment_rollout.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
+import { valuesDigest } from "../../contracts/secrets.ts";
+import type { ValueChange } from "../../contracts/value_change.ts";
 import {
   deploymentChange,
   deploymentEntrant,
   deploymentTarget,
-  isGoodWorkload,
-  runsUnknown,
+  goesFirst,
+  isBystander,
+  isGoodChange,
+  isOnlyValues,
+  stagedChange,
   type StagedDeployment,
-  type Turn,
   type WorkloadView,
 } from "../../fleet/deployments/rollout.ts";
+import { assignWithValues, judgedRound, nextRound, unstagedChange } from "../../fleet/deployments/rounds.ts";
 import {
   type Assignment,
   assignWorkload,
   nextGoodWorkloads,
   rememberedGeneration,
 } from "../../fleet/deployments/staging.ts";
+import type { Turn } from "../../fleet/deployments/turn.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { totalOf } from "../../fleet/rollout/brake.ts";
 import type { Target } from "../../fleet/rollout/canaries.ts";
@@ -34,6 +40,8 @@ import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { silentSinceMs } from "../../fleet/rollout/survival_index.ts";
 import { type Verdict, verdictOn } from "../../fleet/rollout/verdict.ts";
 import { placesOf } from "../../fleet/rollout/waves.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import { latestValues, namedBy, secretProblemsOf, type ValueSource } from "../../fleet/secrets/device_values.ts";
 import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cache/deployment_cache.ts";
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
 import { holdDocument } from "../cache/device_documents.ts";
@@ -41,6 +49,7 @@ import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { Rollouts } from "../rollout/rollouts.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import type { Secrets } from "../secrets/secrets.ts";
 import { GoodWorkloadStore } from "./good_workloads.ts";
 
 export interface StagingContext extends OperatorContext {
@@ -48,7 +57,12 @@ export interface StagingContext extends OperatorContext {
   /** Asks for a reconcile of a deployment. */
   readonly enqueue: (name: string) => void;
   readonly enqueueDevice: (id: string) => void;
+  readonly secrets: Secrets;
+  /** Any operator has begun a round, and the deployment's devices are enqueued. */
+  readonly onRound: (name: string, round: ValueRound | undefined) => void;
 }
+
+type Values = Pick<WorkloadView, "latest"> & { readonly source?: ValueSource };
 
 export class Staging {
   readonly rollouts: Rollouts<FleetDeployment>;
@@ -57,19 +71,22 @@ export class Staging {
   readonly #good: GoodWorkloadStore;
 
   constructor(context: StagingContext, cache: DeploymentCache) {
-    const { enqueue, enqueueDevice, fleet, heartbeatIntervalMs, store } = this.#context = context;
+    const { enqueue, enqueueDevice, fleet, heartbeatIntervalMs, onRound, store } = this.#context = context;
     this.#cache = cache;
     const reach = (name: string) => fleet.devicesIn(cache.named(name)?.spec.allowedGroups ?? []);
     this.rollouts = new Rollouts<FleetDeployment>(context, {
       bucket: BUCKETS.releaseRollout,
       keyPrefix: DEPLOYMENT_ROLLOUT_PREFIX,
       index: cache.rollouts,
-      change: deploymentChange,
-      read: (name) => store.get("FleetDeployment", name),
+      change: (resource) => {
+        const known = cache.named(resource.metadata.name);
+        return known === undefined ? deploymentChange(resource) : stagedChange({ ...this.staged(known), resource });
+      },
+      read: async (name) => await this.#hasMissedRound(name) ? null : await store.get("FleetDeployment", name),
       hasTargets: ({ metadata: { name } }) => cache.hasTurns(name),
       isReturn: ({ metadata: { name } }) => {
         const known = cache.named(name);
-        return known !== undefined && isGoodWorkload(this.staged(known));
+        return known !== undefined && isGoodChange(this.staged(known));
       },
       reach,
       target: (name, id) => this.#target(name, id),
@@ -78,20 +95,27 @@ export class Staging {
       enqueue,
       enqueueDevice,
     });
-    this.#good = new GoodWorkloadStore(context, (name) => {
+    this.#good = new GoodWorkloadStore(context, (name, isNewRound) => {
       enqueue(name);
       for (const id of reach(name)) enqueueDevice(id);
+      const known = cache.named(name);
+      if (isNewRound && known !== undefined) onRound(name, this.staged(known).round);
     });
   }
 
   staged({ name, resource, uid, workloadGeneration }: KnownDeployment): StagedDeployment {
-    return { resource, workloadGeneration, good: this.#good.of(name, uid) };
+    return { resource, workloadGeneration, good: this.#good.of(name, uid), round: this.#good.roundOf(name, uid) };
   }
 
   /** Decides for a device on which the deployment is placed. */
-  assign(known: KnownDeployment, device: Device): { readonly turn: Turn; readonly assignment: Assignment } {
+  assign(
+    known: KnownDeployment,
+    device: Device,
+    groups: readonly string[],
+  ): { readonly turn: Turn; readonly assignment: Assignment } {
     const { name, resource } = known;
-    const [deployment, view, id] = [this.staged(known), this.#view(known, device), device.metadata.name];
+    const [deployment, id] = [this.staged(known), device.metadata.name];
+    const { source, ...view } = this.#view(known, device, groups);
     const entrant = deploymentEntrant(deployment, view);
     const record = this.rollouts.of(resource);
     const gate = gateOf(record, resource.spec, id, entrant);
@@ -103,11 +127,19 @@ export class Staging {
       isOnHold: view.isOnHold,
       silentSinceMs: device.status && silentSinceMs(device.status),
       isQueued: gate === "Queued",
-      goesFirst: runsUnknown(deployment, view),
+      goesFirst: goesFirst(deployment, view),
     };
     const isUncounted = this.#cache.held(id).generation === null;
     const facts = { ...view, gate, isUncounted, record };
-    return { turn, assignment: turn.isOnHold ? {} : assignWorkload(deployment, facts) };
+    if (source === undefined) return { turn, assignment: turn.isOnHold ? {} : assignWorkload(deployment, facts) };
+    const latest = {
+      values: view.latest?.values,
+      round: deployment.round,
+      content: isOnlyValues(deployment) ? stagedChange(deployment).content : undefined,
+      unstaged: unstagedChange(deployment, facts, source),
+      problems: secretProblemsOf(resource.spec.podmanV0, source, view.entry?.document),
+    };
+    return { turn: { ...turn, latest }, assignment: turn.isOnHold ? {} : assignWithValues(deployment, facts, source) };
   }
 
   /** Advances the rollout. See {@link Reconcile}. */
@@ -119,24 +151,57 @@ export class Staging {
       const found = this.#cache.entryOfGeneration(uid, remembered);
       if (!await this.#good.write(name, found === undefined ? [] : [found])) return LOST_RACE_PAUSE_MS;
     }
+    const unstaged = this.#cache.values.unstaged(name, this.staged(known).round?.id);
+    if (unstaged !== undefined) return await this.#beginRound(known, ...unstaged) ? null : LOST_RACE_PAUSE_MS;
     const retryMs = await this.rollouts.step(resource);
     const deployment = this.staged(known);
-    const good = nextGoodWorkloads(deployment, this.verdict(known));
-    if (good === deployment.good) return retryMs;
+    const verdict = this.verdict(known);
+    const [good, round] = [nextGoodWorkloads(deployment, verdict), judgedRound(deployment, verdict)];
+    if (good === deployment.good && round === deployment.round) return retryMs;
     // The verdict of an operator that lags behind is about something else.
     const isCurrent = isSameSpec(resource, await this.#context.store.get("FleetDeployment", name)) &&
-      await this.rollouts.matchesBucket(name, true);
-    return isCurrent && await this.#good.write(name, good) ? retryMs : LOST_RACE_PAUSE_MS;
+      await this.rollouts.matchesBucket(name, true) && deployment.round === this.staged(known).round;
+    return isCurrent && await this.#good.write(name, good, round) ? retryMs : LOST_RACE_PAUSE_MS;
+  }
+
+  /** @returns false if this operator lags behind, or another was first */
+  async #beginRound(known: KnownDeployment, id: string, change: ValueChange): Promise<boolean> {
+    const { fleet, secrets, store, time } = this.#context;
+    const { name, resource } = known;
+    const deployment = this.staged(known);
+    const recipient = { id, groups: fleet.device(id)?.groups ?? [] };
+    const isCurrent = isSameSpec(resource, await store.get("FleetDeployment", name)) &&
+      isSameSpec(fleet.device(id)?.device ?? null, await store.get("Device", id)) &&
+      (change.type === "label" || await secrets.matchBucket([{ type: "secret", name: change.name }], recipient, true));
+    if (!isCurrent || deployment.round !== this.staged(known).round) return false;
+    return await this.#good.write(
+      name,
+      this.staged(known).good,
+      nextRound(deployment, change, secrets.catalog, time.nowMs()),
+    );
+  }
+
+  /** An operator that knows only the round before would judge the new record by the wrong devices. */
+  async #hasMissedRound(name: string): Promise<boolean> {
+    const known = this.#cache.named(name);
+    return known !== undefined && this.#mayHaveValues(this.staged(known)) && !await this.#good.refresh(name);
+  }
+
+  #mayHaveValues({ good, resource, round }: StagedDeployment): boolean {
+    return round !== undefined || !this.#context.secrets.catalog.isEmpty ||
+      [resource.spec, ...good].some(({ podmanV0 }) => namedBy(podmanV0).labels.length > 0);
   }
 
   verdict(known: KnownDeployment): Verdict {
-    const { attempt, name, resource } = known;
+    const { identity, name, resource, uid } = known;
     const record = this.rollouts.of(resource);
     const summary = this.summary(known);
     if (record === undefined || summary === undefined || this.#cache.placing.has(name)) return undefined;
-    const { due, ready } = this.#cache.countsOf(known);
-    const { failed: blamed } = totalOf(this.#cache.rollouts.results(name, [attempt], undefined));
-    return verdictOn(record, { succeeded: ready, blamed, due, isUnproven: unprovenState(summary) !== undefined });
+    const [{ due }, succeeded] = [this.#cache.countsOf(known), this.#cache.counts.succeededOf(uid, identity)];
+    const { failed: blamed } = totalOf(
+      this.#cache.rollouts.results(name, stagedChange(this.staged(known)).attempts, undefined),
+    );
+    return verdictOn(record, { succeeded, blamed, due, isUnproven: unprovenState(summary) !== undefined });
   }
 
   /** The rollout as the status shows it. Undefined until the record reflects this spec. */
@@ -150,8 +215,9 @@ export class Staging {
       cohorts.every(({ excused, hasSoaked, succeeded, wave }) =>
         wave === 1 && !hasSoaked && !excused && succeeded.length === 0
       );
-    const isEarly = isUntried && record.hold === undefined && this.#cache.countsOf(known).ready > 0;
-    return isEarly && !isGoodWorkload(this.staged(known)) ? { soaking: 1, ...summary } : summary;
+    const isEarly = isUntried && record.hold === undefined &&
+      this.#cache.counts.succeededOf(known.uid, known.identity) > 0;
+    return isEarly && !isGoodChange(this.staged(known)) ? { soaking: 1, ...summary } : summary;
   }
 
   /** Deletes what is kept about a deployment that is gone. */
@@ -162,13 +228,30 @@ export class Staging {
     await this.#good.remove(name);
   }
 
-  #view({ uid }: KnownDeployment, device: Device): WorkloadView {
+  /** Empty for most devices of a fleet without secrets. */
+  #values(
+    known: KnownDeployment,
+    { metadata, status }: Device,
+    groups: readonly string[],
+    entry?: DeviceEntry,
+  ): Values {
+    const { logins, values } = entry?.document ?? {};
+    if ((logins ?? values) === undefined && !this.#mayHaveValues(this.staged(known))) return {};
+    const { catalog } = this.#context.secrets;
+    const source = { catalog, id: metadata.name, groups, labels: metadata.labels ?? {}, status };
+    const latest = latestValues(known.resource.spec.podmanV0, source, entry?.document);
+    return { source, latest: { values: sameJson(latest, values) ? entry?.values : valuesDigest(latest) } };
+  }
+
+  #view(known: KnownDeployment, device: Device, groups: readonly string[]): WorkloadView & Values {
     const { fleet, time } = this.#context;
-    const id = device.metadata.name;
+    const [{ uid }, id] = [known, device.metadata.name];
+    const entry = deviceEntry(this.#cache.held(id).entries.get(uid));
     return {
+      ...this.#values(known, device, groups, entry),
       isOnHold: isOnHold(device, time.nowMs()),
       device,
-      entry: deviceEntry(this.#cache.held(id).entries.get(uid)),
+      entry,
       report: this.#cache.reports(id).get(uid),
       heartbeatAtMs: fleet.device(id)?.documents[BUCKETS.deviceHeartbeat]?.receivedAtMs,
       info: fleet.device(id)?.documents[BUCKETS.deviceInfo]?.value,
@@ -179,30 +262,36 @@ export class Staging {
     const known = this.#cache.named(name);
     const { device, groups } = this.#context.fleet.device(id) ?? {};
     if (!known || !device || !groups || !isPlaced(known, device, groups)) return undefined;
-    return deploymentTarget(this.staged(known), this.#view(known, device));
+    return targetOf(this.staged(known), this.#view(known, device, groups));
   }
 
   async #readTarget(name: string, id: string): Promise<Target | undefined> {
-    const { bucket, groups, interner, store, time } = this.#context;
+    const { bucket, interner, store, time } = this.#context;
     const [known, device] = [this.#cache.named(name), await store.get("Device", id)];
-    if (!known || !device || !isPlaced(known, device, await (await groups.read([id])).groupsOf(device))) {
-      return undefined;
-    }
+    if (!known || !device) return undefined;
+    const groups = await (await this.#context.groups.read([id])).groupsOf(device);
+    if (!isPlaced(known, device, groups)) return undefined;
     const { uid } = known;
     // Heartbeat first: if a container had crashed by then, the report shows that.
     const heartbeat = await (await bucket(BUCKETS.deviceHeartbeat)).get(deviceKey(id));
     const report = await (await bucket(BUCKETS.deploymentStatus)).get(deploymentStatusKey(id, uid));
     const info = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(id));
-    const entry = await (await bucket(BUCKETS.desiredState)).get(desiredEntryKey(id, uid));
-    return deploymentTarget(this.staged(known), {
+    const desired = await (await bucket(BUCKETS.desiredState)).get(desiredEntryKey(id, uid));
+    const entry = desired === null ? undefined : deviceEntry(readEntry(desired, uid, interner).held);
+    return targetOf(this.staged(known), {
+      ...this.#values(known, device, groups, entry),
       isOnHold: isOnHold(device, time.nowMs()),
       device,
-      entry: entry === null ? undefined : deviceEntry(readEntry(entry, uid, interner).held),
+      entry,
       report: report === null ? undefined : readReport(report, id, uid, interner).held,
       heartbeatAtMs: heartbeat?.receivedAtMs,
       info: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value,
     });
   }
+}
+
+function targetOf(deployment: StagedDeployment, view: WorkloadView): Target | undefined {
+  return isBystander(deployment, view) ? undefined : deploymentTarget(deployment, view);
 }
 
 function isPlaced({ spec }: KnownDeployment, { metadata }: Device, groups: readonly string[]): boolean {

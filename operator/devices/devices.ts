@@ -366,11 +366,13 @@ export class Devices implements DeviceAccess {
 
   #cache(device: Device): ResourceChange {
     const { fleet, onPlacement, onPresence, releases } = this.#context;
-    const { arch, liveness, localHold: holdBefore } = fleet.device(device.metadata.name)?.device?.status ?? {};
+    const { arch, liveness, localHold: holdBefore, workloads } = fleet.device(device.metadata.name)?.device?.status ??
+      {};
     const { change, releases: recounted } = fleet.putDevice(device);
     for (const name of recounted) releases.enqueue(name);
+    const isAltered = arch !== device.status?.arch || !sameJson(workloads, device.status?.workloads);
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
-    else if (liveness !== device.status?.liveness || arch !== device.status?.arch) onPresence?.(device.metadata.name);
+    else if (liveness !== device.status?.liveness || isAltered) onPresence?.(device.metadata.name);
     // Its rollout also follows what no count shows, such as a place in line or silence after an upgrade.
     if (device.status?.desiredRelease !== undefined) releases.enqueue(device.status.desiredRelease);
     return change;

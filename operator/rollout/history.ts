@@ -111,7 +111,8 @@ export class RolloutHistory {
   readonly #context: OperatorContext;
   readonly #source: HistorySource;
   readonly #queue: Queue;
-  readonly #recordChange: Recorder;
+  /** For a change that no client records. */
+  readonly record: Recorder;
   /** The last verdict on the present spec of each resource. */
   readonly #verdicts = new Map<string, Verdict>();
   readonly #deaths = new Map<string, Deaths>();
@@ -129,7 +130,7 @@ export class RolloutHistory {
       return Promise.resolve(null);
     });
     this.#queue.add(CHECK_ALL);
-    this.#recordChange = recorder(context, KINDS[source.kind].changes);
+    this.record = recorder(context, KINDS[source.kind].changes);
   }
 
   onCounts(name: string): void {
@@ -165,7 +166,7 @@ export class RolloutHistory {
     // A starting operator sees every resource for the first time, but only an unhandled spec is a change.
     if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
     for (const record of changeRecords(before, after, this.#context.time.nowMs())) {
-      this.#recordChange(...storedChange(this.#source.kind, record));
+      this.record(...storedChange(this.#source.kind, record));
     }
   }
 

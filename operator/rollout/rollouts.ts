@@ -381,8 +381,8 @@ export class Rollouts<R extends Resource> {
 
 /** Changes whenever the gate does for devices that the record does not list. */
 function stageOf(record: RolloutRecord): string {
-  const { releaseUid, identity, rule, openedAt, hold, members, cohorts } = record;
+  const { releaseUid, identity, startedAt, rule, openedAt, hold, members, cohorts } = record;
   const open = cohorts?.filter(({ size }) => size === undefined).map(({ name }) => name) ?? "all";
   const isStopped = [hold !== undefined && members.length === 0, stopsAll(record), record.doubtedAt !== undefined];
-  return [releaseUid, identity, rule, openedAt, isStopped, open].join();
+  return [releaseUid, identity, startedAt, rule, openedAt, isStopped, open].join();
 }

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type BucketName, BUCKETS, leftOutKey } from "../../contracts/buckets.ts";
+import { BUCKET_SPECS, type BucketName, BUCKETS, leftOutKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { FLEET_SIZE_DEFAULT } from "../../contracts/limits.ts";
@@ -102,12 +102,14 @@ function readOnlyBus(bus: Bus, report: Report): Bus {
 
 type BucketReader = Pick<KvBucket, "get" | "name" | "snapshot" | "watch">;
 
-/** Earlier operators have no bucket of rollouts. An observer cannot create it, so it takes it to be empty. */
+/** Earlier operators have no bucket of rollouts, nor the optional ones. An observer takes them to be empty. */
 async function bindForReading(bus: Bus, name: BucketName): Promise<BucketReader> {
   try {
     return await bus.bucket(name);
   } catch (error) {
-    if (name !== BUCKETS.releaseRollout || !isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+    const isOptional = BUCKET_SPECS.some((spec) => spec.name === name && spec.optional);
+    const isMissing = isFleetError(error, "E_BUS_NO_BUCKET") && (isOptional || name === BUCKETS.releaseRollout);
+    if (!isMissing && !(isOptional && isFleetError(error, "E_BUS_AUTH"))) throw error;
     return {
       name,
       get: () => Promise.resolve(null),
@@ -146,6 +148,7 @@ const DELETIONS: Readonly<Partial<Record<BucketName, string>>> = {
   [BUCKETS.upgradeIntent]: "withdrawAttempt",
   [BUCKETS.desiredState]: "deleteEntry",
   [BUCKETS.deploymentStatus]: "deleteReport",
+  [BUCKETS.deviceSecrets]: "withdrawSecret",
   [BUCKETS.systemUpgradeIntent]: "removeIntent",
 };
 
@@ -164,6 +167,8 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       return name.endsWith(`.${GENERATION_TOKEN}`)
         ? { write: "putGeneration", name, entries: document.entries }
         : { write: "putEntry", name, deployment: document.name, generation: document.generation };
+    case BUCKETS.deviceSecrets:
+      return { write: "deliverSecret", name };
     case BUCKETS.taskPlan: {
       const { canaries, documents, expiresAt, incapable, targets } = document;
       const runId = String(document.runId);

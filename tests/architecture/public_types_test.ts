@@ -23,6 +23,8 @@ const ADDED_EXPORTS: readonly string[] = [
   "deploymentRolloutRecord",
   "Cohort",
   "DeviceValues",
+  "SecretProblem",
+  "ValueChange",
   "WaveStatus",
   "logsSubject",
   "answerPrefix",

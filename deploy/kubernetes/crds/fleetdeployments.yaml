@@ -1085,6 +1085,66 @@ spec:
                   format: int64
                   minimum: 1
                   maximum: 9007199254740991
+                valueChange:
+                  description: The secret or label that is being rolled out, until that has gone well.
+                  type: object
+                  required:
+                    - type
+                    - name
+                  properties:
+                    type:
+                      description: What has changed.
+                      type: string
+                      enum:
+                        - secret
+                        - label
+                    name:
+                      description: The secret's name, or the label's key. A name, up to 317 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 317
+                    group:
+                      description: "The group whose secret it is. A group name (letters, digits and . _ : / -), up to 128 characters."
+                      type: string
+                      minLength: 1
+                      maxLength: 128
+                      pattern: ^[A-Za-z0-9](?:[A-Za-z0-9._:/-]*[A-Za-z0-9])?$
+                    device:
+                      description: The device whose secret or label it is. A device id (lower-case letters, digits and inner hyphens), up to
+                        63 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                secretProblems:
+                  description: Why targets may not have the secrets that you expect. Up to 8 items.
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    required:
+                      - reason
+                      - secret
+                      - devices
+                    properties:
+                      reason:
+                        description: AgentTooOld, GroupsOverlap or NotSet. A PascalCase reason, up to 128 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                      secret:
+                        description: The secret's name. The name of a secret (letters, digits and . _ -), up to 63 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 63
+                        pattern: ^[A-Za-z0-9][A-Za-z0-9_.-]*$
+                      devices:
+                        description: How many targets have this problem. At least 1.
+                        type: integer
+                        format: int64
+                        minimum: 1
+                        maximum: 9007199254740991
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

@@ -1,14 +1,26 @@
 /**
  * The simulated fleet with one deployment. Its devices read their desired state by the agent's own rule, and report like
- * the oldest agents: no restart counts, and no rollback.
+ * the oldest agents: no restart counts, and no rollback. They fetch their secrets, and fail on the value `typo`.
  *
  * @module
  */
 import { assert } from "@std/assert";
 import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
-import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
+import { type BucketName, BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
+import { decodeBytes, type Decoder, object, optional } from "../../../contracts/codec.ts";
 import { whyUnfit } from "../../../contracts/device_fitness.ts";
-import type { DeploymentReason, FleetDeployment, FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
+import {
+  type DeploymentReason,
+  type FleetDeployment,
+  type FleetDeploymentSpec,
+} from "../../../contracts/fleet_deployment.ts";
+import {
+  deliveredSecret,
+  deviceSecretKey,
+  type DeviceValues,
+  deviceValues,
+  valuesDigest,
+} from "../../../contracts/secrets.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
@@ -22,6 +34,8 @@ const CRASH_AFTER_MS = 20_000;
 /** The images that fail at once. */
 const FAILURES: Readonly<Record<string, DeploymentReason>> = { missing: "ImageUnavailable", flaky: "RolledBack" };
 
+const valuesOnly = object({ values: optional(deviceValues) });
+
 export function image(name: string): Pick<FleetDeploymentSpec, "podmanV0"> {
   return { podmanV0: { containers: [{ name: "app", image: `registry.example/app:${name}` }] } };
 }
@@ -31,6 +45,9 @@ interface Host {
   /** What it has run, in order; `-` for a removal. */
   readonly ran: string[];
   startedAtMs: number;
+  values?: DeviceValues | undefined;
+  /** By version. */
+  readonly secrets: Map<string, string>;
   reported?: { readonly key: string; readonly state: string; readonly document: unknown };
 }
 
@@ -107,14 +124,33 @@ export class ContainerFleet extends SimulatedFleet {
     }
   }
 
+  #read<T>(bucket: BucketName, key: string, decoder: Decoder<T>): T | undefined {
+    const entry = this.broker.stream(bucket)?.newest(key);
+    return entry === undefined || entry.deleted ? undefined : decodeBytes(decoder, entry.value, Infinity);
+  }
+
+  /** The values of its secrets, and then of its labels. */
+  #valuesOf(id: string, { secrets, values }: Host): string[] {
+    const fetched = Object.values(values?.secrets ?? {}).map((version) => {
+      const found = this.#read(BUCKETS.deviceSecrets, deviceSecretKey(id, version), deliveredSecret);
+      if (found !== undefined) secrets.set(version, atob(found.base64));
+      return secrets.get(version) ?? "undelivered";
+    });
+    return [...fetched, ...Object.values(values?.labels ?? {})];
+  }
+
   #tick(id: string, snapshot: ReturnType<typeof readSnapshot>): void {
     const nowMs = this.clock.nowMs();
-    const host = this.#hosts.get(id) ?? { held: NOTHING_HELD, ran: [], startedAtMs: 0 };
+    const host: Host = this.#hosts.get(id) ?? { held: NOTHING_HELD, ran: [], startedAtMs: 0, secrets: new Map() };
     this.#hosts.set(id, host);
     host.held = applySnapshot(host.held, snapshot).held;
     const entry = [...host.held.entries.values()].at(-1);
     const workload = entry?.workload.kind === "containers" ? entry.workload : undefined;
-    const tag = workload?.containers[0]?.image.split(":")[1] ?? "-";
+    const stored = entry && this.#read(BUCKETS.desiredState, desiredEntryKey(id, entry.deploymentId), valuesOnly);
+    if (stored !== undefined) host.values = stored.values;
+    const tag = [workload?.containers[0]?.image.split(":")[1] ?? "-", ...workload ? this.#valuesOf(id, host) : []].join(
+      "+",
+    );
     if (tag !== (host.ran.at(-1) ?? "-")) {
       host.ran.push(tag);
       host.startedAtMs = nowMs;
@@ -126,14 +162,15 @@ export class ContainerFleet extends SimulatedFleet {
       delete host.reported;
     }
     if (entry === undefined || key === undefined) return;
-    const hasCrashed = tag === "crash" && nowMs - host.startedAtMs >= CRASH_AFTER_MS;
+    const hasCrashed = tag.includes("typo") || (tag === "crash" && nowMs - host.startedAtMs >= CRASH_AFTER_MS);
     const support = this.devices.find((device) => device.id === id)?.workloads;
     const unfit = whyUnfit(support, { containers: [...workload?.containers ?? []] });
-    const reason = unfit?.reason ?? FAILURES[tag] ?? (hasCrashed ? "ContainerRestarts" : this.failure);
+    const reason = unfit?.reason ?? FAILURES[tag.split("+")[0] ?? ""] ??
+      (hasCrashed ? "ContainerRestarts" : this.failure);
     const isCutOff = tag === "cut" && this.fragile.has(id);
     if (isCutOff) Object.assign(this.devices.find((device) => device.id === id) ?? {}, { isOnline: false });
     const { deploymentId, generation, name } = entry;
-    const state = `${generation} ${reason}`;
+    const state = `${generation} ${tag} ${reason}`;
     if (host.reported?.state !== state) {
       const at = new Date(nowMs).toISOString();
       const result = reason === undefined
@@ -145,6 +182,7 @@ export class ContainerFleet extends SimulatedFleet {
         deploymentId,
         name,
         generation,
+        values: valuesDigest(host.values),
         ...result,
         containers: [],
         since: at,

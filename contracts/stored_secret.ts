@@ -1,0 +1,78 @@
+/**
+ * What `fleet-secrets` holds: one record for each secret or registry login, and each group or device that it is set for.
+ *
+ * @module
+ */
+import { decodeError, type Decoder, integer, list, object, oneOf, optional, refined } from "./codec.ts";
+import { canonicalDigest } from "./digest.ts";
+import { detail, deviceId, groupName, instant } from "./formats.ts";
+import { type ChangeAuthor, changeAuthor } from "./history.ts";
+import {
+  registryHost,
+  registryPassword,
+  registryUser,
+  SECRET_SCHEMA,
+  secretBase64,
+  secretName,
+  secretVersion,
+} from "./secrets.ts";
+
+/** The present value and the earlier ones, which waiting devices get and an undo goes back to. */
+export const SECRET_VERSIONS_MAX = 4;
+
+/** Identifies a record. It has either `group` or `device`. */
+export type SecretRef = {
+  readonly type: "secret" | "login";
+  /** Of a login, the registry. */
+  readonly name: string;
+  readonly group?: string;
+  readonly device?: string;
+};
+
+/** A secret has `base64`, and a login the other two. */
+export type SecretValue = { readonly base64?: string; readonly username?: string; readonly password?: string };
+
+export type SecretVersion = { readonly version: string; readonly setAt: string; readonly author?: ChangeAuthor };
+
+/** Newest first. A deleted secret keeps its record, without versions, so that nobody takes a lost one for it. */
+export type StoredSecret = SecretRef & {
+  readonly schema: number;
+  readonly versions: readonly (SecretVersion & { readonly value: SecretValue })[];
+  /** A first value that was undone. Unlike a deleted one, it is taken away from the devices. */
+  readonly undone?: string;
+};
+
+const version = object({
+  version: secretVersion,
+  setAt: instant,
+  author: optional(changeAuthor),
+  value: object({
+    base64: optional(secretBase64),
+    username: optional(registryUser),
+    password: optional(registryPassword),
+  }),
+});
+
+export const storedSecret: Decoder<StoredSecret> = refined(
+  object({
+    schema: integer(1, SECRET_SCHEMA),
+    type: oneOf(["secret", "login"]),
+    name: detail,
+    group: optional(groupName),
+    device: optional(deviceId),
+    versions: list(version, SECRET_VERSIONS_MAX),
+    undone: optional(secretVersion),
+  }),
+  (secret) => {
+    (secret.type === "secret" ? secretName : registryHost)(secret.name, "name");
+    if ((secret.group === undefined) === (secret.device === undefined)) {
+      throw decodeError("", "must have either group or device");
+    }
+    return secret;
+  },
+);
+
+/** The names of secrets, registries and groups have characters that a key must not, so a digest stands in. */
+export function secretKey({ device = "", group = "", name, type }: SecretRef): string {
+  return `${type}.${canonicalDigest({ name, group, device })}`;
+}

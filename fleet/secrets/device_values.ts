@@ -1,0 +1,161 @@
+/**
+ * The labels, secrets and logins that a workload gets on one device.
+ *
+ * A device keeps the version that it has of a secret that is not set any more. Taking it away would break a container
+ * that works, and a lost bucket looks the same.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import { type DeviceValues, registryOf, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
+import type { ValueChange } from "../../contracts/value_change.ts";
+import type { KnownSecret, Recipient, SecretCatalog } from "./catalog.ts";
+
+/** Where a device's values come from. */
+export interface ValueSource extends Recipient {
+  readonly catalog: SecretCatalog;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly status: Pick<DeviceStatus, "agentVersion" | "workloads"> | undefined;
+}
+
+type Named = Readonly<Record<"secrets" | "labels" | "registries", readonly string[]>>;
+const NAMED = new WeakMap<PodmanV0, Named>();
+
+/** What a workload asks for. */
+export function namedBy(workload: PodmanV0): Named {
+  let named = NAMED.get(workload);
+  if (named === undefined) {
+    const all = (names: (container: PodmanV0["containers"][number]) => string[]) =>
+      [...new Set(workload.containers.flatMap(names))].sort();
+    named = {
+      secrets: all(({ secrets = [] }) => secrets.map(({ name }) => name)),
+      labels: all(({ deviceEnv = {} }) => Object.values(deviceEnv).flatMap(({ label }) => label ?? [])),
+      registries: all(({ image }) => [registryOf(image)]),
+    };
+    NAMED.set(workload, named);
+  }
+  return named;
+}
+
+/** An older agent goes on using the secrets that were made on its device. */
+export function takesSecrets({ status }: Pick<ValueSource, "status">): boolean {
+  return (status?.workloads?.schema ?? 0) >= VALUES_ENTRY_SCHEMA;
+}
+
+/** The record that a device gets its value from. */
+export function recordFor(type: KnownSecret["type"], name: string, source: ValueSource): KnownSecret | undefined {
+  return takesSecrets(source) ? source.catalog.candidates(type, name, source)[0] : undefined;
+}
+
+/** Safe for a name such as `constructor`. */
+export function memberOf(record: Readonly<Record<string, string>> | undefined, name: string): string | undefined {
+  return record !== undefined && Object.hasOwn(record, name) ? record[name] : undefined;
+}
+
+/** Undefined if no name has a value. */
+function recordOf(names: readonly string[], valueOf: (name: string) => string | undefined) {
+  const members = names.map((name) => [name, valueOf(name)]).filter(([, value]) => value !== undefined);
+  return members.length === 0 ? undefined : Object.fromEntries(members) as Record<string, string>;
+}
+
+function valuesOf(
+  workload: PodmanV0,
+  label: (key: string) => string | undefined,
+  secret: (name: string) => string | undefined,
+): DeviceValues | undefined {
+  const named = namedBy(workload);
+  const [labels, secrets] = [recordOf(named.labels, label), recordOf(named.secrets, secret)];
+  return (labels ?? secrets) && defined({ labels, secrets });
+}
+
+/** A device's entry. */
+interface Held {
+  readonly podmanV0: PodmanV0;
+  readonly values?: DeviceValues;
+  readonly logins?: Record<string, string>;
+}
+
+/** The versions of the secrets and logins that an entry names. */
+export function versionsOf({ logins = {}, values }: Held): string[] {
+  return [...Object.values(values?.secrets ?? {}), ...Object.values(logins)];
+}
+
+/** What a device gets when its turn comes. */
+export function latestValues(workload: PodmanV0, source: ValueSource, held?: Held): DeviceValues | undefined {
+  return valuesOf(
+    workload,
+    (key) => memberOf(source.labels, key),
+    (name) => recordFor("secret", name, source)?.versions[0]?.version ?? keptVersion(name, source, held),
+  );
+}
+
+function keptVersion(name: string, { catalog }: ValueSource, held: Held | undefined): string | undefined {
+  const version = memberOf(held?.values?.secrets, name);
+  return catalog.ofVersion(version ?? "")?.undone === version ? undefined : version;
+}
+
+/**
+ * What a device gets until then: the values that it has, except that a group's secret moves forward to its last good
+ * version. For a label or a secret of its own that is new to it, there is only the latest value.
+ *
+ * @param good The versions of groups' secrets that have been rolled out well
+ */
+export function interimValues(
+  workload: PodmanV0,
+  source: ValueSource,
+  good: readonly string[],
+  held?: Held,
+): DeviceValues | undefined {
+  const before = held && namedBy(held.podmanV0);
+  const label = (key: string) => memberOf(before?.labels.includes(key) ? held?.values?.labels : source.labels, key);
+  return valuesOf(workload, label, (name) => {
+    const kept = memberOf(held?.values?.secrets, name);
+    const record = recordFor("secret", name, source);
+    const versions = record?.versions.map(({ version }) => version) ?? [];
+    if (record?.group === undefined) return before?.secrets.includes(name) ? kept : versions[0];
+    const at = versions.findIndex((version) => good.includes(version));
+    return at !== -1 && (kept === undefined || versions.indexOf(kept) > at) ? versions[at] : kept;
+  });
+}
+
+/** Logins need no turn. One that is deleted is taken away, but not one whose records are lost. */
+export function latestLogins(workload: PodmanV0, source: ValueSource, held?: Held): Held["logins"] {
+  return recordOf(
+    namedBy(workload).registries,
+    (registry) =>
+      source.catalog.knows("login", registry)
+        ? recordFor("login", registry, source)?.versions[0]?.version
+        : memberOf(held?.logins, registry),
+  );
+}
+
+/** What takes a device from one set of values to another: secrets first. */
+export function changesBetween(
+  from: DeviceValues | undefined,
+  to: DeviceValues | undefined,
+  { catalog, id }: ValueSource,
+): (ValueChange & { readonly version?: string })[] {
+  const differing = (part: keyof DeviceValues) =>
+    Object.keys({ ...from?.[part], ...to?.[part] })
+      .filter((name) => memberOf(from?.[part], name) !== memberOf(to?.[part], name));
+  return [
+    ...differing("secrets").map((name) => {
+      const version = memberOf(to?.secrets, name);
+      const { group } = catalog.ofVersion(version ?? "") ?? {};
+      return defined({ type: "secret", name, group, device: group === undefined ? id : undefined, version });
+    }),
+    ...differing("labels").map((name) => ({ type: "label", name, device: id } as const)),
+  ];
+}
+
+/** Each problem of a device, as a reason and the name of a secret. */
+export function secretProblemsOf(workload: PodmanV0, source: ValueSource, held?: Held): string[] {
+  return namedBy(workload).secrets.flatMap((name) => {
+    const [first, second] = source.catalog.candidates("secret", name, source);
+    if (first === undefined) return keptVersion(name, source, held) === undefined ? [] : `NotSet ${name}`;
+    if (!takesSecrets(source)) return source.status?.agentVersion === undefined ? [] : `AgentTooOld ${name}`;
+    return first.group !== undefined && second !== undefined ? `GroupsOverlap ${name}` : [];
+  });
+}

@@ -1,0 +1,119 @@
+/**
+ * Reads and writes `fleet-secrets` for an administrator, and decides what a record holds after a change.
+ *
+ * @module
+ */
+import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { GOOD_WORKLOADS_PREFIX, goodVersions, goodWorkloads } from "../../contracts/deployment_rollout.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { SECRET_SCHEMA } from "../../contracts/secrets.ts";
+import {
+  SECRET_VERSIONS_MAX,
+  secretKey,
+  type SecretRef,
+  type StoredSecret,
+  storedSecret,
+} from "../../contracts/stored_secret.ts";
+import type { Bus, KvBucket } from "../../lib/bus/port.ts";
+import { type KnownSecret, secretText, withoutValues } from "./catalog.ts";
+
+export class SecretStore {
+  readonly #bus: Bus;
+
+  constructor(bus: Bus) {
+    this.#bus = bus;
+  }
+
+  /** Includes the deleted ones. Skips a record that cannot be read, which the operator logs. */
+  async list(): Promise<KnownSecret[]> {
+    const found = new Map<string, KnownSecret>();
+    await (await this.#bucket()).snapshot(">", ({ key, value }) => {
+      const secret = decoded(storedSecret, value, BUCKETS.secrets);
+      if (secret === undefined) found.delete(key);
+      else found.set(key, withoutValues(secret));
+    });
+    return [...found.values()];
+  }
+
+  /** A record that is missing or unreadable has no versions. `replace` fails if somebody else has written since. */
+  async open(ref: SecretRef): Promise<{ secret: StoredSecret; replace(next: StoredSecret): Promise<void> }> {
+    const [bucket, key] = [await this.#bucket(), secretKey(ref)];
+    const entry = await bucket.get(key);
+    const stored = entry === null ? undefined : decoded(storedSecret, entry.value, BUCKETS.secrets);
+    const replace = async (next: StoredSecret) => {
+      const bytes = new TextEncoder().encode(JSON.stringify(next));
+      if ((await (entry === null ? bucket.create(key, bytes) : bucket.update(key, bytes, entry.revision))).ok) return;
+      throw new FleetError(`Cannot change the ${secretText(ref)}: another writer changed it first`, {
+        code: "E_CONFLICT",
+      });
+    };
+    return { secret: stored ?? { schema: SECRET_SCHEMA, ...ref, versions: [] }, replace };
+  }
+
+  /** The versions that any deployment last rolled out well. */
+  async goodVersions(): Promise<Set<string>> {
+    const good = new Set<string>();
+    await (await this.#bus.bucket(BUCKETS.releaseRollout)).snapshot(`${GOOD_WORKLOADS_PREFIX}>`, ({ value }) => {
+      for (const version of goodVersions(decoded(goodWorkloads, value, BUCKETS.releaseRollout)?.round)) {
+        good.add(version);
+      }
+    });
+    return good;
+  }
+
+  async #bucket(): Promise<KvBucket> {
+    try {
+      return await this.#bus.bucket(BUCKETS.secrets);
+    } catch (cause) {
+      if (!isFleetError(cause, "E_BUS_NO_BUCKET") && !isFleetError(cause, "E_BUS_AUTH")) throw cause;
+      throw new FleetError(
+        `Cannot open bucket ${BUCKETS.secrets}: it is missing, or this login may not read it. ` +
+          "Log in as an administrator; after an upgrade, run 'install.sh --control-plane' again",
+        { code: "E_STATE", cause },
+      );
+    }
+  }
+}
+
+function decoded<T>(decoder: Decoder<T>, bytes: Uint8Array, bucket: BucketName): T | undefined {
+  try {
+    return decodeBytes(decoder, bytes, documentMaxBytes(bucket));
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    return undefined;
+  }
+}
+
+type Version = StoredSecret["versions"][number];
+
+/**
+ * The record with a new value; the same record if that is its value already. An earlier value gets its version back, so
+ * that the devices which still have it restart nothing.
+ *
+ * @param good These are dropped last, however many typos follow them
+ */
+export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySet<string>): StoredSecret {
+  const same = secret.versions.find(({ value }) => canonicalJson(value) === canonicalJson(fresh.value));
+  if (same !== undefined && same === secret.versions[0]) return secret;
+  const earlier = secret.versions.filter((one) => one !== same);
+  const dropped = earlier.length < SECRET_VERSIONS_MAX
+    ? undefined
+    : earlier.findLast(({ version }) => !good.has(version)) ?? earlier.at(-1);
+  const latest = { ...fresh, version: same?.version ?? fresh.version };
+  return { ...secret, versions: [latest, ...earlier.filter((one) => one !== dropped)] };
+}
+
+/** Goes back to the last good value, or else to the one before. What came later is forgotten. */
+export function undone(
+  secret: StoredSecret,
+  good: ReadonlySet<string>,
+  stamp: Omit<Version, "version" | "value">,
+): StoredSecret {
+  const [latest, ...earlier] = secret.versions;
+  const [target, ...rest] = earlier.slice(Math.max(0, earlier.findIndex(({ version }) => good.has(version))));
+  if (target === undefined) return defined({ ...secret, versions: [], undone: latest?.version });
+  return { ...secret, versions: [{ version: target.version, value: target.value, ...stamp }, ...rest] };
+}

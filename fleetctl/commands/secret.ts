@@ -1,0 +1,224 @@
+/**
+ * `fleetctl secret set`, `undo`, `delete` and `list`
+ *
+ * @module
+ */
+import { randomBytes } from "node:crypto";
+import { type Command, Option } from "commander";
+import { defined } from "../../contracts/defined.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { deviceId, groupName } from "../../contracts/formats.ts";
+import { registryHost, registryUser, SECRET_VERSION_CHARS, secretName } from "../../contracts/secrets.ts";
+import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/stored_secret.ts";
+import { type Column, numberColumn } from "../../fleet/display/blocks.ts";
+import { ageOf } from "../../fleet/display/format.ts";
+import { secretText, withoutValues } from "../../fleet/secrets/catalog.ts";
+import { undone, withValue } from "../../fleet/secrets/secret_store.ts";
+import { printableJson } from "../../lib/printable.ts";
+import { inputError } from "../../lib/program.ts";
+import { outputOption, type OutputOptions } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/confirm.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { indentedLines } from "../render/description.ts";
+import { renderTable } from "../render/table.ts";
+import { note, withProgress } from "../render/terminal.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
+import { readValue, type ValueOptions } from "../secrets/read_value.ts";
+import { previewOf, readUses, usersOf } from "../secrets/usage.ts";
+
+const HELP = `
+Examples:
+  fleetctl secret set db-password --group edge     ask for the value, and roll it out
+  fleetctl secret list                             see who still has an earlier value
+  fleetctl secret undo db-password --group edge    go back to the last good value`;
+
+const SET_HELP = `
+The value comes from --from-file, from standard input, or from a prompt on a terminal.
+A device gets its own value if it has one, or else that of its first group in ASCII order.
+A new secret rolls out like any other change of a deployment. A new login restarts nothing.
+
+Examples:
+  fleetctl secret set db-password --group edge
+  fleetctl secret set tls-key --device device-1 --from-file device-1.key
+  fleetctl secret set --registry registry.example --username robot --group edge`;
+
+const UNDO_HELP = `
+If there is no earlier value, devices go back to the secret that was made on them, if any.
+
+Examples:
+  fleetctl secret undo db-password --group edge`;
+
+const DELETE_HELP = `
+Devices keep a deleted secret while their deployments name it, unless another value applies
+to them. A deleted login is taken away at once. Either needs a confirmation while it is in use.
+
+Examples:
+  fleetctl secret delete db-password --device device-1
+  fleetctl secret delete --registry registry.example --group edge`;
+
+const LIST_HELP = `
+DEVICES counts those whose deployments use it. EARLIER counts those of them that have not
+reported that they run the present value. No command shows a value.
+
+Examples:
+  fleetctl secret list
+  fleetctl secret list -o json  also name the devices that have an earlier value`;
+
+type Flags = ChangeOptions & ValueOptions & Pick<SecretRef, "group" | "device"> & { readonly registry?: string };
+type Change = ChangeOptions & { readonly ref: SecretRef };
+
+export function addSecret(root: Command, runner: CommandRunner): void {
+  const secret = root.command("secret").description("set, list or delete secrets and registry logins")
+    .addHelpText("after", HELP);
+  const changing = (name: string, description: string, help: string) =>
+    addChangeOptions(
+      // Commander would quote an excess argument, which is probably the value.
+      secret.command(name).description(description).argument("[name]", "the secret's name").allowExcessArguments()
+        .option("--registry <host>", "in place of a name: the login to this registry")
+        .addOption(new Option("--group <group>", "for the devices in this group").conflicts("device"))
+        .option("--device <id>", "for this device"),
+    ).addHelpText("after", help);
+  changing("set", "set a secret or a registry login for a group or a device", SET_HELP)
+    .option("--username <name>", "the user of a registry login, whose password is the value")
+    .option("--from-file <file>", "read the value from this file")
+    .option("--exact", "keep a byte order mark, and the line break after a single line")
+    .action(async (_name, flags: Flags, command: Command) => {
+      const ref = refOf(command, flags);
+      if ((ref.type === "login") !== (flags.username !== undefined)) {
+        command.error("a registry login needs both --registry and --username");
+      }
+      const value = await runner.interruptible(() => readValue(flags, runner.world));
+      await runner.connected(setCommand, { ...flags, ref, value });
+    });
+  secret.command("list").description("list secrets and logins, and how many devices have an earlier value")
+    .addOption(outputOption(["table", "json"])).addHelpText("after", LIST_HELP)
+    .action((options: OutputOptions) => runner.connected(listCommand, options));
+  changing("undo", "go back to the last good value", UNDO_HELP).action((_name, flags: Flags, command: Command) =>
+    runner.connected(undoCommand, { ...flags, ref: refOf(command, flags) })
+  );
+  changing("delete", "delete a secret or a registry login", DELETE_HELP).action((
+    _name,
+    flags: Flags,
+    command: Command,
+  ) => runner.connected(deleteCommand, { ...flags, ref: refOf(command, flags) }));
+}
+
+function refOf(command: Command, { device, group, registry, username }: Flags): SecretRef {
+  const [name, ...excess] = command.args;
+  if (excess.length > 0) command.error("too many arguments; a value comes from a file, standard input or a prompt");
+  if ((name === undefined) === (registry === undefined)) command.error("give either a secret's name or --registry");
+  if ((group ?? device) === undefined) command.error("give either --group or --device");
+  try {
+    if (username !== undefined) registryUser(username, "--username");
+    return defined({
+      type: registry === undefined ? "secret" : "login",
+      name: registry === undefined ? secretName(name, "name") : registryHost(registry, "--registry"),
+      group: group === undefined ? undefined : groupName(group, "--group"),
+      device: device === undefined ? undefined : deviceId(device, "--device"),
+    });
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    command.error(error.message);
+  }
+}
+
+function stampOf({ author, fleet }: CommandContext) {
+  return defined({ setAt: new Date(fleet.nowMs()).toISOString(), author });
+}
+
+async function setCommand(options: Change & { readonly value: SecretValue }, context: CommandContext) {
+  const [{ ref, value }, { fleet, terminal }] = [options, context];
+  const { replace, secret } = await fleet.secrets.open(ref);
+  const version = randomBytes(SECRET_VERSION_CHARS / 2).toString("hex");
+  const next = withValue(secret, { version, value, ...stampOf(context) }, await fleet.secrets.goodVersions());
+  if (next === secret) {
+    await terminal.out(`${secretText(ref)} unchanged\n`);
+    return EXIT.ok;
+  }
+  if (ref.device !== undefined && await fleet.store.get("Device", ref.device) === null) {
+    await note(terminal, `warning: there is no device ${ref.device} yet`);
+  }
+  return await review("set", next, replace, options, context);
+}
+
+async function undoCommand(options: Change, context: CommandContext): Promise<ExitCode> {
+  const { secrets } = context.fleet;
+  const { replace, secret } = await secrets.open(options.ref);
+  if (secret.versions.length === 0) return await notSet(options.ref, context);
+  return await review(
+    "undo",
+    undone(secret, await secrets.goodVersions(), stampOf(context)),
+    replace,
+    options,
+    context,
+  );
+}
+
+async function deleteCommand(options: Change, context: CommandContext): Promise<ExitCode> {
+  const { replace, secret } = await context.fleet.secrets.open(options.ref);
+  if (secret.versions.length === 0) return await notSet(options.ref, context);
+  return await review("delete", { ...secret, versions: [] }, replace, options, context);
+}
+
+async function notSet(ref: SecretRef, { terminal }: CommandContext): Promise<ExitCode> {
+  await note(terminal, `there is no ${secretText(ref)}; 'fleetctl secret list' shows what is set`);
+  return EXIT.notFound;
+}
+
+const DONE = { set: "set", undo: "undone", delete: "deleted" };
+
+/** Previews a change, and writes it. Scripts are not asked, but must pass `--yes` to delete what is in use. */
+async function review(
+  verb: keyof typeof DONE,
+  next: StoredSecret,
+  write: (next: StoredSecret) => Promise<void>,
+  { dryRun, ref, yes }: Change,
+  { fleet, terminal }: CommandContext,
+): Promise<ExitCode> {
+  const action = `${verb} ${secretText(ref)}`;
+  if (dryRun || (!yes && (terminal.canAsk || verb === "delete"))) {
+    const { lines, touchesDevices } = await withProgress(
+      terminal,
+      "reading the fleet",
+      async () => previewOf(withoutValues(next), await fleet.secrets.list(), await readUses(fleet, ref.device)),
+    );
+    if (dryRun) {
+      await terminal.out(
+        `${action} (dry run)\n${indentedLines(lines.length > 0 ? lines : ["no device would change"])}`,
+      );
+      return EXIT.ok;
+    }
+    if (touchesDevices && !terminal.canAsk) {
+      await terminal.err(indentedLines(lines));
+      throw inputError(`Cannot ${action}: it is in use; confirm on a terminal, or pass --yes`);
+    }
+    if (touchesDevices) await confirmChange(`${action}?`, lines, terminal);
+  }
+  await write(next);
+  await terminal.out(`${secretText(ref)} ${DONE[verb]}\n`);
+  return EXIT.ok;
+}
+
+async function listCommand({ output }: OutputOptions, { fleet, terminal }: CommandContext): Promise<ExitCode> {
+  const secrets = (await fleet.secrets.list()).filter(({ versions }) => versions.length > 0);
+  const uses = secrets.length === 0 ? [] : await withProgress(terminal, "reading the fleet", () => readUses(fleet));
+  const users = usersOf(secrets, uses);
+  const items = secrets.map((secret) => {
+    const { versions: [latest], ...ref } = secret;
+    const { devices, earlier = [] } = users.get(secret) ?? {};
+    return { ...ref, setAt: latest?.setAt, author: latest?.author, devices: devices?.size ?? 0, earlier: [...earlier] };
+  }).sort((a, b) => secretText(a) < secretText(b) ? -1 : 1);
+  const columns: Column<(typeof items)[number]>[] = [
+    { title: "NAME", cell: ({ name }) => name },
+    { title: "TYPE", cell: ({ type }) => type },
+    { title: "FOR", cell: ({ device, group }) => device === undefined ? `group ${group}` : `device ${device}` },
+    numberColumn("DEVICES", ({ devices }) => devices),
+    numberColumn("EARLIER", ({ earlier }) => earlier.length),
+    { title: "AGE", cell: ({ setAt }) => ageOf(setAt, fleet.nowMs()) },
+    { title: "SET BY", cuttable: true, cell: ({ author }) => author?.name ?? author?.login },
+  ];
+  if (output === "json") await terminal.out(printableJson({ items }));
+  else if (items.length > 0) await terminal.out(renderTable(columns, items, terminal));
+  else await note(terminal, "no secret is set");
+  return EXIT.ok;
+}

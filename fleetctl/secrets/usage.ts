@@ -1,0 +1,129 @@
+/**
+ * Which devices use a secret or login, and what a change would do to them. It goes by their entries, and by the groups in
+ * their specs.
+ *
+ * @module
+ */
+import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { SecretRef } from "../../contracts/stored_secret.ts";
+import { entryState } from "../../fleet/deployments/deployment_counts.ts";
+import { grantedGroups } from "../../fleet/devices/holds.ts";
+import { counted } from "../../fleet/display/format.ts";
+import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { type KnownSecret, SecretCatalog } from "../../fleet/secrets/catalog.ts";
+import { latestValues, memberOf, namedBy, takesSecrets } from "../../fleet/secrets/device_values.ts";
+import { byName } from "../changes/plan.ts";
+
+/** One deployment on one device. */
+export interface Use {
+  readonly device: Device;
+  readonly entry: DeviceEntry;
+  readonly isReady: boolean;
+}
+
+/** @param deviceId Spares the rest of the fleet */
+export async function readUses(fleet: FleetAccess, deviceId?: string): Promise<Use[]> {
+  const { store } = fleet;
+  const listed = deviceId === undefined ? await store.list("Device") : [await store.get("Device", deviceId)];
+  const devices = byName(listed.filter((device) => device !== null));
+  const scopes = deviceId === undefined
+    ? (await store.list("FleetDeployment")).map(({ metadata }) => ({ deploymentId: resourceIdentity(metadata).uid }))
+    : [{ deviceId }];
+  const useOf = ({ deviceId, entry, status }: DeploymentOnDevice): Use[] => {
+    const device = devices.get(deviceId);
+    if (device === undefined || entry === undefined) return [];
+    return [{ device, entry, isReady: entryState(entry.generation, reportedValue(status), entry.values) === "ready" }];
+  };
+  const uses: Use[][] = [];
+  for (const scope of scopes) uses.push((await fleet.deployments(scope)).found.flatMap(useOf));
+  return uses.flat();
+}
+
+function sourceOf({ metadata: { labels = {}, name: id }, spec, status }: Device, catalog: SecretCatalog) {
+  return { id, groups: grantedGroups({ spec }), labels, status, catalog };
+}
+
+function namesIn({ document: { podmanV0 } }: DeviceEntry, type: SecretRef["type"]): readonly string[] {
+  return type === "secret" ? namedBy(podmanV0).secrets : namedBy(podmanV0).registries;
+}
+
+function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "name" | "type">): string | undefined {
+  return memberOf(type === "secret" ? document.values?.secrets : document.logins, name);
+}
+
+/** Device ids. Those with an `earlier` value have not reported that they run the present one. */
+export type Users = Record<"devices" | "earlier", Set<string>>;
+
+/** Has no member for a secret that no device uses. */
+export function usersOf(secrets: readonly KnownSecret[], uses: readonly Use[]): Map<KnownSecret, Users> {
+  const catalog = new SecretCatalog(secrets);
+  const users = new Map<KnownSecret, Users>();
+  for (const { device, entry, isReady } of uses) {
+    for (const type of ["secret", "login"] as const) {
+      for (const name of namesIn(entry, type)) {
+        const version = versionIn(entry, { type, name });
+        const [due] = catalog.candidates(type, name, sourceOf(device, catalog));
+        for (const secret of [due, catalog.ofVersion(version ?? "")].filter((one) => one !== undefined)) {
+          const found = users.get(secret) ?? { devices: new Set(), earlier: new Set() };
+          users.set(secret, found);
+          found.devices.add(device.metadata.name);
+          const isCurrent = version === secret.versions[0]?.version && (isReady || type === "login");
+          if (!isCurrent) found.earlier.add(device.metadata.name);
+        }
+      }
+    }
+  }
+  return users;
+}
+
+/** What becomes of a deployment on a device that the changed record is set for. */
+type Effect = "restarts" | "pulls" | "loses" | "keeps" | "overridden" | "tooOld";
+
+function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretCatalog): Effect | undefined {
+  const { name, type } = changed;
+  const source = sourceOf(device, catalog);
+  const isSetFor = changed.device === source.id || source.groups.includes(changed.group ?? "");
+  if (!isSetFor || !namesIn(entry, type).includes(name)) return undefined;
+  const [[due], held] = [catalog.candidates(type, name, source), versionIn(entry, changed)];
+  if (changed.versions.length > 0 && due !== changed) return "overridden";
+  if (!takesSecrets(source)) return due && device.status?.agentVersion !== undefined ? "tooOld" : undefined;
+  if (type === "login") return due?.versions[0]?.version === held ? undefined : due ? "pulls" : "loses";
+  const next = memberOf(latestValues(entry.document.podmanV0, source, entry.document)?.secrets, name);
+  return next !== held ? "restarts" : due === undefined && held !== undefined ? "keeps" : undefined;
+}
+
+export interface Preview {
+  /** One for each deployment and effect. */
+  readonly lines: readonly string[];
+  /** Whether any device would restart, lose or go on using something. */
+  readonly touchesDevices: boolean;
+}
+
+/** @param secrets As they are before the change */
+export function previewOf(changed: KnownSecret, secrets: readonly KnownSecret[], uses: readonly Use[]): Preview {
+  const catalog = new SecretCatalog([...secrets, changed]);
+  const affected = uses.flatMap((use) => {
+    const effect = effectOn(use, changed, catalog);
+    return effect === undefined ? [] : [{ effect, document: use.entry.document }];
+  });
+  const alike = Map.groupBy(affected, ({ document, effect }) => `${document.name} ${effect}`);
+  const lines = alike.values().flatMap(([first, ...others]) => {
+    if (first === undefined) return [];
+    const devices = counted(others.length + 1, "device");
+    const containers = first.document.podmanV0.containers
+      .filter(({ secrets }) => secrets?.some(({ name }) => name === changed.name)).map(({ name }) => name);
+    const text = {
+      restarts: `restarts ${containers.join(", ")} on ${devices}`,
+      pulls: `uses the login for later pulls on ${devices}; nothing restarts`,
+      loses: `can no longer log in to pull on ${devices}`,
+      keeps: `keeps running with the deleted value on ${devices}; devices that join get none`,
+      overridden: `is unchanged on ${devices}, whose own value or that of another group goes first`,
+      tooOld: `is unchanged on ${devices}, whose agent is too old for delivered secrets`,
+    }[first.effect];
+    return [`deployment/${first.document.name} ${text}`];
+  });
+  const touchesDevices = affected.some(({ effect }) => effect !== "overridden" && effect !== "tooOld");
+  return { lines: [...lines].sort(), touchesDevices };
+}

@@ -1,0 +1,162 @@
+/**
+ * Follows `fleet-secrets`, and copies each value to the devices whose entries name it.
+ *
+ * No value is cached: it is read when a device needs it. A fleet whose server denies these buckets has no secrets.
+ *
+ * @module
+ */
+import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes, decodeError } from "../../contracts/codec.ts";
+import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
+import { deviceSecretKey, SECRET_SCHEMA } from "../../contracts/secrets.ts";
+import { secretKey, type SecretRef, type StoredSecret, storedSecret } from "../../contracts/stored_secret.ts";
+import { type Recipient, SecretCatalog, withoutValues } from "../../fleet/secrets/catalog.ts";
+import { versionsOf } from "../../fleet/secrets/device_values.ts";
+import { pause } from "../../lib/async.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Source } from "../../lib/informer.ts";
+import { splitKey } from "../cache/deployment_cache.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { type Decoding, documentBytes, tryDecode } from "../runtime/documents.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
+
+/** How long one read of a record is reused for all devices, in ms. */
+const REREAD_MS = 1_000;
+/** Interval between looks at whether a denied bucket has become available, in ms. They cost no request. */
+const AVAILABILITY_POLL_MS = 5_000;
+
+/** Whose desired state must be planned again. */
+export interface SecretListener {
+  onRecord(secret: SecretRef): void;
+  /** Another operator has written or deleted one of the device's values, or it was lost. */
+  onDelivery(deviceId: string): void;
+}
+
+export class Secrets {
+  readonly catalog = new SecretCatalog();
+  readonly #context: OperatorContext;
+  readonly #listener: SecretListener;
+  /** By key. `secret` is undefined for a record that cannot be read. */
+  readonly #records = new Map<string, { readonly revision: number; readonly secret: SecretRef | undefined }>();
+  /** The versions in `device-secrets`, by device. */
+  readonly #delivered = new Map<string, Set<string>>();
+  readonly #recent: RecentReads<BusEntry | null>;
+
+  constructor(context: OperatorContext, listener: SecretListener) {
+    const { bucket, clock, inform } = this.#context = context;
+    this.#listener = listener;
+    this.#recent = new RecentReads(async (key) => await (await bucket(BUCKETS.secrets)).get(key), REREAD_MS, clock);
+    inform(this.#source(BUCKETS.secrets), {
+      cachedKeys: () => new Set(this.#records.keys()),
+      onPut: (entry) => this.#onRecord(entry.key, entry),
+      onDelete: (key) => this.#onRecord(key, null),
+    });
+    inform(this.#source(BUCKETS.deviceSecrets), {
+      cachedKeys: () =>
+        new Set(this.#delivered.entries().flatMap(([id, all]) => all.values().map((one) => deviceSecretKey(id, one)))),
+      onPut: ({ key }) => this.#onDelivery(key, true),
+      onDelete: (key) => this.#onDelivery(key, false),
+    });
+  }
+
+  /**
+   * Checks what is set for a device against the bucket, because the watch may lag.
+   *
+   * @param isStrict Otherwise a read of the last second will do
+   */
+  async matchBucket(names: readonly Pick<SecretRef, "type" | "name">[], to: Recipient, isStrict = false) {
+    if (!this.#isAvailable) return true;
+    const scopes = [{ device: to.id }, ...to.groups.map((group) => ({ group }))];
+    for (const key of names.flatMap((name) => scopes.map((scope) => secretKey({ ...name, ...scope })))) {
+      if (isStrict) this.#recent.forget(key);
+      if ((await this.#recent.get(key))?.revision !== this.#records.get(key)?.revision) return false;
+    }
+    return true;
+  }
+
+  /** Writes the values that these entries name. One that was deleted or lost is left out: the device may still have it. */
+  async deliver(id: string, entries: readonly DesiredDeployment[]): Promise<void> {
+    for (const version of versionsIn(entries)) {
+      const secret = this.#delivered.get(id)?.has(version) ? undefined : this.catalog.ofVersion(version);
+      const entry = secret && await this.#recent.get(secretKey(secret));
+      const found = entry && readRecord(entry).value?.versions.find((one) => one.version === version);
+      if (!found) continue;
+      const bucket = await this.#context.bucket(BUCKETS.deviceSecrets);
+      // A version always has the same value, so a conflict means that it is there.
+      await bucket.create(deviceSecretKey(id, version), documentBytes({ schema: SECRET_SCHEMA, ...found.value }));
+      this.#note(id, version, true);
+    }
+  }
+
+  /** Deletes a device's values, except those that these entries name. */
+  async withdraw(id: string, entries: readonly DesiredDeployment[]): Promise<void> {
+    for (const version of this.#delivered.get(id)?.difference(versionsIn(entries)) ?? []) {
+      await (await this.#context.bucket(BUCKETS.deviceSecrets)).delete(deviceSecretKey(id, version));
+      this.#note(id, version, false);
+    }
+  }
+
+  /** Whether {@link deliver} or {@link withdraw} could have anything to do. */
+  concerns(id: string): boolean {
+    return !this.catalog.isEmpty || this.#delivered.has(id);
+  }
+
+  get #isAvailable(): boolean {
+    const { unavailable } = this.#context;
+    return !unavailable?.has(BUCKETS.secrets) && !unavailable?.has(BUCKETS.deviceSecrets);
+  }
+
+  /** Empty while the buckets are unavailable, so that nothing else waits for them. */
+  #source(name: BucketName): Source<BusEntry> {
+    const { bucket, clock } = this.#context;
+    const source = bucketSource(name, () => bucket(name), ">");
+    const isAvailable = () => this.#isAvailable;
+    async function* nothing(signal: AbortSignal) {
+      yield { kind: "current" } as const;
+      while (!isAvailable() && !signal.aborted) await pause(clock, AVAILABILITY_POLL_MS, signal);
+    }
+    return { name, open: (signal, onLoss) => isAvailable() ? source.open(signal, onLoss) : nothing(signal) };
+  }
+
+  #onRecord(key: string, entry: BusEntry | null): void {
+    const before = this.#records.get(key)?.secret;
+    const { problem, value } = entry === null ? {} as Partial<Decoding<StoredSecret>> : readRecord(entry);
+    this.#context.malformed.report(BUCKETS.secrets, key, problem);
+    this.#recent.forget(key);
+    const secret = value && withoutValues(value);
+    if (entry === null) this.#records.delete(key);
+    else this.#records.set(key, { revision: entry.revision, secret });
+    if (secret !== undefined) this.catalog.put(secret);
+    else if (before !== undefined) this.catalog.drop(before);
+    const changed = secret ?? before;
+    if (changed !== undefined) this.#listener.onRecord(changed);
+  }
+
+  #onDelivery(key: string, isThere: boolean): void {
+    const [id, version] = splitKey(key);
+    if ((this.#delivered.get(id)?.has(version) ?? false) === isThere) return;
+    this.#note(id, version, isThere);
+    this.#listener.onDelivery(id);
+  }
+
+  #note(id: string, version: string, isThere: boolean): void {
+    const versions = this.#delivered.get(id) ?? new Set<string>();
+    if (isThere) versions.add(this.#context.interner.text(version));
+    else versions.delete(version);
+    if (versions.size === 0) this.#delivered.delete(id);
+    else this.#delivered.set(id, versions);
+  }
+}
+
+function readRecord({ key, value }: BusEntry): Decoding<StoredSecret> {
+  return tryDecode(() => {
+    const secret = decodeBytes(storedSecret, value, documentMaxBytes(BUCKETS.secrets));
+    if (secretKey(secret) !== key) throw decodeError("name", "is not the one of the key");
+    return secret;
+  });
+}
+
+function versionsIn(entries: readonly DesiredDeployment[]): Set<string> {
+  return new Set(entries.flatMap(versionsOf));
+}

@@ -1,0 +1,227 @@
+/** Secrets and labels from fleetctl through whole operators. A past such as `a+one` is an image and its values. */
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { type ContainerFleet, containerTest } from "./container_fleet.ts";
+
+const NEW_AGENT = { workloads: { schema: 4, enabled: true } };
+
+function workload(tag: string) {
+  const deviceEnv = { SITE: { from: "label", label: "site", default: "" } } as const;
+  return {
+    podmanV0: {
+      containers: [{ name: "app", image: `registry.example/app:${tag}`, secrets: [{ name: "key" }], deviceEnv }],
+    },
+  };
+}
+
+/** Returns all that it printed. @param input Its standard input */
+async function fleetctl({ broker, clock, store }: ContainerFleet, line: string, input = ""): Promise<string> {
+  const { err, out } = await runLine(await MemoryFleet.open(), line, {
+    openFleet: () => Promise.resolve(busFleet(broker.connect(), store, () => clock.nowMs())),
+    readInput: () => Promise.resolve(new TextEncoder().encode(input)),
+    environment: (name) => name === "USER" ? "admin" : undefined,
+  });
+  return out + err;
+}
+
+const set = (world: ContainerFleet, value: string, scope = "--group edge") =>
+  fleetctl(world, `secret set key ${scope}`, value);
+
+/** All devices run `a+one`. */
+async function running(world: ContainerFleet, devices: number, canaries: string[] = []): Promise<void> {
+  for (const id of canaries) await world.add(id, NEW_AGENT);
+  await world.addMany(devices, NEW_AGENT);
+  await set(world, "one");
+  await world.deploy(workload("a"));
+  await world.operator();
+  await settled(world);
+}
+
+async function settled(world: ContainerFleet): Promise<void> {
+  await world.run(3);
+  await world.untilCondition("Ready AllReady");
+  await world.run(2);
+}
+
+async function delivered(world: ContainerFleet): Promise<string[]> {
+  return [...(await snapshotMap(world.bucket(BUCKETS.deviceSecrets), ">")).keys()].map((key) =>
+    key.split(".")[0] ?? ""
+  );
+}
+
+containerTest(
+  "a mistyped secret stops at the canary, others get the last good value, and undo takes it back",
+  async (world) => {
+    await running(world, 3, ["c0"]);
+    await world.operator();
+    const [late] = await world.addMany(1, NEW_AGENT);
+    await settled(world);
+    assert(late !== undefined);
+    late.isOnline = false;
+    await world.run(10);
+    assertStringIncludes(await set(world, "two", "--group edge --dry-run"), "deployment/web restarts app on 5 devices");
+    await set(world, "two");
+    await world.run(10);
+    assertMatch(await fleetctl(world, "secret list"), /key +secret +group edge +5 +1 .* admin/);
+    for (const typo of ["typo1", "typo2", "typo3", "typo4"]) await set(world, typo);
+    await world.untilCondition("Held CanaryFailed");
+    late.isOnline = true;
+    await world.add("joined", NEW_AGENT);
+    await world.run(5);
+    assertEquals([world.pastOf(late.id), world.pastOf("d1"), world.pastOf("joined")], [
+      "a+one a+two",
+      "a+one a+two",
+      "a+two",
+    ]);
+    const status = await fleetctl(world, "status");
+    assertStringIncludes(status, "The new secret key of group edge is held at 0 of 6");
+    assertMatch(status, /fleetctl\s+secret\s+undo\s+key\s+--group\s+edge/);
+    await fleetctl(world, "secret undo key --group edge");
+    await settled(world);
+    assertEquals(world.pasts, { "a+one a+two a+typo4 a+two": 1, "a+one a+two": 4, "a+two": 1 });
+    assertEquals((await delivered(world)).length, 6);
+    assertMatch(
+      await fleetctl(world, "deployment history web"),
+      /by admin: fleetctl secret undo\n +a new value of the secret key of group edge/,
+    );
+    for (const { name } of BUCKET_SPECS.filter(({ confidential }) => !confidential)) {
+      for (const { value } of (await snapshotMap(world.bucket(name), ">")).values()) {
+        assert(!new RegExp(`typo|${btoa("typo4")}|"${btoa("two")}"`).test(new TextDecoder().decode(value)), name);
+      }
+    }
+  },
+);
+
+containerTest("one device's secret or label restarts only that device, without waiting for canaries", async (world) => {
+  await running(world, 3, ["c0"]);
+  const untouched = () => world.broker.stream(BUCKETS.desiredState)?.newest("c0._generation")?.revision;
+  const before = untouched();
+  await set(world, "own", "--device d1");
+  await settled(world);
+  await world.edit("d2", { site: "north" });
+  await settled(world);
+  await world.edit("d3", { other: "x" });
+  await fleetctl(world, "secret delete key --device d1 --yes");
+  await settled(world);
+  assertEquals(world.pasts, { "a+one": 2, "a+one a+own a+one": 1, "a+one a+one+north": 1 });
+  assertEquals(untouched(), before);
+  assertStringIncludes(await fleetctl(world, "deployment history web"), "a new value of the label site of device d2");
+});
+
+containerTest(
+  "labels that are edited one by one reach one wave if they are wrong, and the fix goes there first",
+  async (world) => {
+    await running(world, 13);
+    for (const { id } of world.devices.toReversed()) {
+      await world.edit(id, { site: "typo" });
+      await world.run(1);
+    }
+    await world.run(5);
+    const reached = () => world.devices.filter(({ id }) => world.pastOf(id).includes("typo")).length;
+    assert(reached() > 0 && reached() <= 10, `${reached()} devices`);
+    for (const value of ["other", "two"]) {
+      await set(world, value);
+      await world.run(5);
+    }
+    assertEquals(reached(), 10);
+    for (const { id } of world.devices) await world.edit(id, { site: "north" });
+    await settled(world);
+    assertEquals(reached(), 10);
+    assert(world.devices.every(({ id }) => world.pastOf(id).endsWith("a+two+north")));
+  },
+);
+
+containerTest("no secret or label lets a held workload reach more devices", async (world) => {
+  await running(world, 13);
+  await world.deploy(workload("missing"));
+  await world.untilCondition("Held WaveFailed");
+  const reached = () => world.devices.filter(({ id }) => world.pastOf(id).includes("missing")).map(({ id }) => id);
+  const first = reached();
+  await world.edit(first[0] ?? "", { site: "north" });
+  await world.run(5);
+  await set(world, "two");
+  await world.run(10);
+  assertEquals(reached(), first);
+  await world.untilCondition("Held WaveFailed");
+});
+
+containerTest("a device gets a value only while a deployment needs it, and from its first group", async (world) => {
+  await running(world, 2);
+  await set(world, "alpha", "--group alpha");
+  await fleetctl(world, "secret set unused --group edge", "x");
+  await fleetctl(world, "secret set --registry other.example --username u --group edge", "x");
+  await world.edit("d0", {}, ["edge", "alpha"]);
+  await settled(world);
+  assertEquals(world.pasts, { "a+one a+alpha": 1, "a+one": 1 });
+  assertStringIncludes(await fleetctl(world, "status"), "key on 1 device: it is set for several");
+  await world.edit("d1", {}, []);
+  await world.run(3);
+  assertEquals(await delivered(world), ["d0"]);
+});
+
+containerTest(
+  "a registry login reaches every device at once, restarts nothing, and goes when it is deleted",
+  async (world) => {
+    await running(world, 2, ["c0"]);
+    await world.deploy({ paused: true });
+    const { rollout } = (await world.deployment()).status ?? {};
+    for (const password of ["first", "second"]) {
+      await fleetctl(world, "secret set --registry registry.example --username robot --group edge", password);
+      await world.run(2);
+      assertEquals((await delivered(world)).length, 6);
+    }
+    assertMatch(await fleetctl(world, "secret list"), /registry.example +login +group edge +3 +0/);
+    const remove = "secret delete --registry registry.example --group edge";
+    assertMatch(await fleetctl(world, remove), /no longer log in to pull on 3 devices\n.*it is in use/);
+    await fleetctl(world, `${remove} --yes`);
+    await world.run(2);
+    assertEquals([(await delivered(world)).length, world.pasts], [3, { "a+one": 3 }]);
+    assertEquals((await world.deployment()).status?.rollout, rollout);
+  },
+);
+
+containerTest("no lost bucket and no deletion of a secret changes a container", async (world) => {
+  await running(world, 2);
+  await set(world, "own", "--device d1");
+  await settled(world);
+  const pasts = { "a+one": 1, "a+one a+own": 1 };
+  for (const bucket of [BUCKETS.deviceSecrets, BUCKETS.desiredState, BUCKETS.releaseRollout, BUCKETS.secrets]) {
+    await world.lose(bucket);
+    await settled(world);
+    assertEquals([world.pasts, (await delivered(world)).length], [pasts, 2], bucket);
+  }
+  assertStringIncludes(await fleetctl(world, "status"), "key on 2 devices: it was deleted or lost");
+  await set(world, "two");
+  await settled(world);
+  assertStringIncludes(await fleetctl(world, "secret delete key --group edge"), "keeps running with the deleted value");
+  await fleetctl(world, "secret delete key --group edge --yes");
+  await settled(world);
+  assertEquals(world.pasts, { "a+one a+two": 1, "a+one a+own a+two": 1 });
+});
+
+containerTest("an older agent and a device on hold keep what they run until they can take a secret", async (world) => {
+  const old = await world.add("old", { workloads: { schema: 3, enabled: true } });
+  await world.addMany(2, NEW_AGENT);
+  await world.deploy({
+    podmanV0: { containers: [{ name: "app", image: "registry.example/app:a", secrets: [{ name: "key" }] }] },
+  });
+  await world.operator();
+  await settled(world);
+  await set(world, "typo");
+  await world.run(5);
+  assertStringIncludes(await fleetctl(world, "status"), "key on 1 device: the agent is too old");
+  await fleetctl(world, "secret undo key --group edge");
+  await settled(world);
+  assertEquals([world.pasts, await delivered(world)], [{ "a": 1, "a a+typo a": 2 }, []]);
+  assertStringIncludes(await fleetctl(world, "device hold d1 --reason disk --until 1h"), "device/d1");
+  await set(world, "one");
+  await world.run(5);
+  assertEquals(await delivered(world), ["d2"]);
+  Object.assign(old, NEW_AGENT).restart();
+  await world.run(5);
+  assertEquals(world.pastOf("old"), "a a+one");
+});
