@@ -6,6 +6,7 @@
  */
 import { decodeError, type Decoder, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
 import { absolutePath, deviceId } from "../contracts/formats.ts";
+import { fleetId } from "../contracts/joining.ts";
 import { HEARTBEAT_INTERVAL_MS, NATS_CONNECT_TIMEOUT_MS, NATS_RETRY_WINDOW_MS } from "../contracts/limits.ts";
 import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
 import {
@@ -102,7 +103,8 @@ export type AgentBounds = Bounds<typeof DEFAULT_BOUNDS>;
 export const NATS_RETRY = { minMs: NATS_RECONNECT_MIN_MS, maxMs: NATS_RECONNECT_MAX_MS };
 
 const agentConfigShape = object({
-  deviceId,
+  deviceId: optional(deviceId),
+  join: optional(object({ fleetId })),
   nats: natsSettings,
   identity: optional(identitySettings),
   root: optional(absolutePath),
@@ -124,7 +126,10 @@ interface PodmanSettings {
 
 /** The configuration with its defaults filled in. */
 export interface AgentConfig {
+  /** With `join`, it is empty until the agent has read or learnt it. */
   readonly deviceId: string;
+  /** Set if the device joins with a token, and logs in with its own key. */
+  readonly join?: { readonly fleetId: string };
   readonly nats: NatsSettings;
   readonly identity?: IdentitySettings;
   /** Prefix of all managed paths; empty for none. */
@@ -139,13 +144,19 @@ export interface AgentConfig {
 
 const withOneLogin = refined(agentConfigShape, (value) => {
   const [other] = natsSecretFiles(value.nats);
+  if (value.join === undefined && value.deviceId === undefined) throw decodeError("deviceId", "is missing");
+  const besideJoin = value.deviceId !== undefined ? "deviceId" : value.identity ? "identity" : other?.field;
+  if (value.join !== undefined && besideJoin !== undefined) {
+    throw decodeError("join", `gives the device its id and its login; remove either it or ${besideJoin}`);
+  }
   if (value.identity === undefined || other === undefined) return value;
   throw decodeError("identity", `is a second login; remove either it or ${other.field}`);
 });
 
 /** Decodes `agent.json` and applies the defaults. */
 export const agentConfig: Decoder<AgentConfig> = refined(withOneLogin, (value) => ({
-  deviceId: value.deviceId,
+  deviceId: value.deviceId ?? "",
+  ...(value.join && { join: value.join }),
   nats: value.nats,
   ...(value.identity && { identity: value.identity }),
   root: value.root ?? "",

@@ -38,8 +38,17 @@ Deno.test("agentConfig names every error at once", () => {
     'logLevel: is "loud", must be one of debug, info, warn, error',
     "bounds.natsRetryWindowMs: is 180001, must be from 1 to 180000",
     "nats.port: is unknown, expected one of servers, user, passwordFile, tokenFile, credentialsFile, caFile",
-    "extra: is unknown, expected one of deviceId, nats, identity, root, podman, logs, logLevel, bounds",
+    "extra: is unknown, expected one of deviceId, join, nats, identity, root, podman, logs, logLevel, bounds",
   ]);
+});
+
+Deno.test("agentConfig takes either a device id, or a fleet to join without another login", () => {
+  const joins = { join: { fleetId: "0".repeat(32) }, nats: NATS };
+  assertEquals(agentConfig(joins, "").join, joins.join);
+  assertEquals(problems({ nats: NATS }), ["deviceId: is missing"]);
+  const either = "join: gives the device its id and its login; remove either it or";
+  assertEquals(problems({ ...joins, deviceId: "a" }), [`${either} deviceId`]);
+  assertEquals(problems({ ...joins, nats: { ...NATS, tokenFile: "/t" } }), [`${either} nats.tokenFile`]);
 });
 
 Deno.test("agentConfig manages workloads only when Podman is enabled", () => {

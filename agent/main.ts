@@ -5,8 +5,9 @@
  */
 import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/limits.ts";
 import { formatReadinessStatus } from "../contracts/readiness.ts";
+import { askCallout } from "../lib/bus/ask_callout.ts";
 import { connectBusWithin } from "../lib/bus/connect.ts";
-import { type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";
+import { type BusAuth, type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";
 import { writeAll } from "../lib/byte_io.ts";
 import { ConfigError } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
@@ -16,12 +17,15 @@ import { readServiceKey, requestToken } from "../lib/identity/token_request.ts";
 import { createLogger, type Logger, silentLogger } from "../lib/log.ts";
 import { printableJsonLine } from "../lib/printable.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
-import { notifierFromEnvironment } from "../lib/systemd/notify.ts";
+import { type Notifier, notifierFromEnvironment } from "../lib/systemd/notify.ts";
 import { exchange } from "../lib/unix_exchange.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
 import { type AgentConfig, loadConfig } from "./config.ts";
+import { awaitJoining, type HostPorts } from "./lifecycle/await_joining.ts";
 import type { Connector } from "./lifecycle/connect_nats.ts";
-import { runAgent } from "./lifecycle/run_agent.ts";
+import { Joining, memberAuth } from "./lifecycle/joining.ts";
+import { JoiningFiles, type Member } from "./lifecycle/joining_files.ts";
+import { type AgentOptions, runAgent } from "./lifecycle/run_agent.ts";
 import { selfTestRun } from "./lifecycle/self_test_run.ts";
 import type { AgentPorts } from "./lifecycle/session.ts";
 import { TokenKeeper } from "./lifecycle/token_keeper.ts";
@@ -33,12 +37,12 @@ import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
 
-function busOptions(config: AgentConfig, name: string, tokens: TokenKeeper | null): BusOptions {
+function busOptions(config: AgentConfig, name: string, auth: BusAuth): BusOptions {
   const { bounds, deviceId, nats } = config;
   return {
     servers: nats.servers,
     name,
-    auth: tokens === null ? natsAuth(nats) : { kind: "token-source", source: tokens },
+    auth,
     deviceId,
     ...(nats.caFile === undefined ? {} : { tls: { caFile: nats.caFile } }),
     bounds: {
@@ -52,8 +56,28 @@ function busOptions(config: AgentConfig, name: string, tokens: TokenKeeper | nul
   };
 }
 
-function connector(config: AgentConfig, name: string, tokens: TokenKeeper | null): Connector {
-  return (window) => connectBusWithin(busOptions(config, `${name} ${config.deviceId}`, tokens), window);
+function connector(config: AgentConfig, name: string, auth: BusAuth): Connector {
+  return (window) => connectBusWithin(busOptions(config, `${name} ${config.deviceId}`, auth), window);
+}
+
+/** The login of a device that does not join. */
+function configuredAuth({ nats }: AgentConfig, tokens: TokenKeeper | null): BusAuth {
+  return tokens === null ? natsAuth(nats) : { kind: "token-source", source: tokens };
+}
+
+function joiningOf(config: AgentConfig, { bootId }: DeviceFacts, notifier: Notifier, log: Logger): Joining | null {
+  if (config.join === undefined) return null;
+  return new Joining({
+    fleetId: config.join.fleetId,
+    files: new JoiningFiles(osFileSystem, config.paths),
+    ask: (auth, signal) => askCallout({ ...busOptions(config, "fleet-agent joining", auth), auth }, signal),
+    onKeptOut: (problem) => void notifier.notify({ status: formatReadinessStatus("nats", problem) }),
+    bootId,
+    bounds: config.bounds,
+    clock: systemClock,
+    log,
+    random: Math.random,
+  });
 }
 
 /** @param directory Where the token is stored, if anywhere */
@@ -104,12 +128,22 @@ async function runSelfTest(
   startLog: Logger,
   signal: AbortSignal,
 ): Promise<number> {
+  let member: Member | null = null;
   const report = await selfTestRun({
     facts,
     clock: systemClock,
-    loadConfig: () => loadConfig(configPath, unknownTo(startLog)),
+    loadConfig: async () => {
+      const config = await loadConfig(configPath, unknownTo(startLog));
+      if (config.join === undefined) return config;
+      member = await new JoiningFiles(osFileSystem, config.paths).readMember(config.join.fleetId);
+      if (member === null) throw new ConfigError(configPath, ["join: the device has not joined yet"], "environment");
+      return { ...config, deviceId: member.deviceId };
+    },
     // Without the stored token: a release that cannot get its own would pass, and strand the device hours later.
-    connector: (config) => connector(config, "fleet-agent self-test", tokensOf(config, silentLogger, null)),
+    connector: (config) => {
+      const auth = member ? memberAuth(member) : configuredAuth(config, tokensOf(config, silentLogger, null));
+      return connector(config, "fleet-agent self-test", auth);
+    },
     updater: (config) => updaterOf(config),
     engine: engineOf,
   }, signal);
@@ -132,33 +166,56 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
     }
     throw error;
   }
-  const { log, ...logs } = deviceLogs(config, podmanSocket(config), {
+  const host: HostPorts = {
     clock: systemClock,
-    fileSystem: osFileSystem,
     log: createLogger({ level: config.logLevel, fields: { program: "fleet-agent" } }),
-  });
-  using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
-  const ports: AgentPorts = {
-    clock: systemClock,
-    log,
     notifier,
-    connect: connector(config, "fleet-agent", tokens),
-    tokens,
     client: updaterOf(config, facts.version),
-    engine: engineOf(config, logs.lastWords),
-    logs: logs.service,
     lock: acquireLock,
     fileSystem: osFileSystem,
-    random: Math.random,
     watchdogMs: watchdogIntervalMs(
       { usec: Deno.env.get("WATCHDOG_USEC"), pid: Deno.env.get("WATCHDOG_PID") },
       Deno.pid,
     ),
-    restarts: startsFrom(Deno.env.get("FLEET_AGENT_STARTS")),
   };
-  await runAgent({ config, facts, ports }, signal);
+  using joining = joiningOf(config, facts, notifier, host.log);
+  const ready = new AbortController();
+  try {
+    if (joining !== null) {
+      const starting = AbortSignal.any([signal, ready.signal]);
+      config = { ...config, deviceId: await awaitJoining(joining, config.paths, host, starting) };
+    }
+    await runWithId({ config, facts, onReady: () => ready.abort() }, host, joining, signal);
+  } catch (error) {
+    if (error !== signal.reason) throw error;
+  } finally {
+    ready.abort();
+  }
   notifier.close();
   return EXIT_CODES.ok;
+}
+
+async function runWithId(
+  options: Omit<AgentOptions, "ports">,
+  host: HostPorts,
+  joining: Joining | null,
+  signal: AbortSignal,
+): Promise<void> {
+  const { config } = options;
+  const { log, ...logs } = deviceLogs(config, podmanSocket(config), host);
+  using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
+  const auth = joining ? { ...memberAuth(joining.member), source: joining } : configuredAuth(config, tokens);
+  const ports: AgentPorts = {
+    ...host,
+    log,
+    connect: connector(config, "fleet-agent", auth),
+    tokens,
+    engine: engineOf(config, logs.lastWords),
+    logs: logs.service,
+    random: Math.random,
+    restarts: startsFrom(Deno.env.get("FLEET_AGENT_STARTS")),
+  };
+  await runAgent({ ...options, ports, joining }, signal);
 }
 
 async function main(invocation: Invocation, startLog: Logger, signal: AbortSignal): Promise<number> {

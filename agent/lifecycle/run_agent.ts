@@ -19,10 +19,12 @@ import { feedWatchdog } from "./watchdog.ts";
 /** How long a drain waits for loops and connections to end, in ms. */
 export const DRAIN_CLOSE_TIMEOUT_MS = 3_000;
 
-interface AgentOptions {
+export interface AgentOptions {
   readonly config: AgentConfig;
   readonly facts: DeviceFacts;
   readonly ports: AgentPorts;
+  /** Runs after READY on a device that has joined with a token. */
+  readonly joining?: Loop | null;
   readonly onReady?: (session: Session) => void;
 }
 
@@ -123,7 +125,7 @@ async function failed(
 }
 
 async function serve(
-  { config, facts, onReady, ports }: AgentOptions,
+  { config, facts, joining, onReady, ports }: AgentOptions,
   session: Session,
   reporter: ReadinessReporter,
   loops: Loops,
@@ -135,6 +137,7 @@ async function serve(
   session.gate.open();
   loops.start({ run: () => session.readBinary() });
   startLoops(ports, session, loops);
+  if (joining) loops.start(joining);
   session.upgrades.wake();
   session.heartbeats.wake();
   log.info("ready", { deviceId: config.deviceId, version: facts.version });

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { nkeys } from "@nats-io/nats-core";
 import { Buffer } from "node:buffer";
 import { type KeyObject, sign, verify } from "node:crypto";
 import { type Credential, credentialText, signedText } from "../../contracts/joining.ts";
+import { nkeys } from "./nats_core.ts";
 import { privateKeyOf, publicKeyOf } from "./nkey.ts";
 
 /** Members of the client's `CONNECT`. */

@@ -23,6 +23,7 @@ export {
   errors,
   headers,
   jwtAuthenticator,
+  nkeys,
   tokenAuthenticator,
   usernamePasswordAuthenticator,
 } from "@nats-io/nats-core/internal";

@@ -1,8 +1,10 @@
 /** Devices as the earlier release has left them, under today's operator; a person still has its `fleetctl`. */
-import { assertEquals, assertGreater } from "@std/assert";
+import { assertEquals, assertGreater, assertObjectMatch } from "@std/assert";
 import { buildScript } from "../../build/script_form.ts";
 import { startChild } from "../../testing/child_process.ts";
 import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
+import { tempFolder } from "../../testing/temp_files.ts";
+import { selfTestProber } from "../../updater/agent_upgrade/probe.ts";
 import { testWithRelease } from "./earlier_release.ts";
 import { MixedFleet } from "./mixed_fleet.ts";
 
@@ -69,4 +71,14 @@ testWithRelease("today's operator upgrades earlier agents, under earlier and tod
   } finally {
     await earlier.stop();
   }
+});
+
+testWithRelease("an agent from before join tokens fails its probe on a device that has joined", async (release) => {
+  await using folder = await tempFolder();
+  const configPath = `${folder.dir}/agent.json`;
+  const config = { join: { fleetId: "f".repeat(32) }, root: folder.dir, nats: { servers: ["tls://127.0.0.1:1"] } };
+  await Deno.writeTextFile(configPath, JSON.stringify(config), { mode: 0o600 });
+  const prober = selfTestProber({ configPath, environment: { FLEET_DENO: Deno.execPath(), DENO_DIR: folder.dir } });
+  const outcome = await prober.probe(release.programs["fleet-agent"].path, release.version, new AbortController().signal);
+  assertObjectMatch(outcome, { kind: "failed", reason: "SelfTestFailed", failureClass: "version" });
 });

@@ -41,6 +41,10 @@ Deno.test("admit() refuses an attempt for another device or updater before any t
   assertEquals(decide(EMPTY_RECORD, oci, { schemes: ["https", "oci"] }), "admit");
 });
 
+Deno.test("admit() leaves the check of the id to the agent on a device that joins", () => {
+  assertEquals(decide(EMPTY_RECORD, OTHER, { deviceId: undefined }), "admit");
+});
+
 Deno.test("admit() refuses temporarily while stopping, or without the journal's reserve", () => {
   assertEquals(decide(EMPTY_RECORD, OTHER, { stopping: true }), "E_STOPPING");
   assertEquals(decide(EMPTY_RECORD, OTHER, { reserveComplete: false }), "E_NO_RESERVE");

@@ -49,6 +49,11 @@ Deno.test("admitUpgrade() answers a repeated attempt with its status, before any
   assertEquals(decide(later, { expiresAt: iso(START + 1) }, worst), "E_UUID_REUSED");
 });
 
+Deno.test("admitUpgrade() leaves the check of the id to the agent on a device that joins", () => {
+  assertEquals(decide(EMPTY_LEDGER, {}, { deviceId: undefined }), "admit");
+  assertEquals(decide({ ...ledgerOf("failed"), run: null }, {}, { deviceId: undefined }), "failed");
+});
+
 Deno.test("admitUpgrade() permanently refuses an attempt that can never run", () => {
   assertEquals(decide(EMPTY_LEDGER, { deviceId: "device-2" }), "E_WRONG_DEVICE");
   assertEquals([-1, 0, 1].map((ms) => decide(EMPTY_LEDGER, { expiresAt: iso(START + ms) })), [

@@ -1,0 +1,55 @@
+/**
+ * Keeps the service manager content while a device waits to join, which may take days. A service that stays in its
+ * start for that long holds up the boot, so the agent says READY early. Its status still names a startup step.
+ *
+ * @module
+ */
+import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { stepOf, withClock } from "./connect_nats.ts";
+import type { Joining } from "./joining.ts";
+import { ReadinessReporter } from "./readiness.ts";
+import { takeLock } from "./run_startup.ts";
+import type { AgentPorts } from "./session.ts";
+import { feedWatchdog, LoopProgress } from "./watchdog.ts";
+
+/** The ports that need no device id. */
+export type HostPorts = Pick<AgentPorts, "client" | "clock" | "fileSystem" | "lock" | "log" | "notifier" | "watchdogMs">;
+
+/**
+ * Resolves with the device's id.
+ *
+ * @param starting Aborted when the agent's loops take over the watchdog, or the agent stops
+ */
+export async function awaitJoining(
+  joining: Pick<Joining, "join">,
+  paths: ManagedPaths,
+  ports: HostPorts,
+  starting: AbortSignal,
+): Promise<string> {
+  const { clock, log, notifier, watchdogMs } = ports;
+  const reporter = new ReadinessReporter(notifier, log);
+  let hasSaidReady = false;
+  // Two agents would make two keys.
+  const lock = await takeLock(ports, paths);
+  try {
+    await reporter.enter("nats", "joining the fleet");
+    return await joining.join(async (problem) => {
+      await reporter.wait(stepOf(problem, clock), withClock(problem, clock), null);
+      if (hasSaidReady || await wouldProveUpgrade(ports, starting)) return;
+      hasSaidReady = true;
+      await notifier.notify({ ready: true }, starting);
+      if (watchdogMs === null) return;
+      const progress = new LoopProgress(clock, Infinity);
+      void feedWatchdog({ intervalMs: watchdogMs, notifier, progress, clock, log }, starting);
+    }, starting);
+  } finally {
+    lock.release();
+  }
+}
+
+/** A release that cannot read the device's key must be rolled back, not committed. */
+function wouldProveUpgrade({ client }: HostPorts, signal: AbortSignal): Promise<boolean> {
+  const state = client.status(SOCKET_STATUS_TIMEOUT_MS, signal);
+  return state.then(({ transaction }) => transaction?.phase === "activating", () => false);
+}

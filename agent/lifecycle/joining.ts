@@ -1,0 +1,215 @@
+/**
+ * Joins the fleet with a token, and from then on logs in with the device's key. The server refuses a login without a
+ * reason, so a device that keeps being refused asks why on a second connection, and then pauses for longer each time.
+ * No answer makes it give up its key or its id.
+ *
+ * @module
+ */
+import { errorText, type FleetError, isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import type { JoinAnswer, JoinRefusal } from "../../contracts/joining.ts";
+import { aborted } from "../../lib/async.ts";
+import { BusConnectError } from "../../lib/bus/bus_error.ts";
+import type { KeyAuth, LoginHooks } from "../../lib/bus/nats_settings.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { shell } from "../../lib/shell_command.ts";
+import type { AgentBounds } from "../config.ts";
+import type { JoiningFiles, LoginPause, Member } from "./joining_files.ts";
+
+/** The first pause, in first pauses between reconnects: 5 s. */
+const FIRST_PAUSE_FACTOR = 10;
+const PAUSE_GROWTH = 1.5;
+/** Longest pause while a person may approve the device at any moment, in ms. Asking then costs as much as heartbeats. */
+export const WAITING_PAUSE_MAX_MS = 2 * 60_000;
+/** Longest pause of a device that is turned down, in ms. */
+const REFUSED_PAUSE_MAX_MS = 3_600_000;
+/** Refusals before a device asks why: the server ends every login with one when it reloads. */
+const REFUSALS_BEFORE_ASKING = 2;
+
+const NEW_TOKEN = "run install.sh --join with a new token";
+const REFUSALS: Readonly<Record<string, string>> = {
+  Revoked: "this device is revoked",
+  TokenRevoked: `its token is revoked; ${NEW_TOKEN}`,
+  TokenExpired: `its token has expired; ${NEW_TOKEN}`,
+  TokenUsedUp: `its token is used up; ${NEW_TOKEN}`,
+  TooManyWaiting: "too many devices are waiting for approval",
+} satisfies Record<JoinRefusal, string>;
+
+/** Why the device is not in, and how long it may go without asking again. */
+interface Setback {
+  readonly error: FleetError;
+  readonly pauseMaxMs: number;
+}
+
+function keptOut(message: string): BusConnectError {
+  return new BusConnectError("nats", message, { code: "E_BUS_AUTH" });
+}
+
+/** install.sh recognises these messages by their first words. */
+function setbackOf(answer: Exclude<JoinAnswer, { state: "admitted" }>): Setback {
+  if (answer.state === "waiting") {
+    const error = keptOut(`Cannot join yet: run '${shell`fleetctl device approve ${answer.deviceId}`}'`);
+    return { error, pauseMaxMs: WAITING_PAUSE_MAX_MS };
+  }
+  const pauseMaxMs = answer.reason === "TooManyWaiting" ? WAITING_PAUSE_MAX_MS : REFUSED_PAUSE_MAX_MS;
+  return { error: keptOut(`Cannot join: ${REFUSALS[answer.reason] ?? answer.reason}`), pauseMaxMs };
+}
+
+/** The login that leads to the device's own data. */
+export function memberAuth({ fleetId, key, receipt }: Member): KeyAuth {
+  return { kind: "key", key, fleetId, credential: { purpose: "device", receipt } };
+}
+
+interface JoiningOptions {
+  readonly fleetId: string;
+  readonly files: JoiningFiles;
+  /** @throws {FleetError} without an answer */
+  readonly ask: (auth: KeyAuth, signal: AbortSignal) => Promise<JoinAnswer>;
+  /** Told why a device that has joined is kept out. */
+  readonly onKeptOut: (problem: string) => void;
+  /** A reboot ends a pause, so that a person on site need not wait for it. */
+  readonly bootId: string;
+  readonly bounds: Pick<AgentBounds, "natsReconnectMinMs" | "natsReconnectMaxMs">;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly random: () => number;
+}
+
+export class Joining implements LoginHooks, Disposable {
+  readonly #options: JoiningOptions;
+  readonly #closing = new AbortController();
+  readonly #renamed = Promise.withResolvers<FleetError>();
+  #member: Member | null = null;
+  #refusalsLeft = REFUSALS_BEFORE_ASKING;
+  #asking: Promise<void> | null = null;
+  /** The last pause, before jitter. */
+  #pauseMs = 0;
+  /** No login is tried before that monotonic time. */
+  #quiet = { untilMs: -Infinity, problem: "" };
+
+  constructor(options: JoiningOptions) {
+    this.#options = options;
+  }
+
+  get member(): Member {
+    if (this.#member === null) throw new Error("the device has not joined yet");
+    return this.#member;
+  }
+
+  /**
+   * Resolves with the device's id, at once if it has joined before. It outlasts any fault of network, server or disk.
+   *
+   * @param onWait Awaited before each pause
+   */
+  async join(onWait: (problem: FleetError) => Promise<void>, signal: AbortSignal): Promise<string> {
+    const { clock, files } = this.#options;
+    while (true) {
+      signal.throwIfAborted();
+      const outcome = await this.#tryToJoin(signal).catch((error) => this.#setbackFrom(error));
+      if ("key" in outcome) {
+        this.#member = outcome;
+        this.#pauseMs = 0;
+        await files.removeToken().catch((error) => this.#warn("cannot delete the join token", error));
+        this.#resume(await files.readPause().catch(() => null));
+        return outcome.deviceId;
+      }
+      await onWait(outcome.error);
+      await clock.sleep(this.#nextPauseMs(outcome), signal);
+    }
+  }
+
+  /** Throws when an administrator has approved the device under another id, which takes a new start. */
+  async run(signal: AbortSignal): Promise<void> {
+    const renamed = await Promise.race([aborted(signal), this.#renamed.promise]);
+    if (renamed !== undefined) throw renamed;
+  }
+
+  async beforeLogin(): Promise<void> {
+    if (this.#refusalsLeft <= 0) await (this.#asking ??= this.#askWhy().finally(() => this.#asking = null));
+    if (this.#options.clock.monotonicMs() < this.#quiet.untilMs) throw keptOut(this.#quiet.problem);
+  }
+
+  onRefusal(): void {
+    this.#refusalsLeft--;
+  }
+
+  [Symbol.dispose](): void {
+    this.#closing.abort();
+  }
+
+  async #tryToJoin(signal: AbortSignal): Promise<Member | Setback> {
+    const { ask, files, fleetId, log } = this.#options;
+    const known = await files.readMember(fleetId);
+    if (known !== null) return known;
+    const [key, token] = [await files.durableKey(), await files.readToken()];
+    if (token === null) throw keptOut("Cannot join: this device has no token; run install.sh --join");
+    const answer = await ask({ kind: "key", key, fleetId, credential: { purpose: "join", token } }, signal);
+    if (answer.state !== "admitted") return setbackOf(answer);
+    const member = { key, fleetId, deviceId: answer.deviceId, receipt: answer.receipt };
+    await files.writeMembership(member);
+    log.info("joined the fleet", { deviceId: member.deviceId });
+    return member;
+  }
+
+  #setbackFrom(error: unknown): Setback {
+    if (!isFleetError(error)) throw error;
+    const isRefused = error.code === "E_BUS_AUTH";
+    return { error, pauseMaxMs: isRefused ? WAITING_PAUSE_MAX_MS : this.#options.bounds.natsReconnectMaxMs };
+  }
+
+  #nextPauseMs({ pauseMaxMs }: Setback): number {
+    const { bounds, random } = this.#options;
+    const grownMs = Math.max(FIRST_PAUSE_FACTOR * bounds.natsReconnectMinMs, this.#pauseMs * PAUSE_GROWTH);
+    this.#pauseMs = Math.ceil(Math.min(grownMs, pauseMaxMs));
+    return Math.ceil(this.#pauseMs * (1 + random()) / 2);
+  }
+
+  async #askWhy(): Promise<void> {
+    const { member } = this;
+    const question: KeyAuth = { ...memberAuth(member), credential: { purpose: "ask", receipt: member.receipt } };
+    try {
+      const answer = await this.#options.ask(question, this.#closing.signal);
+      this.#refusalsLeft = answer.state === "admitted" ? REFUSALS_BEFORE_ASKING : 1;
+      if (answer.state !== "admitted") return await this.#pause(setbackOf(answer));
+      this.#pauseMs = 0;
+      if (answer.deviceId !== member.deviceId) await this.#rename({ ...member, ...answer });
+    } catch (error) {
+      // The callout may be down or overloaded, and the usual pauses between logins suit that.
+      this.#refusalsLeft = REFUSALS_BEFORE_ASKING;
+      if (!this.#closing.signal.aborted) this.#warn("cannot learn why the login is refused", error);
+    }
+  }
+
+  async #pause(setback: Setback): Promise<void> {
+    const { bootId, clock, files, onKeptOut } = this.#options;
+    const [waitMs, problem] = [this.#nextPauseMs(setback), bounded(setback.error.message)];
+    this.#quiet = { untilMs: clock.monotonicMs() + waitMs, problem };
+    onKeptOut(problem);
+    await files.writePause({ bootId, problem, lengthMs: this.#pauseMs, endMs: Math.ceil(clock.nowMs() + waitMs) })
+      .catch((error) => this.#warn("cannot store the pause between logins", error));
+  }
+
+  #resume(pause: LoginPause | null): void {
+    const { bootId, clock } = this.#options;
+    if (pause?.bootId !== bootId) return;
+    // The clock may have been set back since.
+    const leftMs = Math.min(pause.endMs - clock.nowMs(), pause.lengthMs);
+    // One that ended long ago says nothing about today.
+    if (leftMs < -REFUSED_PAUSE_MAX_MS) return;
+    this.#pauseMs = pause.lengthMs;
+    this.#refusalsLeft = 1;
+    this.#quiet = { untilMs: clock.monotonicMs() + leftMs, problem: pause.problem };
+  }
+
+  async #rename(member: Member): Promise<void> {
+    await this.#options.files.writeMembership(member);
+    const problem = `Cannot continue as ${this.member.deviceId}: the device was approved as ${member.deviceId}`;
+    this.#quiet = { untilMs: Infinity, problem };
+    this.#renamed.resolve(keptOut(problem));
+  }
+
+  #warn(message: string, error: unknown): void {
+    this.#options.log.state("joining", message, { error: errorText(error) }, "warn");
+  }
+}

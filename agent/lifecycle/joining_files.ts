@@ -1,0 +1,115 @@
+/**
+ * What a device that joins keeps on its disk. Each step is durable before the next relies on it: the key before the
+ * server sees it, and the id before the token is deleted.
+ *
+ * @module
+ */
+import { decodeBytes, type Decoded, type Decoder, integer, object } from "../../contracts/codec.ts";
+import { detail, deviceId, shortText } from "../../contracts/formats.ts";
+import { fleetId, receipt } from "../../contracts/joining.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { DeviceKey, newDeviceSeed } from "../../lib/bus/device_key.ts";
+import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
+import { writtenText } from "../../lib/config/written_text.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { makeDirectoryDurably, syncDirectory } from "../../lib/durable/fsync.ts";
+import { splitPath } from "../../lib/durable/path.ts";
+import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts";
+
+const membership = object({ fleetId, deviceId, receipt });
+export type Membership = Decoded<typeof membership>;
+
+/** A device that has joined. */
+export interface Member extends Membership {
+  readonly key: DeviceKey;
+}
+
+/** The pause of a device that is kept out. It is stored because an agent that cannot log in exits every few minutes. */
+const loginPause = object({ bootId: shortText, problem: detail, lengthMs: integer(0), endMs: integer(0) });
+export type LoginPause = Decoded<typeof loginPause>;
+
+/** A damaged file counts as missing. A disk that fails throws `E_FS_*`, so that a good key is never replaced. */
+export class JoiningFiles {
+  readonly #fs: FileSystem;
+  readonly #directory: string;
+  readonly #key: string;
+  readonly #token: string;
+  readonly #membership: string;
+  readonly #pause: string;
+
+  constructor(fs: FileSystem, paths: Pick<ManagedPaths, "agentStateDirectory" | "membership">) {
+    const directory = paths.agentStateDirectory;
+    this.#fs = fs;
+    this.#directory = directory;
+    this.#key = `${directory}/device-key`;
+    this.#token = `${directory}/join-token`;
+    this.#membership = paths.membership;
+    this.#pause = `${directory}/login-pause.json`;
+  }
+
+  /** Null unless the device has joined this fleet. Changes nothing. */
+  async readMember(fleet: string): Promise<Member | null> {
+    const [key, joined] = [await this.#readKey(), await this.#readJson(this.#membership, membership)];
+    return key === null || joined?.fleetId !== fleet ? null : { ...joined, key };
+  }
+
+  /** Makes a key if there is none. */
+  async durableKey(): Promise<DeviceKey> {
+    await makeDirectoryDurably(this.#fs, this.#directory, 0o700);
+    const key = await this.#readKey();
+    // An id is worth nothing without the key that it was given to.
+    if (key === null) await this.#fs.remove(this.#membership);
+    // An agent that was killed may have left the key's name unsynced.
+    await syncDirectory(this.#fs, this.#directory);
+    if (key !== null) return key;
+    const seed = newDeviceSeed();
+    await this.#write(this.#key, seed);
+    return new DeviceKey(seed);
+  }
+
+  readToken(): Promise<string | null> {
+    return this.#read(this.#token, (bytes) => writtenText(bytes).trim());
+  }
+
+  async removeToken(): Promise<void> {
+    if (await this.#fs.stat(this.#token) === null) return;
+    // As for the key.
+    await syncDirectory(this.#fs, this.#directory);
+    await this.#fs.remove(this.#token);
+    await syncDirectory(this.#fs, this.#directory);
+  }
+
+  writeMembership({ fleetId, deviceId, receipt }: Membership): Promise<void> {
+    return this.#write(this.#membership, JSON.stringify({ fleetId, deviceId, receipt }));
+  }
+
+  readPause(): Promise<LoginPause | null> {
+    return this.#readJson(this.#pause, loginPause);
+  }
+
+  writePause(pause: LoginPause): Promise<void> {
+    return this.#write(this.#pause, JSON.stringify(pause));
+  }
+
+  #readKey(): Promise<DeviceKey | null> {
+    return this.#read(this.#key, (bytes) => new DeviceKey(writtenText(bytes).trim()));
+  }
+
+  #readJson<T>(path: string, decoder: Decoder<T>): Promise<T | null> {
+    return this.#read(path, (bytes) => decodeBytes(decoder, bytes, SECRET_FILE_MAX_BYTES));
+  }
+
+  async #read<T>(path: string, decode: (bytes: Uint8Array) => T): Promise<T | null> {
+    const bytes = await this.#fs.readFile(path, SECRET_FILE_MAX_BYTES);
+    try {
+      return bytes === null ? null : decode(bytes);
+    } catch {
+      return null;
+    }
+  }
+
+  async #write(path: string, text: string): Promise<void> {
+    await removeStaleTemps(this.#fs, this.#directory, splitPath(path).name);
+    await replaceFile(this.#fs, path, new TextEncoder().encode(`${text}\n`), { mode: 0o600 });
+  }
+}
