@@ -14,7 +14,10 @@ import type { AgentPorts } from "./session.ts";
 import { feedWatchdog, LoopProgress } from "./watchdog.ts";
 
 /** The ports that need no device id. */
-export type HostPorts = Pick<AgentPorts, "client" | "clock" | "fileSystem" | "lock" | "log" | "notifier" | "watchdogMs">;
+export type HostPorts = Pick<
+  AgentPorts,
+  "client" | "clock" | "fileSystem" | "lock" | "log" | "notifier" | "watchdogMs"
+>;
 
 /**
  * Resolves with the device's id.

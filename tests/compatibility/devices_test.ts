@@ -79,6 +79,10 @@ testWithRelease("an agent from before join tokens fails its probe on a device th
   const config = { join: { fleetId: "f".repeat(32) }, root: folder.dir, nats: { servers: ["tls://127.0.0.1:1"] } };
   await Deno.writeTextFile(configPath, JSON.stringify(config), { mode: 0o600 });
   const prober = selfTestProber({ configPath, environment: { FLEET_DENO: Deno.execPath(), DENO_DIR: folder.dir } });
-  const outcome = await prober.probe(release.programs["fleet-agent"].path, release.version, new AbortController().signal);
+  const outcome = await prober.probe(
+    release.programs["fleet-agent"].path,
+    release.version,
+    new AbortController().signal,
+  );
   assertObjectMatch(outcome, { kind: "failed", reason: "SelfTestFailed", failureClass: "version" });
 });

@@ -1,6 +1,6 @@
 /**
- * Types the commands of `docs/start/production.md` and `docs/guides/backup.md` on three fresh machines. A test issuer
- * stands in for Zitadel.
+ * Types the commands of `docs/start/production.md`, those for Zitadel in `docs/guides/identity.md`, and those of
+ * `docs/guides/backup.md` on four fresh machines. A test issuer stands in for Zitadel.
  *
  * @module
  */
@@ -72,12 +72,21 @@ async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
   };
   // The machines share this one's network, so the server gets a free loopback port.
   const port = freePort();
-  const guides = ["docs/start/production.md", "docs/guides/backup.md"];
+  const guides = ["docs/start/production.md", "docs/guides/identity.md", "docs/guides/backup.md"];
   const page = guides.map((path) => Deno.readTextFileSync(`${REPOSITORY}${path}`)).join("\n")
     .replaceAll("https://id.example.com", issuer.url).replaceAll("PROJECT_ID", issuer.projectId)
     .replaceAll(":4222", `:${port}`).replace(`--host ${HOST}`, `$& --listen 127.0.0.1 --port ${port}`);
-  const blocks = Array.from(page.matchAll(/```sh\n([^]*?)```/g), ([, block = ""]) => block);
+  const blocks = Array.from(page.matchAll(/```sh\n(# On the [^]*?)```/g), ([, block = ""]) => block);
   return { boot, blocks, issuer, token: addManagementApi(issuer) };
+}
+
+async function assertPasswordAfterReload(server: Device): Promise<void> {
+  const before = await type(server, PIDS);
+  await type(server, "systemctl reload fleet-nats");
+  assertEquals(await type(server, PIDS), before);
+  await type(server, "fleetctl device enroll device-1; systemctl reload fleet-nats");
+  // The check logs in as that device.
+  await shows(server, "fleetctl nats check || :", /no differences/);
 }
 
 async function assertLaterChanges(server: Device): Promise<void> {
@@ -112,13 +121,22 @@ export const PRODUCTION_GUIDE: Scenario = {
       assertMatch(blocks[0] ?? "", new RegExp(`^# On the ${where}\n`));
       return blocks.shift() ?? "";
     };
-    const [server, device, spare] = [await boot(), await boot(), await boot()];
+    const [server, joined, device, spare] = [await boot(), await boot(), await boot(), await boot()];
     assertStringIncludes(await type(server, `${INSTALL} 2>&1 || :`), "cannot find nats-server in PATH");
     for (const machine of [server, spare]) await machine.sh("ln -s /mnt/nats-server /usr/local/bin");
     await server.write("/root/zitadel-token", token, "0600");
 
     const startMs = performance.now();
+    await type(server, next("server"));
+    await type(server, next("server"));
+    await copy("join.json", server, joined);
+    assertStringIncludes(await type(joined, next("device")), "is READY");
     assertStringIncludes(await type(server, next("server")), "no differences");
+    await shows(server, "fleetctl get devices", /edge-\w+.*Online.*edge/);
+    note("securedFleetSeconds", Math.round((performance.now() - startMs) / 1_000));
+    await assertPasswordAfterReload(server);
+
+    await type(server, next("server"));
     const printed = await type(server, next("server"));
     await copy("device-7", server, device);
     const onDevice = next("device");
@@ -126,7 +144,6 @@ export const PRODUCTION_GUIDE: Scenario = {
     assertStringIncludes(await type(device, onDevice), "is READY");
     await type(server, next("server"));
     await shows(server, "fleetctl get devices", /device-7.*Online/);
-    note("securedFleetSeconds", Math.round((performance.now() - startMs) / 1_000));
 
     await assertLaterChanges(server);
     issuer.fault = () => new Response(null, { status: 503 });
@@ -140,10 +157,10 @@ export const PRODUCTION_GUIDE: Scenario = {
     await shows(spare, "journalctl -u fleet-operator", /only observing/);
     assertStringIncludes(await type(spare, "fleetctl get device device-7 -o yaml"), "edge");
     // A restart ends only when the agent is READY on the new server.
-    await device.sh("systemctl restart fleet-agent");
+    for (const machine of [device, joined]) await machine.sh("systemctl restart fleet-agent");
     await type(spare, "fleetctl delete device device-7 --yes");
     await shows(spare, next("new server"), /createDevice/);
-    assertEquals(await type(spare, "fleetctl get devices -o name"), "");
+    assertMatch(await type(spare, "fleetctl get devices -o name"), /^\S*edge-\w+$/);
     await type(spare, next("new server"));
     await shows(spare, "fleetctl get devices", /device-7.*Online/);
     assertEquals(blocks, []);
