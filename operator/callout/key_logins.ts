@@ -32,7 +32,6 @@ export const WAITING_PER_TOKEN_MAX = 1_000;
 type KeyRequest = Pick<LoginRequest, "client" | "key" | "nonce" | "signature" | "token">;
 
 const refuse = (reason: RefusalReason, subject?: string): Verdict => ({ admitted: false, reason, subject });
-const unavailable = (why: string) => new FleetError(why, { code: "E_STATE", retry: "transient" });
 
 export class KeyLogins {
   readonly #registry: Registry;
@@ -129,12 +128,12 @@ export class KeyLogins {
    */
   async #join({ client, key }: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
     const { bucket } = this.#registry;
-    // A restore marks the tokens as unconfirmed only after it has brought them back.
-    if (await this.#registry.isRestoring()) throw unavailable("a restore has not finished");
     while (true) {
       const stored = await TOKENS.get(bucket, tokenId);
-      // After the token, so that a use spent on this key shows in one of the two.
-      const known = await this.#read(key);
+      // Both after the token. A use spent on this key then shows in one of the records, and a token that a restore has
+      // yet to mark as unconfirmed is not used.
+      const [known, isRestoring] = await Promise.all([this.#read(key), this.#registry.isRestoring()]);
+      if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
       if (known !== undefined || stored === null) return known ?? null;
       const { record: token, revision } = stored;
       if (token.revokedAt !== undefined) return "TokenRevoked";
