@@ -4,12 +4,11 @@
  * @module
  */
 import { startChild } from "../../child_process.ts";
+import { freePort } from "../../free_port.ts";
 
 export interface SquidOptions {
   /** From `findServer("squid")`. */
   readonly program: string;
-  /** Default 127.0.0.1. */
-  readonly address?: string;
   /** The ports that CONNECT may reach. */
   readonly tunnelPorts: readonly number[];
   /** The ports that plain requests may reach, such as apt's. Default none. */
@@ -56,7 +55,7 @@ function configOf({ httpPorts = [], login, tunnelPorts }: SquidOptions, director
 }
 
 export async function startSquid(options: SquidOptions): Promise<Squid> {
-  const { address = "127.0.0.1", hosts = {}, login, program } = options;
+  const { hosts = {}, login, program } = options;
   await using stack = new AsyncDisposableStack();
   const directory = await Deno.makeTempDir({ prefix: "squid-" });
   stack.defer(() => Deno.remove(directory, { recursive: true }));
@@ -72,8 +71,8 @@ export async function startSquid(options: SquidOptions): Promise<Squid> {
     const hash = await new Deno.Command("openssl", { args: ["passwd", "-apr1", login.password] }).output();
     await write("passwords", `${login.user}:${new TextDecoder().decode(hash.stdout)}`);
   }
-  const port = freePort(address);
-  await write("squid.conf", `${configOf(options, directory, `${address}:${port}`)}\n`);
+  const port = freePort();
+  await write("squid.conf", `${configOf(options, directory, `127.0.0.1:${port}`)}\n`);
   // The name keeps its shared memory apart from that of other instances.
   const child = stack.use(
     startChild({ command: [program, "-N", "-d1", "-n", `test${port}`, "-f", `${directory}/squid.conf`] }),
@@ -83,14 +82,8 @@ export async function startSquid(options: SquidOptions): Promise<Squid> {
   const credentials = login === undefined ? "" : `${login.user}:${encodeURIComponent(login.password)}@`;
   return {
     port,
-    url: `http://${credentials}${address}:${port}`,
+    url: `http://${credentials}127.0.0.1:${port}`,
     requests: async () => (await Deno.readTextFile(`${directory}/access.log`)).split("\n").filter(Boolean),
     [Symbol.asyncDispose]: () => owned.disposeAsync(),
   };
-}
-
-/** Squid cannot leave the choice to the kernel. */
-function freePort(hostname: string): number {
-  using listener = Deno.listen({ hostname, port: 0 });
-  return listener.addr.port;
 }

@@ -19,6 +19,7 @@ import { PODMAN } from "./podman.ts";
 import { PODMAN_ENGINE } from "./podman_engine.ts";
 import { POWER_CUTS } from "./power_cuts.ts";
 import { PRODUCTION_GUIDE } from "./production.ts";
+import { BEHIND_A_PROXY } from "./proxy.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
 import { STACKS } from "./stacks.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
@@ -38,6 +39,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...AGES,
   ...INSTALLATION,
   PRODUCTION_GUIDE,
+  BEHIND_A_PROXY,
   ...INTERRUPTIONS,
   ...FAULTS,
   ...CLOCKS,
