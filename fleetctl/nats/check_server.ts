@@ -61,6 +61,18 @@ export async function checkServer(check: ServerCheck): Promise<string[]> {
   return lines;
 }
 
+/**
+ * Checks only that an address leads to this fleet. Behind a reverse proxy, each connection may reach another server.
+ *
+ * @throws {FleetError} `E_BUS_*` if it cannot be reached
+ */
+export async function checkLogin(check: ServerCheck): Promise<string[]> {
+  const [{ user = "", password = "" } = {}] = namedUsers(check.want.accounts[ACCOUNTS.viewers]?.users ?? []);
+  const bus = await tryLogin(check, { auth: { kind: "password", user, password: { value: password } } });
+  await bus?.close();
+  return bus === null ? [`${user} cannot log in`] : [];
+}
+
 function tryLogin({ connect }: ServerCheck, login: Login): Promise<NatsBus | null> {
   return connect(login).catch((error) => isFleetError(error, "E_BUS_AUTH") ? null : Promise.reject(error));
 }

@@ -8,7 +8,7 @@ import { passwordOf, writeControlFiles } from "../../../fleetctl/nats/control_fi
 import { Folder } from "../../../fleetctl/nats/folder.ts";
 import { type Plan, PLAN_DEFAULTS } from "../../../fleetctl/nats/plan.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
-import { startNatsServer } from "./nats_server.ts";
+import { startNatsServer, websocketPortOf } from "./nats_server.ts";
 import { openTestBus, type TestBus } from "./test_bus.ts";
 
 /** With `joinTokens` or an issuer, the server asks a callout; start it with `callout/callout.json`. */
@@ -31,17 +31,18 @@ export async function startControlPlane(
   stack.defer(() => Deno.remove(dir, { recursive: true }));
   const host = ["127.0.0.1"];
   const plan = { ...PLAN_DEFAULTS, host, listen: host, dataDir: `${dir}/data`, targetDir: dir, ...choices };
-  const init = async (port: number) => {
+  const init = async (ports: Partial<Plan>) => {
     const folder = new Folder(dir);
     for (const id of deviceIds) passwordOf(folder, `devices/${id}`);
-    await writeControlFiles(folder, { ...plan, port }, Date.now());
+    await writeControlFiles(folder, { ...plan, ...ports }, Date.now());
     await folder.save();
   };
-  // The server picks a port, which the second run writes into every file.
-  await init(-1);
+  // The server picks a port, also for a `websocketPort` of -1, which the second run writes into every file.
+  await init({ port: -1 });
   const server = await start({ directory: dir, jetStream: false, config: "include nats-1/nats.conf" });
   stack.defer(() => server.stop());
-  await init(server.port);
+  const websocket = plan.websocketPort === undefined ? {} : { websocketPort: await websocketPortOf(server) };
+  await init({ port: server.port, ...websocket });
   const [url, caFile] = [`tls://127.0.0.1:${server.port}`, `${dir}/ca.pem`];
   const owned = stack.move();
 
