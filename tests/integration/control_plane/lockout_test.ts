@@ -54,7 +54,7 @@ Deno.test("a device with a password still connects once devices can join, even w
   await succeeds(`nats init --dir ${plane.dir} --join-tokens`);
   assertEquals(await succeeds(`nats init --dir ${plane.dir}`), "");
   await plane.server.restart();
-  assert((await plane.connectDevice("a")).core.connection.info?.nonce);
+  assert((await plane.connectDevice("a")).connected);
 });
 
 Deno.test("init keeps admitting devices that have joined, and adds an issuer beside them", async () => {
