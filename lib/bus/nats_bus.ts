@@ -9,6 +9,7 @@ import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
 import { NatsBucket } from "./kv_bucket.ts";
+import type { Endpoints } from "./nats_settings.ts";
 import type { Bus, BusStatus, KvBucket, Service } from "./port.ts";
 import { serveRequests } from "./serve_requests.ts";
 
@@ -60,6 +61,10 @@ export class NatsBus implements Bus {
 
   get loginInClear(): boolean {
     return this.core.loginInClear;
+  }
+
+  setEndpoints(endpoints: Endpoints): void {
+    this.core.setEndpoints(endpoints);
   }
 
   async flush(timeoutMs: number): Promise<void> {

@@ -10,6 +10,7 @@
  * @module
  */
 import type { BucketName, BucketSpec } from "../../contracts/buckets.ts";
+import type { Endpoints } from "./nats_settings.ts";
 
 /** One value of a bucket, or the marker of a deleted one. */
 export interface BusEntry {
@@ -121,6 +122,8 @@ export interface Bus {
   readonly connected: boolean;
   /** Whether the current connection sent a password or token over the network unencrypted. */
   readonly loginInClear: boolean;
+  /** For later reconnects, which forget announced servers. The open connection stays, and TLS stays required if it was. */
+  setEndpoints?(endpoints: Endpoints): void;
   /** Waits until everything written has reached the server. */
   flush(timeoutMs: number): Promise<void>;
   /** The local clock minus the server's, measured by a round trip; null if the server cannot be asked. */

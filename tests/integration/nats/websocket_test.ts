@@ -93,7 +93,7 @@ Deno.test("the bus reconnects to new endpoints, with their CA and paths that dif
   await using next = await startServer();
   await using bus = await old.connect(old.url);
   const servers = ["mqtt", "nats"].map((path) => `wss://localhost:${next.port}/${path}`);
-  bus.core.setEndpoints({ servers, caFile: undefined, authorities: [next.authority.caCert] });
+  bus.setEndpoints({ servers, caFile: undefined, authorities: [next.authority.caCert] });
   await assertEchoes(bus);
   const again = reconnected(bus);
   await bus.core.connection.reconnect();
