@@ -26,6 +26,7 @@ import type { Connector } from "./lifecycle/connect_nats.ts";
 import { Joining, memberAuth } from "./lifecycle/joining.ts";
 import { JoiningFiles, type Member } from "./lifecycle/joining_files.ts";
 import { type AgentOptions, runAgent } from "./lifecycle/run_agent.ts";
+import { storedRoute } from "./lifecycle/last_route.ts";
 import { selfTestRun } from "./lifecycle/self_test_run.ts";
 import type { AgentPorts } from "./lifecycle/session.ts";
 import { TokenKeeper } from "./lifecycle/token_keeper.ts";
@@ -44,6 +45,7 @@ function busOptions(config: AgentConfig, name: string, auth: BusAuth): BusOption
     name,
     auth,
     deviceId,
+    lastRoute: storedRoute(config.paths.agentStateDirectory),
     ...(nats.caFile === undefined ? {} : { tls: { caFile: nats.caFile } }),
     bounds: {
       connectTimeoutMs: bounds.natsConnectTimeoutMs,
@@ -142,7 +144,10 @@ async function runSelfTest(
     // Without the stored token: a release that cannot get its own would pass, and strand the device hours later.
     connector: (config) => {
       const auth = member ? memberAuth(member) : configuredAuth(config, tokensOf(config, silentLogger, null));
-      return connector(config, "fleet-agent self-test", auth);
+      const options = busOptions(config, `fleet-agent self-test ${config.deviceId}`, auth);
+      // A copy, because the self-test writes nothing.
+      const lastRoute = { ...storedRoute(config.paths.agentStateDirectory) };
+      return (window) => connectBusWithin({ ...options, lastRoute }, window);
     },
     updater: (config) => updaterOf(config),
     engine: engineOf,

@@ -62,6 +62,8 @@ export function specGenerator(
     image: engineReference(spec.image),
     labels: spec.labels,
     env: spec.env,
+    // Podman could pass on its own proxy, with the password.
+    httpproxy: false,
     restart_policy: spec.restartPolicy,
     stop_timeout: spec.stopTimeoutS,
     log_configuration: log,
