@@ -192,9 +192,14 @@ function proceed(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   return { ...next, members: remaining.map(({ canary }) => canary) };
 }
 
-/** A canary that has run the content well has nothing to prove, and the change that is being undone may have killed it. */
+/**
+ * A canary that has run the content well has nothing to prove, and the change that is being undone may have killed it.
+ * One that cannot run it is left out too, unless no canary can: the change must not go on untried.
+ */
 function unproven(candidates: RolloutFacts["candidates"]): Map<string, Target | undefined> {
-  return new Map([...candidates ?? []].filter(([, target]) => !target?.hasRunBefore));
+  const all = [...candidates ?? []];
+  const fit = all.filter(([, target]) => !target?.isUnfit);
+  return new Map((fit.length > 0 ? fit : all).filter(([, target]) => !target?.hasRunBefore));
 }
 
 function canariesFirst({ openedAt: _openedAt, ...record }: RolloutRecord, members: Canary[]): RolloutRecord {

@@ -12,6 +12,7 @@ import { FAULTS } from "./faults.ts";
 import { FIGURES } from "./figures.ts";
 import { FORMS } from "./forms.ts";
 import { FULL_DISKS } from "./full_disks.ts";
+import { GRANTS } from "./grants.ts";
 import { INSTALLATION } from "./installation.ts";
 import { INTERRUPTIONS } from "./interruptions.ts";
 import { NOT_READY } from "./not_ready.ts";
@@ -51,6 +52,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOADS,
   ...WORKLOAD_CHANGES,
   ...WORKLOAD_STORAGE,
+  ...GRANTS,
   ...STACKS,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,
