@@ -5,7 +5,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { CLOCK_EARLIEST_MS } from "../../../contracts/limits.ts";
 import { READINESS_STEPS, type ReadinessStep, readinessStepOf } from "../../../contracts/readiness.ts";
-import { BusConnectError } from "../../../lib/bus/bus_error.ts";
+import { BusConnectError, CONNECT_STEPS } from "../../../lib/bus/bus_error.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { exitCodeOf } from "../../../lib/program.ts";
@@ -146,13 +146,14 @@ Deno.test("an agent that cannot read its updater's answer waits as well", () =>
     await life.stop();
   }));
 
-for (const step of ["dns", "network", "tls", "nats"] as const) {
+for (const step of CONNECT_STEPS) {
   Deno.test(`an agent that fails at ${step} for the whole window exits 75 and says so`, () =>
     InProcessDevice.use(async (fixture) => {
       fixture.connectError = new BusConnectError(step, `Cannot connect to NATS: ${step} is not there`);
       const life = fixture.start();
       const said = await failure(life);
-      assertEquals([said.step, said.exitCode], [step, 75]);
+      // Older updaters and operators know neither of these.
+      assertEquals([said.step, said.exitCode], [step === "proxy" || step === "websocket" ? "network" : step, 75]);
       assertEquals(said.message, `Cannot connect to NATS: ${step} is not there`);
     }));
 }
