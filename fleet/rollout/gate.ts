@@ -47,7 +47,8 @@ export function gateOf(
     // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
     if (!isTurnOf(record, deviceId)) return "WaitingForCanaries";
     if (stopsAttempts(record)) return "ReleaseHeld";
-    if (isUnfit) return "open";
+    // It would start by itself once it is fit, so it must not be left holding a change that has worked nowhere.
+    if (isUnfit) return isOnTrial(record) && record.openedAt !== undefined ? "WaitingForWave" : "open";
     if (!isPastWaves(record, cohort) && !places.has(deviceId)) return "WaitingForWave";
   }
   return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";
@@ -56,6 +57,12 @@ export function gateOf(
 /** Whether the cohort's devices need no place any more. */
 export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean {
   return cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
+}
+
+/** Whether devices are trying the change, and none has passed yet. */
+export function isOnTrial({ cohorts = [] }: RolloutRecord): boolean {
+  return cohorts.some((cohort) => placesOf(cohort).length > 0) &&
+    cohorts.every(({ hasSoaked, succeeded, wave }) => wave === 1 && !hasSoaked && succeeded.length === 0);
 }
 
 export function isDecided({ hold, rule }: RolloutRecord): boolean {

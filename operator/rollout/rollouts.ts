@@ -17,7 +17,7 @@ import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { defaultSoakMs, isCanary, type Target } from "../../fleet/rollout/canaries.ts";
-import { isDecided, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
+import { isDecided, isOnTrial, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
 import {
   type Change,
   currentRollout,
@@ -66,6 +66,8 @@ export interface RolloutKind<R extends Resource> {
   isReturn(resource: R): boolean;
   /** Every device that may be a target. */
   reach(name: string): Iterable<string>;
+  /** The targets that are known to refuse the change, for a kind that has such. */
+  unfit?(name: string): Iterable<string>;
   /** Undefined if the device is not a target. */
   target(name: string, deviceId: string): Target | undefined;
   /** Bypasses the caches. @throws {FleetError} if the device or its groups cannot be read */
@@ -353,6 +355,7 @@ export class Rollouts<R extends Resource> {
       before?.hold?.id === after.hold?.id ? [] : listedIn(after).places,
       [...before?.members ?? [], ...after.members].map(({ id }) => id),
       before && stageOf(before) === stageOf(after) ? [] : this.#kind.reach(name),
+      before && isOnTrial(before) !== isOnTrial(after) ? this.#kind.unfit?.(name) ?? [] : [],
     ];
     for (const ids of affected) for (const id of ids) this.#kind.enqueueDevice(id);
     return stored;
