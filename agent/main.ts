@@ -58,8 +58,9 @@ function busOptions(config: AgentConfig, name: string, auth: BusAuth): BusOption
   };
 }
 
-function connector(config: AgentConfig, name: string, auth: BusAuth): Connector {
-  return (window) => connectBusWithin(busOptions(config, `${name} ${config.deviceId}`, auth), window);
+function connector(config: AgentConfig, name: string, auth: BusAuth, changes: Partial<BusOptions> = {}): Connector {
+  return (window) =>
+    connectBusWithin({ ...busOptions(config, `${name} ${config.deviceId}`, auth), ...changes }, window);
 }
 
 /** The login of a device that does not join. */
@@ -144,10 +145,9 @@ async function runSelfTest(
     // Without the stored token: a release that cannot get its own would pass, and strand the device hours later.
     connector: (config) => {
       const auth = member ? memberAuth(member) : configuredAuth(config, tokensOf(config, silentLogger, null));
-      const options = busOptions(config, `fleet-agent self-test ${config.deviceId}`, auth);
       // A copy, because the self-test writes nothing.
       const lastRoute = { ...storedRoute(config.paths.agentStateDirectory) };
-      return (window) => connectBusWithin({ ...options, lastRoute }, window);
+      return connector(config, "fleet-agent self-test", auth, { lastRoute });
     },
     updater: (config) => updaterOf(config),
     engine: engineOf,
