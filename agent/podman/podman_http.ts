@@ -78,26 +78,20 @@ export class PodmanHttp {
    * @returns the HTTP status
    */
   async lines(request: PodmanRequest, onLine: (line: string) => void, maxLineBytes: number): Promise<number> {
-    const decoder = new TextDecoder();
-    const line = new BoundedLine(maxLineBytes);
-    const status = await this.chunks(request, (chunk) => {
-      const [first = "", ...others] = decoder.decode(chunk, { stream: true }).split("\n");
-      line.add(first);
-      for (const piece of others) {
-        onLine(line.end());
-        line.add(piece);
-      }
-    });
-    const last = line.end();
-    if (last !== "") onLine(last);
-    return status;
-  }
-
-  /** Streams a response as it arrives, error responses included. @returns the HTTP status */
-  async chunks(request: PodmanRequest, onChunk: (chunk: Uint8Array) => void): Promise<number> {
     return await this.#within(request, async (signal) => {
       const answer = await this.#send(request, signal);
-      for await (const chunk of answer as AsyncIterable<Uint8Array>) onChunk(chunk);
+      const decoder = new TextDecoder();
+      const line = new BoundedLine(maxLineBytes);
+      for await (const chunk of answer as AsyncIterable<Uint8Array>) {
+        const [first = "", ...others] = decoder.decode(chunk, { stream: true }).split("\n");
+        line.add(first);
+        for (const piece of others) {
+          onLine(line.end());
+          line.add(piece);
+        }
+      }
+      const last = line.end();
+      if (last !== "") onLine(last);
       return answer.statusCode ?? 0;
     });
   }
