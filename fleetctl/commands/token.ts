@@ -14,7 +14,7 @@ import { groups as groupsFormat } from "../../contracts/formats.ts";
 import { JOIN_FILE_MAX_BYTES, joinFile, tokenId } from "../../contracts/joining.ts";
 import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
-import { API_PREFIX, keySubject, READ_ONLY_DELIVERY_PREFIX, streamName } from "../../contracts/subjects.ts";
+import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf, counted } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
@@ -141,10 +141,6 @@ export function addToken(root: Command, runner: CommandRunner): void {
 const RENEW = "run this release's 'install.sh --control-plane' or 'fleetctl nats init --join-tokens'";
 
 export async function loginsBucket(core: BusCore): Promise<KvBucket> {
-  // Its request would only time out.
-  if (core.options.deliveryPrefix === READ_ONLY_DELIVERY_PREFIX) {
-    throw busError("E_BUS_AUTH", `Cannot open ${BUCKETS.logins}: only administrators may, and this login is read-only`);
-  }
   try {
     return await new NatsBus(core).bucket(BUCKETS.logins);
   } catch (cause) {

@@ -21,7 +21,13 @@ Deno.test("a viewer", async (t) => {
     }
   });
   await t.step("gets one line for a change, or for what is confidential", async () => {
-    const lines = ["label device d a=b", "delete device d --yes", "logs d", `nats backup ${plane.dir}/backup`];
+    const lines = [
+      "label device d a=b",
+      "delete device d --yes",
+      "logs d",
+      "token list",
+      `nats backup ${plane.dir}/backup`,
+    ];
     for (const line of lines) {
       const { code, err } = await fleetctl(`${asViewer} ${line}`);
       assertMatch(
