@@ -18,7 +18,7 @@ import { sendHeartbeats } from "./control_plane/alarms.ts";
 import type { OperatorContext } from "./controller/context.ts";
 import { UnreadableResources } from "./controller/unreadable_resources.ts";
 import { Deployments } from "./deployments/deployments.ts";
-import { Devices } from "./devices/devices.ts";
+import { Devices, type DevicesContext } from "./devices/devices.ts";
 import { Durations } from "./metrics/durations.ts";
 import type { OperatorState } from "./metrics/monitor.ts";
 import { Releases } from "./releases/releases.ts";
@@ -38,6 +38,7 @@ export interface OperatorOptions
   readonly admin?: BusAdmin;
   readonly buckets: { readonly specs: readonly BucketSpec[]; readonly fleetSize: number; readonly replicas: number };
   readonly bounds: LivenessBounds;
+  readonly isJoining?: DevicesContext["isJoining"];
   /** How long to wait for a missing part of a task run, which may merely be late. Default {@link ORPHAN_SETTLE_MS}. */
   readonly taskSettleMs?: number;
   /** Given when the store needs it too. The operator keeps it measured. */
@@ -96,7 +97,15 @@ export class Operator {
     // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
     const isLost = (id: string) =>
       shared.store.namespace !== undefined && deployments.held(id).entries.size > 0 && !context.fleet.isDeleted(id);
-    this.#devices = new Devices({ ...context, bounds, releases, onPlacement, onPresence, isLost });
+    this.#devices = new Devices({
+      ...context,
+      bounds,
+      releases,
+      onPlacement,
+      onPresence,
+      isLost,
+      isJoining: options.isJoining,
+    });
     this.#deployments = new Deployments({ ...context, heartbeatIntervalMs: bounds.heartbeatIntervalMs }, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });

@@ -27,7 +27,6 @@ import { Monitor } from "./metrics/monitor.ts";
 import { Operator } from "./operator.ts";
 import { BrokerTime } from "./runtime/connection_keeper.ts";
 import { observing } from "./runtime/observe.ts";
-import { bindOnce } from "./runtime/recent_reads.ts";
 import { PACING } from "./runtime/work_queue.ts";
 
 /** How often an operator checks which store is active, in ms. It bounds how long operators on two stores overlap. */
@@ -172,6 +171,7 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
     ...(observe === undefined ? { bus, store, admin } : observing({ bus, store }, observe, fleetSize)),
     buckets,
     time,
+    isJoining: joins && ((id) => joins.isJoining(id)),
     groups: groups.source === "bucket" ? new BucketGroupSource({ bus, fleetSize, log }) : deviceSpecGroups,
     bounds,
     statusWriteIntervalMs: bounds.statusWriteIntervalMs,
@@ -195,12 +195,11 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
 }
 
 function joinsOn(bus: Bus, admin: BusAdmin, store: ResourceStore | undefined, log: Logger): Joins {
-  const bind = bindOnce(bus);
   // The server logs each request that it denies.
   const bucket = () =>
     admin.unavailable?.has(BUCKETS.logins)
       ? Promise.reject(busError("E_BUS_NO_BUCKET", `Cannot use ${BUCKETS.logins}`))
-      : bind(BUCKETS.logins);
+      : bus.bucket(BUCKETS.logins);
   return new Joins({ bucket, store, clock: systemClock, log });
 }
 

@@ -47,6 +47,8 @@ export interface DevicesContext extends OperatorContext {
   readonly onPresence?: (id: string) => void;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
+  /** Whether a device has joined with a token, and is about to get its resource from that. */
+  readonly isJoining?: ((id: string) => Promise<boolean>) | undefined;
 }
 
 /** The group source's answer: names, or an error. */
@@ -214,12 +216,13 @@ export class Devices implements DeviceAccess {
   /** Creates the resource of a device that has published its info, even if somebody deleted that resource before. */
   async #create({ id, documents }: DeviceRecord): Promise<Device | null> {
     if (documents[BUCKETS.deviceInfo] === null) return null;
-    const { fleet, groups, isLost, log, store } = this.#context;
+    const { fleet, groups, isJoining, isLost, log, store } = this.#context;
     if (isLost?.(id)) {
       // A new resource would have no groups, which would remove the device's containers.
       log.state(`lost ${id}`, "a device's resource is missing; apply or import it", { device: id }, "warn");
       return null;
     }
+    if (await isJoining?.(id)) return null;
     // Only a device with groups gets an intent. This is how an operator that started after the loss learns of it.
     if (documents[BUCKETS.upgradeIntent] && groups === deviceSpecGroups && !fleet.isDeleted(id)) {
       fleet.lost.set(id, true);

@@ -369,3 +369,11 @@ Deno.test("a device that has an intent but no resource counts as lost, unless it
   }
   assertEquals([...world.cache.lost.keys()], ["lost"]);
 });
+
+Deno.test("a device that has just joined does not get a resource without groups from its report", async () => {
+  const world = await World.open();
+  await new ScriptedDevice(world.bus, "d1").publishInfo();
+  await world.see("d1");
+  await new Devices({ ...world.options, isJoining: () => Promise.resolve(true) }).reconcile("d1");
+  assertEquals(world.order, []);
+});

@@ -59,6 +59,9 @@ Deno.test("with join tokens and no issuer", async (t) => {
     await (await (await early.logIn()).bucket(BUCKETS.deviceInfo)).put(early.id, new Uint8Array(1));
     await operator.says("device joined");
     assertEquals(await placement(early.id), [["edge"], "harbour"]);
+    // An id of the same form that is not from a join.
+    await (await admin.bucket(BUCKETS.deviceInfo)).put("pi-dca632000001", new Uint8Array(1));
+    assertEquals(await eventually("its Device", () => placement("pi-dca632000001")), [[], undefined]);
     assertMatch(await succeeds(`${ctl} token list`), new RegExp(`${early.tokenId} +Active +1/3 +edge +site=harbour`));
     assertStringIncludes(callout.scrape(), 'callout_joins_total{result="admitted"} 1\n');
   });
