@@ -58,6 +58,10 @@ export const deviceSpec: Decoder<DeviceSpec> = object({
       at: described("When it was retired.", writtenTime),
       reason: described("Why it was retired.", optional(reasonText)),
       replacedBy: described("The device that took over its groups and labels.", optional(deviceId)),
+      revokedAt: described(
+        "When 'fleetctl device revoke' locked it out. Setting this revokes nothing.",
+        optional(writtenTime),
+      ),
     })),
   ),
 });
@@ -66,7 +70,12 @@ export type DeviceSpec = {
   readonly groups: string[];
   readonly confirmedAt?: string;
   readonly hold?: DeviceHold;
-  readonly retired?: { readonly at: string; readonly reason?: string; readonly replacedBy?: string };
+  readonly retired?: {
+    readonly at: string;
+    readonly reason?: string;
+    readonly replacedBy?: string;
+    readonly revokedAt?: string;
+  };
 };
 
 /** A device's liveness, based only on the broker's receive times; `Unknown` until a heartbeat is due. */

@@ -16,7 +16,7 @@ const { status } = device;
 pure("a device's spec and status validate every field", () => {
   const time = status.livenessSince;
   const hold = { reason: "audit", until: time };
-  const retired = { at: time, reason: "sold", replacedBy: "device-2" };
+  const retired = { at: time, reason: "sold", replacedBy: "device-2", revokedAt: time };
   assertStrictDecoder(deviceSpec, { ...device.spec, confirmedAt: time, hold, retired });
   const binary = { targetVersion: "1.1.0", artifactSha256: "a".repeat(64), releaseName: "agent" };
   const earlierFailures = [{

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { type Decoded, type Decoder, flag, integer, list, object, oneOf } from "../contracts/codec.ts";
+import { type Decoded, type Decoder, flag, integer, list, object, oneOf, optional } from "../contracts/codec.ts";
 import { detail, instant, shortText } from "../contracts/formats.ts";
 import type { ResourceStore } from "./resource_store.ts";
 
@@ -28,7 +28,7 @@ const SHAPES = {
   lost: object({ devices: missing, deployments: missing }),
   disk: object({ problem: detail, since: instant }),
   buckets: object({ unavailable: list(shortText, BUCKETS_MAX) }),
-  joins: object({ waiting: missing, returning: missing, unconfirmedTokens: integer(0) }),
+  joins: object({ waiting: missing, returning: missing, unconfirmedTokens: integer(0), notEvicted: optional(missing) }),
   certificate: object({ server: shortText, expiresAt: instant }),
   replicas: object({
     servers: list(

@@ -23,6 +23,8 @@ export const registrySettings = object({
   nats: natsSettings,
   /** A random secret, the same for all callouts, from which they derive the ids and receipts of devices. */
   receiptKeyFile: absolutePath,
+  /** A login to the system account that may list and close connections. Without it, revoked devices stay connected. */
+  system: optional(natsSettings),
 });
 
 /** Asymmetric ones only: with a shared secret, whoever can verify a token could also issue one. */

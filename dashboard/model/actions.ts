@@ -191,7 +191,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       command: "device reinstate",
       label: "Reinstate",
       effect: "It rejoins its groups.",
-      applies: (device) => !isInService(device),
+      applies: (device) => !isInService(device) && device.spec.retired?.revokedAt === undefined,
     },
     deletion("Device", "Its groups and labels are lost."),
   ],

@@ -39,9 +39,10 @@ const CHECK_UPDATER = [
 export function deviceAdvice(details: DeviceDetails): Advice[] {
   const { metadata: { name }, spec, status } = details.device;
   if (spec.retired !== undefined) {
+    const [state, undo] = spec.retired.revokedAt === undefined ? ["retired", "reinstate"] : ["revoked", "unrevoke"];
     return [
-      advise("Retired", "The device is retired, so nothing targets it", [
-        `to undo: ${shell`fleetctl device reinstate ${name}`}`,
+      advise("Retired", `The device is ${state}, so nothing targets it`, [
+        `to undo: ${shell`fleetctl device ${undo} ${name}`}`,
       ]),
     ];
   }

@@ -85,6 +85,7 @@ spec: {groups: [production]}`,
 /** Does not wait for the operator. A hold gives way to a failure or a running upgrade, and then shows as the reason. */
 function leftAloneState(device: Device, nowMs: number): Cell | undefined {
   const why = whyLeftAlone(device, nowMs);
+  if (device.spec.retired?.revokedAt !== undefined) return toned("Revoked", "faint");
   const isUrgent = deviceState(device)?.tone === "bad" || !isTerminalPhase(device.status?.upgrade?.phase ?? "complete");
   return why === "OnHold" && isUrgent ? undefined : toned(why, why === "OnHold" ? "busy" : "faint");
 }
@@ -194,6 +195,7 @@ function identityFields({ device, nowMs }: DeviceDetails): Field[] {
     ["Groups", joined(spec.groups) ?? toned("none", "busy")],
     ...activeHolds(device, nowMs).map((hold): Field => ["On hold", toned(holdText(hold), "busy")]),
     ["Retired", spec.retired && joined([instantWithAge(spec.retired.at, nowMs), leftAloneReason(device, nowMs)])],
+    ["Revoked", spec.retired?.revokedAt && instantWithAge(spec.retired.revokedAt, nowMs)],
     ["Agent", agent === undefined ? "unknown" : joined([agent, step && `waiting at step ${step}`])],
     ["Updater", status && (updater ?? toned("unreachable", "bad"))],
     ["System", os && `${os.name} ${os.version}, kernel ${os.kernel}`],

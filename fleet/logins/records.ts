@@ -68,8 +68,17 @@ const keyRecord = object({
 export type KeyRecord = Decoded<typeof keyRecord>;
 
 /** Keeps a device out, whether it has a key or an issuer's token. */
-const revocationRecord = object({ revokedAt: instant });
+const revocationRecord = object({
+  revokedAt: instant,
+  reason: optional(shortText),
+  /**
+   * What a callout saw last: no connection on any server, none on those that answered, or one with a password, about
+   * which the server asks no callout.
+   */
+  eviction: optional(oneOf(["done", "partial", "password"])),
+});
 export type RevocationRecord = Decoded<typeof revocationRecord>;
+export type Eviction = NonNullable<RevocationRecord["eviction"]>;
 
 export interface Stored<T> {
   readonly name: string;

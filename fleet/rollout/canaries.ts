@@ -78,7 +78,9 @@ export interface CanaryVerdict {
 
 /** The verdict on a canary that is no longer a target. */
 export function withdrawnCanary(canary: Canary, retired: DeviceSpec["retired"], noun: string): CanaryVerdict {
-  const how = retired?.replacedBy === undefined ? "was retired" : `was replaced by ${retired.replacedBy}`;
+  const how = retired?.replacedBy === undefined
+    ? `was ${retired?.revokedAt ? "revoked" : "retired"}`
+    : `was replaced by ${retired.replacedBy}`;
   return { canary, state: "CanaryWithdrawn", problem: retired ? how : `is no longer a target of this ${noun}` };
 }
 

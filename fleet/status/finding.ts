@@ -25,6 +25,7 @@ export const FINDING_CODES = [
   "RebootsOverdue",
   "DevicesQuarantined",
   "DeploymentFailing",
+  "RevocationPending",
   "DevicesForgotten",
   "DevicesSilent",
   "SiteSilent",

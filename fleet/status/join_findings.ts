@@ -1,5 +1,5 @@
 /**
- * Findings about devices that wait for approval, and join tokens that wait for confirmation.
+ * Findings about devices that wait for approval or are revoked but not out, and join tokens that wait for confirmation.
  *
  * @module
  */
@@ -12,8 +12,19 @@ const named = ({ count, names }: Missing) => `${counted(count, "device")}: ${par
 
 export function* joinFindings({ joins }: ControlPlane): Iterable<Finding> {
   if (joins === undefined) return;
-  const { returning, unconfirmedTokens, waiting } = joins;
+  const { notEvicted, returning, unconfirmedTokens, waiting } = joins;
   const common = { subject: "fleet", since: undefined, command: shell`fleetctl device approve` };
+  if (notEvicted !== undefined && notEvicted.count > 0) {
+    yield {
+      ...common,
+      code: "RevocationPending",
+      urgent: true,
+      what: `A revocation has not taken effect for ${named(notEvicted)}`,
+      why: ["No callout of this release runs, a NATS server does not answer, or the device has a password"],
+      next: "They may still be connected; revoke one again to learn what is left to do",
+      command: shell`fleetctl device revoke`,
+    };
+  }
   if (returning.count > 0) {
     yield {
       ...common,

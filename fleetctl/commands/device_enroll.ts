@@ -5,21 +5,20 @@
  */
 import { type Command, Option } from "commander";
 import { createHash, createPublicKey, generateKeyPairSync } from "node:crypto";
-import { FleetError } from "../../contracts/errors.ts";
 import type { TokenSettings } from "../../fleet/callout_settings.ts";
 import { writtenSecret } from "../../lib/config/written_text.ts";
 import { ZITADEL_DEVICE_ROLE } from "../../lib/identity/identity_settings.ts";
 import { parseServiceKey, type ServiceKey } from "../../lib/identity/token_request.ts";
 import { inputError } from "../../lib/program.ts";
-import { shell, shellWords } from "../../lib/shell_command.ts";
+import { shellWords } from "../../lib/shell_command.ts";
 import { checkedName } from "../arguments.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { selfSigned } from "../nats/certificates.ts";
-import { CA_FILE, passwordOf, readPlan, savedSecrets, writeServerConfigs } from "../nats/control_files.ts";
+import { CA_FILE, readPlan } from "../nats/control_files.ts";
+import { activationStep, addPassword } from "../nats/device_passwords.ts";
 import { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange } from "../nats/folder_change.ts";
-import { lockouts, servedBy } from "../nats/lockouts.ts";
-import { deviceUrls, hasCallout, tokenSettingsOf } from "../nats/plan.ts";
+import { deviceUrls, tokenSettingsOf } from "../nats/plan.ts";
 import { enrollInZitadel } from "../nats/zitadel.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";
@@ -131,31 +130,10 @@ async function passwordLogin(options: EnrollOptions, out: Folder, world: Fleetct
         `id; to revoke the password, delete ${folder.path}/devices/${deviceId} and enroll again`,
     );
   }
-  // A server cannot reload the list of users that bypass the callout.
-  const verb = hasCallout(plan) ? "restart" : "reload";
-  const step = plan.host.length > 1
-    ? `Copy each server's new nats.conf to it, and ${verb} the servers one at a time.`
-    : `Activate the login with: ${shell`systemctl ${verb} fleet-nats`}`;
-  return { flags: ["--nats-user", deviceId, "--nats-password-file", "password"], steps: [step] };
-}
-
-async function addPassword(control: Folder, deviceId: string, known: string | undefined) {
-  const plan = readPlan(control);
-  const before = servedBy(control);
-  savedSecrets(control, plan);
-  const owner = `devices/${deviceId}`;
-  const existed = control.read(`${owner}/password`) !== null;
-  if (!existed && known !== undefined) control.write(`${owner}/password`, `${known}\n`);
-  const password = passwordOf(control, owner);
-  if (known !== undefined && known !== password) {
-    const problem = `it is enrolled with another password; to revoke that one, delete ${control.path}/${owner}`;
-    throw new FleetError(`Cannot readmit ${deviceId}: ${problem}`, { code: "E_STATE" });
-  }
-  writeServerConfigs(control, plan);
-  // Someone may have edited the plan.
-  const [problem] = await lockouts(before, servedBy(control));
-  if (problem !== undefined) throw control.unusable("", `${problem}; run 'fleetctl nats init' first`);
-  return { plan, password, existed };
+  return {
+    flags: ["--nats-user", deviceId, "--nats-password-file", "password"],
+    steps: [activationStep(plan, "the login")],
+  };
 }
 
 async function keyLogin(

@@ -15,6 +15,7 @@ import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceStore, SpecMembers } from "../../fleet/resource_store.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
+import { shell } from "../../lib/shell_command.ts";
 import { checked, checkedName } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
@@ -38,7 +39,8 @@ Examples:
   fleetctl device replace device-1 device-9  give device-9 the groups and labels of device-1, and retire that
   fleetctl device reinstate device-1
 
-Nothing targets a retired device, and it removes its containers when it next connects. Volumes stay on it.`;
+Nothing targets a retired device, and it removes its containers when it next connects. Volumes stay on it.
+It can still log in, until 'fleetctl device revoke'.`;
 
 interface DeviceChange {
   readonly verb: string;
@@ -63,7 +65,10 @@ const REINSTATE: DeviceChange = {
   verb: "Reinstate",
   done: "reinstated",
   asks: true,
-  fields: ({ spec }) => spec.retired === undefined ? null : { retired: undefined },
+  fields: ({ metadata: { name }, spec }) => {
+    if (spec.retired?.revokedAt === undefined) return spec.retired === undefined ? null : { retired: undefined };
+    throw conflictError("reinstate", "Device", name, `it is revoked; see '${shell`fleetctl device unrevoke ${name}`}'`);
+  },
 };
 
 export function addDeviceHolds(device: Command, runner: CommandRunner): void {
@@ -125,7 +130,11 @@ function retiring({ reason, replacedBy }: { reason?: string; replacedBy?: string
       const retired = { at: new Date(nowMs).toISOString(), ...spec.retired, ...given };
       return sameJson(retired, spec.retired) ? null : { retired };
     },
-    notes: () => ["its NATS login still works; revoke it once the device has removed its containers, or is gone"],
+    notes: ({ metadata: { name }, spec }) =>
+      spec.retired?.revokedAt !== undefined ? [] : [
+        "its NATS login still works; once it has removed its containers, or is gone, run " +
+        `'${shell`fleetctl device revoke ${name}`}'`,
+      ],
   };
 }
 

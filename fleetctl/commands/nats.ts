@@ -90,7 +90,8 @@ async function restoreCommand(
 Everything since ${createdAt} is forgotten. Before you resume, repeat:
   - Devices enrolled since: give them their groups and labels, or they lose their containers.
   - Devices that joined since: they wait for 'fleetctl device approve', and keep their ids.
-  - Revocations of devices and join tokens. Then run 'fleetctl token confirm', or joins need approval.
+  - Revocations of devices that 'fleetctl device revoke' does not list: those can log in again.
+  - Revocations of join tokens. Then run 'fleetctl token confirm', or joins need approval.
   - Changes since: apply your current manifests, and repeat deletions, pauses, holds and retirements.
 If you have restored the control plane's folder too, also repeat:
   - Enrollments: those devices are locked out until 'fleetctl device enroll ID --readmit FILE'.

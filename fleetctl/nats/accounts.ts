@@ -19,6 +19,7 @@ import {
 } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
 import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
+import { CONNZ_SUBJECT, kickSubject } from "../../lib/bus/server_connections.ts";
 
 export const ACCOUNTS = {
   fleet: "FLEET",
@@ -39,6 +40,8 @@ export const USERS = {
 
 /** The callout's second login, for the bucket of tokens and keys. */
 export const REGISTRY_USER = "registry@fleet";
+/** Its third, with which it disconnects revoked devices. */
+export const EVICTOR_USER = "evictor@fleet";
 
 /**
  * A server sends the nonce that devices sign only if one of its users has an nkey. Nobody logs in as this one: its seed
@@ -113,6 +116,11 @@ export function registryPermissions(): SubjectPermissions {
     subscribe: { allow: [`${PROGRAM_INBOX_PREFIX}.>`] },
   };
 }
+
+export const EVICTOR_PERMISSIONS: SubjectPermissions = {
+  publish: { allow: [USER_INFO_SUBJECT, CONNZ_SUBJECT, kickSubject("*")] },
+  subscribe: { allow: [`${PROGRAM_INBOX_PREFIX}.>`] },
+};
 
 /**
  * The account of the buckets, and those that import from it. Viewers need an account of their own for the same reason

@@ -9,10 +9,12 @@ import { createReadStream } from "node:fs";
 import { join } from "node:path";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { type Decoded, list, map, object, oneOf, optional } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
 import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
+import { REVOCATIONS } from "../../fleet/logins/records.ts";
+import { keepRevocations } from "../../fleet/logins/revocations.ts";
 import { distrustTokens } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
@@ -127,6 +129,7 @@ export async function restore(
   }
   // Again, because an operator may have started during the rehearsal.
   const existing = await bucketsToDelete(core, options);
+  const revoked = existing.has(BUCKETS.logins) ? await revocationsIn(core, warn) : [];
   await setRestoreHold(core, "restoring", replicas);
   for (const name of existing.keys()) {
     await core.apiCall(`${API_PREFIX}.STREAM.DELETE.${streamName(name)}`, null, `delete bucket ${name}`);
@@ -141,10 +144,27 @@ export async function restore(
     }
   }
   if (buckets.some(({ name }) => name === BUCKETS.logins)) {
-    await distrustTokens(await new NatsBus(core).bucket(BUCKETS.logins), Date.now());
+    const logins = await new NatsBus(core).bucket(BUCKETS.logins);
+    const kept = await keepRevocations(logins, revoked);
+    if (kept.length > 0) {
+      await warn(`revoked since the backup, and still so; revoke again to retire: ${kept.join(" ")}`);
+    }
+    await distrustTokens(logins, Date.now());
+  } else if (revoked.length > 0) {
+    await warn(`this backup forgets all revocations; revoke again: ${revoked.map(({ name }) => name).join(" ")}`);
   }
   await setRestoreHold(core, "restored", replicas);
   return createdAt;
+}
+
+/** A broken bucket must not stop the restore that replaces it. */
+async function revocationsIn(core: BusCore, warn: (text: string) => Promise<void>) {
+  try {
+    return await REVOCATIONS.list(await new NatsBus(core).bucket(BUCKETS.logins));
+  } catch (error) {
+    await warn(`revocations since the backup will be forgotten: ${errorText(error)}`);
+    return [];
+  }
 }
 
 async function* chunksOf(folder: Folder, bucket: BucketName): AsyncIterable<Uint8Array> {

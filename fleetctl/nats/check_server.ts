@@ -9,7 +9,7 @@ import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import type { EncryptionKey } from "../../lib/bus/callout_keys.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BusOptions } from "../../lib/bus/nats_settings.ts";
-import { ACCOUNTS, namedUsers } from "./accounts.ts";
+import { ACCOUNTS, namedUsers, USERS } from "./accounts.ts";
 import {
   accountDifferences,
   type ReportedAccount,
@@ -40,7 +40,7 @@ export async function checkServer(check: ServerCheck): Promise<string[]> {
       const auth = { kind: "password", user: login.user, password: { value: login.password } } as const;
       const bus = await tryLogin(check, account === ACCOUNTS.devices ? { auth, deviceId: login.user } : { auth });
       if (bus === null) {
-        lines.push(`${login.user} cannot log in${account === ACCOUNTS.system ? ", so the settings are unknown" : ""}`);
+        lines.push(`${login.user} cannot log in${login.user === USERS.system ? ", so the settings are unknown" : ""}`);
         continue;
       }
       try {
@@ -48,7 +48,7 @@ export async function checkServer(check: ServerCheck): Promise<string[]> {
         const user = data as ReportedUser;
         lines.push(...userDifferences(user, account, login));
         if (user.account !== account) continue;
-        if (account === ACCOUNTS.system) lines.push(...await checkSettings(bus, check.want));
+        if (login.user === USERS.system) lines.push(...await checkSettings(bus, check.want));
         if (account === ACCOUNTS.callout) lines.push(...await checkUnknownClient(bus, check));
       } catch (error) {
         if (!isFleetError(error)) throw error;
@@ -127,6 +127,6 @@ async function checkUnknownClient({ core }: NatsBus, check: ServerCheck): Promis
   if (admitted !== null) return ["a client without credentials can log in"];
   if (want === undefined) return problems === undefined ? [] : ["auth_callout is set, expected none"];
   if (problems === undefined) return ["auth_callout is not set, so no device can log in with a token"];
-  if (!core.connection.info?.nonce) problems.push("the server sends no nonce, so no device can log in with a key");
+  if (!core.gotNonce) problems.push("the server sends no nonce, so no device can log in with a key");
   return problems.length > 0 || answers.getReceived() > 0 ? problems : ["no auth callout answers; start fleet-callout"];
 }

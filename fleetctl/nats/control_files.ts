@@ -10,7 +10,7 @@ import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
 import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/callout_settings.ts";
 import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/callout_keys.ts";
 import { viewerUser } from "../../lib/bus/read_only.ts";
-import { REGISTRY_USER, USERS } from "./accounts.ts";
+import { EVICTOR_USER, REGISTRY_USER, USERS } from "./accounts.ts";
 import { certificateProblem, certify, needsRenewal, newKey, validity } from "./certificates.ts";
 import type { Folder } from "./folder.ts";
 import { hasCallout, type Plan, plan as planDecoder, serverName, serverUrls, tokenSettingsOf } from "./plan.ts";
@@ -24,6 +24,7 @@ export const SERVER_CONFIG = `${serverName(0)}/nats.conf`;
 export const AUTHORITY = { cert: "ca/cert.pem", key: "ca/key.pem" };
 export const seedFile = (kind: CalloutKeyKind) => `callout/${kind}.seed`;
 const REGISTRY_PASSWORD = "callout/registry-password";
+const EVICTOR_PASSWORD = "callout/evictor-password";
 export const RECEIPT_KEY = "callout/receipt.key";
 /** The site's own certificate, which servers show to clients instead of the generated one. */
 export const SITE_TLS = { cert: "tls/cert.pem", key: "tls/key.pem", ca: "tls/ca.pem" };
@@ -72,6 +73,7 @@ function secretsOf(folder: Folder, plan: Plan): ServerSecrets {
   return {
     passwords: passwords as ServerSecrets["passwords"],
     registry: hasCallout(plan) ? folder.secret(REGISTRY_PASSWORD, newSecret) : undefined,
+    evictor: hasCallout(plan) ? folder.secret(EVICTOR_PASSWORD, newSecret) : undefined,
     admins: logins("admins"),
     viewers: logins("viewers"),
     devices: passwordDevices(folder).map((deviceId) => ({
@@ -175,8 +177,13 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
       tokens: calloutTokens(plan, fieldsOf("callout/callout.json")?.tokens as Partial<TokenSettings> | undefined),
     });
     folder.secret(RECEIPT_KEY, newSecret);
+    const further = (user: string, password: string) => ({
+      ...login("callout", user, installed("callout/")),
+      passwordFile: installed(password),
+    });
     merge(`callout/${REGISTRY_SETTINGS_FILE}`, {
-      nats: { ...login("callout", REGISTRY_USER, installed("callout/")), passwordFile: installed(REGISTRY_PASSWORD) },
+      nats: further(REGISTRY_USER, REGISTRY_PASSWORD),
+      system: further(EVICTOR_USER, EVICTOR_PASSWORD),
       receiptKeyFile: installed(RECEIPT_KEY),
     });
   }

@@ -7,6 +7,8 @@ import { BUCKET_SPECS, bucketMaxBytes, type BucketSpec } from "../../contracts/b
 import { LOGIN_TIMEOUT_MS, NATS_CONTROL_LINE_BYTES } from "../../contracts/limits.ts";
 import {
   ACCOUNTS,
+  EVICTOR_PERMISSIONS,
+  EVICTOR_USER,
   fleetAccounts,
   type FleetUsers,
   namedUsers,
@@ -29,8 +31,9 @@ const CLUSTER_SYNC_INTERVAL_S = 10;
 
 export interface ServerSecrets {
   readonly passwords: Readonly<Record<keyof typeof USERS, string>>;
-  /** The password of the callout's second login. Undefined without a callout. */
+  /** The passwords of the callout's further logins. Undefined without a callout. */
   readonly registry: string | undefined;
+  readonly evictor: string | undefined;
   readonly admins: readonly ServerUser[];
   readonly viewers?: readonly ServerUser[];
   readonly devices: FleetUsers["devices"];
@@ -94,14 +97,17 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
 }
 
 function allAccounts(
-  { passwords, registry, admins, viewers = [], devices }: ServerSecrets,
+  { passwords, registry, evictor, admins, viewers = [], devices }: ServerSecrets,
 ): Record<string, ServerAccount> {
   const login = (role: keyof typeof USERS) => ({ user: USERS[role], password: passwords[role] });
   const registryUsers = registry === undefined
     ? []
     : [{ user: REGISTRY_USER, password: registry, permissions: registryPermissions() }];
+  const evictors = evictor === undefined
+    ? []
+    : [{ user: EVICTOR_USER, password: evictor, permissions: EVICTOR_PERMISSIONS }];
   return {
-    [ACCOUNTS.system]: { users: [login("system")] },
+    [ACCOUNTS.system]: { users: [login("system"), ...evictors] },
     [ACCOUNTS.callout]: { users: [login("callout")] },
     ...(registry !== undefined && { [ACCOUNTS.joining]: { users: [NONCE_USER] } }),
     ...fleetAccounts({

@@ -37,6 +37,8 @@ export class BusCore {
   readonly pace: ReconnectPace;
   /** Buckets whose leader this login may not ask. Forgotten with the connection, since permissions can change. */
   readonly leaderReadsDenied = new Set<BucketName>();
+  /** Whether the server sent a nonce at the first login. `connection.info` loses it with the server's next update. */
+  gotNonce = false;
   readonly #client: NatsClient;
   readonly #lifetime: AbortController;
   readonly #listeners = new Set<(status: BusStatus) => void>();

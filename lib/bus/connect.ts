@@ -127,11 +127,16 @@ async function connectTo(
   let dialed = server;
   let dialedMs = 0;
   let core: BusCore | undefined;
+  let gotNonce = false;
   try {
+    const authenticate = createAuthenticator(options.auth);
     const connectionOptions: BusConnectionOptions = {
       servers: [server],
       name: options.name,
-      authenticator: createAuthenticator(options.auth),
+      authenticator: (nonce) => {
+        gotNonce = Boolean(nonce);
+        return authenticate(nonce);
+      },
       inboxPrefix: options.inboxPrefix,
       timeout: timeoutMs,
       pingInterval: bounds.pingIntervalMs,
@@ -179,6 +184,7 @@ async function connectTo(
     core = new BusCore(client, options, lifetime);
     order.onConnected(server);
     core.onStatus(({ kind }) => kind === "connected" && order.onConnected(dialed));
+    core.gotNonce = gotNonce;
     return new NatsBus(core);
   } catch (error) {
     lifetime.abort();

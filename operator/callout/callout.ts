@@ -20,6 +20,7 @@ import { counter, gauge } from "../metrics/exposition.ts";
 import { listen, type Monitored } from "../metrics/listener.ts";
 import type { CalloutConfig } from "./config.ts";
 import { connectCallout } from "./connection.ts";
+import { evict } from "./evictions.ts";
 import { fetchKeySet, IssuerKeys, saveKeys } from "./issuer_keys.ts";
 import { KeyLogins } from "./key_logins.ts";
 import {
@@ -131,7 +132,9 @@ export class Callout implements Monitored {
     const registry = this.#registry = new Registry(source, clock, this.#log);
     this.#keyLogins = new KeyLogins(registry, settings.receipts, clock, this.#log);
     void registry.tried.then(this.#registryTried.resolve);
-    await registry.run(AbortSignal.any([signal, closed.signal]));
+    const following = AbortSignal.any([signal, closed.signal]);
+    const evicting = settings.system && evict(registry, settings.system, this.#log, following);
+    await Promise.all([evicting?.finally(() => closed.abort()), registry.run(following)]);
     await bus.close();
     if (!signal.aborted) throw busError("E_BUS_CLOSED", "Cannot read the registry: the connection is closed");
   }

@@ -55,7 +55,11 @@ export interface CalloutConfig extends CalloutSettings {
   /** The content of `tokens.jwksFile`. */
   readonly savedKeySet: KeySet | null;
   /** Null if no device may log in by key. */
-  readonly registry: { readonly nats: NatsSettings; readonly receipts: Receipts } | null;
+  readonly registry: {
+    readonly nats: NatsSettings;
+    readonly system?: NatsSettings | undefined;
+    readonly receipts: Receipts;
+  } | null;
 }
 
 /** @throws {ConfigError} listing every problem */
@@ -87,10 +91,11 @@ export async function loadCalloutConfig(path: string): Promise<CalloutConfig> {
 
 async function loadRegistry(path: string): Promise<CalloutConfig["registry"]> {
   if (!existsSync(path)) return null;
-  const { nats, receiptKeyFile } = await readConfig(path, registrySettings);
+  const { nats, receiptKeyFile, system } = await readConfig(path, registrySettings);
   await requireSecrets(path, [
     ...natsSecretFiles(nats),
+    ...system === undefined ? [] : natsSecretFiles(system, "system"),
     { field: "receiptKeyFile", path: receiptKeyFile, check: (secret) => new Receipts(secret) },
   ]);
-  return { nats, receipts: new Receipts(await readSecretFile(receiptKeyFile)) };
+  return { nats, system, receipts: new Receipts(await readSecretFile(receiptKeyFile)) };
 }

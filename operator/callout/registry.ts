@@ -5,7 +5,7 @@
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import { type KeyRecord, KEYS, REVOCATIONS } from "../../fleet/logins/records.ts";
+import { type KeyRecord, KEYS, type RevocationRecord, REVOCATIONS } from "../../fleet/logins/records.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket, RestoreHold } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
@@ -29,6 +29,8 @@ export class Registry {
   readonly #source: RegistrySource;
   readonly #tried = Promise.withResolvers<void>();
   #bucket: KvBucket | undefined;
+  /** Each listing repeats them. A malformed record revokes too. */
+  onRevocation: (deviceId: string, record: RevocationRecord | undefined) => void = () => {};
 
   constructor(source: RegistrySource, clock: Clock, log: Logger) {
     this.#source = source;
@@ -36,7 +38,10 @@ export class Registry {
     const bind = () => this.#bind();
     this.#revocationInformer = new Informer(bucketSource("revoked devices", bind, REVOCATIONS.filter), {
       cachedKeys: () => new Set(this.#revoked),
-      onPut: ({ key }) => this.#revoked.add(key),
+      onPut: (entry) => {
+        this.#revoked.add(entry.key);
+        this.onRevocation(REVOCATIONS.nameOf(entry.key), REVOCATIONS.decode(entry)?.record);
+      },
       onDelete: (key) => this.#revoked.delete(key),
       onCurrent: this.#tried.resolve,
     }, options);

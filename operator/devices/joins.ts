@@ -1,12 +1,20 @@
 /**
- * Creates the Devices of those that have joined, and reports who waits for approval. It runs beside the controllers
+ * Creates the Devices of those that have joined, and reports who waits for approval or is revoked but not out. It runs beside the controllers
  * rather than among them, because they must not wait for a bucket that the server may deny.
  *
  * @module
  */
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { ALARM_NAMES_MAX, type AlarmOf } from "../../fleet/alarms.ts";
-import { ID_SUFFIX_CHARS, type KeyRecord, KEYS, needsApproval, TOKENS } from "../../fleet/logins/records.ts";
+import {
+  ID_SUFFIX_CHARS,
+  type KeyRecord,
+  KEYS,
+  needsApproval,
+  type Records,
+  REVOCATIONS,
+  TOKENS,
+} from "../../fleet/logins/records.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
@@ -28,11 +36,13 @@ export class Joins {
   readonly #queue: WorkQueue;
   readonly #keyInformer: Informer<BusEntry>;
   readonly #tokenInformer: Informer<BusEntry>;
+  readonly #revocationInformer: Informer<BusEntry>;
   /** The keys of devices that have no Device yet, by id. */
   readonly #joined = new Map<string, string>();
-  /** Both by their key in the bucket. */
+  /** All by their key in the bucket. */
   readonly #waiting = new Map<string, KeyRecord>();
   readonly #unconfirmed = new Set<string>();
+  readonly #notEvicted = new Set<string>();
   /** Of the last key that the watch has delivered. */
   #revision = 0;
 
@@ -56,14 +66,19 @@ export class Joins {
       onPut: (entry) => this.#onKey(entry),
       onDelete: (key) => this.#waiting.delete(key),
     }, informing);
-    this.#tokenInformer = new Informer(bucketSource("join tokens", bucket, TOKENS.filter), {
-      cachedKeys: () => new Set(this.#unconfirmed),
-      onPut: (entry) => {
-        if (TOKENS.decode(entry)?.record.unconfirmed) this.#unconfirmed.add(entry.key);
-        else this.#unconfirmed.delete(entry.key);
-      },
-      onDelete: (key) => this.#unconfirmed.delete(key),
-    }, informing);
+    const collect = <T>(name: string, records: Records<T>, into: Set<string>, belongs: (record: T) => boolean) =>
+      // Not their usual filter, by which `fleetctl token create` recognizes a callout's watch.
+      new Informer(bucketSource(name, bucket, records.key(">")), {
+        cachedKeys: () => new Set(into),
+        onPut: (entry) => {
+          const stored = records.decode(entry);
+          if (stored !== null && belongs(stored.record)) into.add(entry.key);
+          else into.delete(entry.key);
+        },
+        onDelete: (key) => into.delete(key),
+      }, informing);
+    this.#tokenInformer = collect("join tokens", TOKENS, this.#unconfirmed, (token) => token.unconfirmed === true);
+    this.#revocationInformer = collect("revocations", REVOCATIONS, this.#notEvicted, (one) => one.eviction !== "done");
   }
 
   /**
@@ -92,17 +107,21 @@ export class Joins {
 
   /** What needs a person, if anything does. */
   alarm(): AlarmOf["joins"] | undefined {
-    if (this.#waiting.size + this.#unconfirmed.size === 0) return undefined;
-    const inState = (state: KeyRecord["state"]) => {
-      const ids = this.#waiting.values().filter((record) => record.state === state).map(({ deviceId }) => deviceId)
-        .toArray();
-      return { count: ids.length, names: ids.sort().slice(0, ALARM_NAMES_MAX) };
+    if (this.#waiting.size + this.#unconfirmed.size + this.#notEvicted.size === 0) return undefined;
+    const named = (ids: string[]) => ({ count: ids.length, names: ids.sort().slice(0, ALARM_NAMES_MAX) });
+    const inState = (state: KeyRecord["state"]) =>
+      named([...this.#waiting.values()].filter((record) => record.state === state).map(({ deviceId }) => deviceId));
+    return {
+      waiting: inState("waiting"),
+      returning: inState("returning"),
+      unconfirmedTokens: this.#unconfirmed.size,
+      notEvicted: named([...this.#notEvicted].map((key) => REVOCATIONS.nameOf(key))),
     };
-    return { waiting: inState("waiting"), returning: inState("returning"), unconfirmedTokens: this.#unconfirmed.size };
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    await Promise.all([this.#queue, this.#keyInformer, this.#tokenInformer].map((part) => part.run(signal)));
+    const parts = [this.#queue, this.#keyInformer, this.#tokenInformer, this.#revocationInformer];
+    await Promise.all(parts.map((part) => part.run(signal)));
   }
 
   #onKey(entry: BusEntry): void {

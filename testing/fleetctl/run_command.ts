@@ -7,14 +7,16 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { openFleet } from "../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../fleetctl/connection/settings.ts";
 import { readInput } from "../../fleetctl/manifest/read_input.ts";
+import type { FleetctlWorld } from "../../fleetctl/runner.ts";
 import { MemoryFleet } from "./memory_fleet.ts";
 import { runLine } from "./memory_fleetctl.ts";
 
-export async function fleetctl(line: string) {
+export async function fleetctl(line: string, changes: Partial<FleetctlWorld> = {}) {
   return await runLine(await MemoryFleet.open(), line, {
     openFleet,
     readInput,
     resolveConnection: (flags) => resolveConnection(flags, () => undefined),
+    ...changes,
   });
 }
 

@@ -140,6 +140,14 @@ spec:
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    revokedAt:
+                      description: When 'fleetctl device revoke' locked it out. Setting this revokes nothing. A time with its zone, such as
+                        2026-01-31T12:00:00Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 35
+                      pattern: ^([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2})(?:\.[0-9]{1,9})?(?:Z|[+-](?:[01][0-9]|2[0-3]):[0-5][0-9])$
+                      format: date-time
             status:
               description: The observed state. Only the operator writes it.
               type: object

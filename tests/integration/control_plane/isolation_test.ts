@@ -9,6 +9,7 @@ import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/bucke
 import { FleetError } from "../../../contracts/errors.ts";
 import { askerId } from "../../../contracts/joining.ts";
 import { devicePermissions, USER_INFO_SUBJECT } from "../../../contracts/subjects.ts";
+import { EVICTOR_USER } from "../../../fleetctl/nats/accounts.ts";
 import type { DeviceKey, KeyLogin } from "../../../lib/bus/device_key.ts";
 import { NatsBucket } from "../../../lib/bus/kv_bucket.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
@@ -21,6 +22,7 @@ import { readyCallout } from "../../../testing/servers/identity/running_callout.
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { allEntries } from "../../../testing/servers/nats/test_fleet.ts";
 
 type Row = readonly [what: string, ...subjects: string[]];
@@ -254,6 +256,30 @@ Deno.test("a device, whether it logs in by token, by key or by password", async 
   assertEquals(await allEntries(operator), before);
   await step("can do exactly what an agent needs with its own keys", async (me) => {
     for (const { name } of BUCKET_SPECS) assertEquals(await abilities(me, name), A_DEVICE_CAN[name] ?? [], name);
+  });
+  await t.step("is disconnected through a system login that can do nothing else", async () => {
+    const password = { file: `${plane.dir}/callout/evictor-password` };
+    const evictor = await plane.open({ auth: { kind: "password", user: EVICTOR_USER, password } });
+    const server = `$SYS.REQ.SERVER.${evictor.core.connection.info?.server_id}`;
+    const requests = ["RELOAD", "LDM", "VARZ", "ACCOUNTZ", "SUBSZ", "JSZ"].map((verb) => `${server}.${verb}`);
+    await assertDenied(evictor, [
+      ...requests,
+      "$SYS.REQ.SERVER.PING",
+      "$JS.API.ACCOUNT.PURGE.FLEET",
+      "$KV.device-info.me",
+    ]);
+    await assertCannotListen(evictor, [">", "$SYS.>", "$SYS.ACCOUNT.*.CONNECT", "$SYS.REQ.SERVER.PING.CONNZ"]);
+  });
+  await t.step("keeps only a password's connection once it is revoked, and can only read that answer", async () => {
+    await fails(`${asAdmin(plane)} device revoke me`, 10, "NOT out", "connected with a password");
+    await waitUntil("the kicks", () => logins.map(({ connected }) => connected).join() === "false,false,true");
+    for (const connect of [() => byKey.logIn(), () => plane.open({ deviceId: "me", auth: { kind: "token", token } })]) {
+      await assertRejects(connect, FleetError, "Authorization Violation");
+    }
+    assertEquals(await byKey.ask(), { state: "refused", reason: "Revoked" });
+    const [asking, own] = [await byKey.openForAnswer(), devicePermissions("me")];
+    await assertDenied(asking, own.publish.allow.filter((subject) => subject !== USER_INFO_SUBJECT));
+    await assertCannotListen(asking, [...NOBODY_LISTENS_TO, ...own.subscribe.allow]);
   });
 });
 

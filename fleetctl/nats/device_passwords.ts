@@ -1,0 +1,52 @@
+/**
+ * Adds and removes the passwords of devices in the control plane's folder.
+ *
+ * @module
+ */
+import { FleetError } from "../../contracts/errors.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { passwordOf, readPlan, savedSecrets, writeServerConfigs } from "./control_files.ts";
+import type { Folder } from "./folder.ts";
+import { lockouts, servedBy } from "./lockouts.ts";
+import { hasCallout, type Plan } from "./plan.ts";
+
+/** @param known The password that the device has already */
+export async function addPassword(control: Folder, deviceId: string, known: string | undefined) {
+  const owner = `devices/${deviceId}`;
+  const existed = control.read(`${owner}/password`) !== null;
+  const plan = await changeLogins(control, () => {
+    if (!existed && known !== undefined) control.write(`${owner}/password`, `${known}\n`);
+    if (passwordOf(control, owner) === known || known === undefined) return;
+    const problem = `it is enrolled with another password; to revoke that one, delete ${control.path}/${owner}`;
+    throw new FleetError(`Cannot readmit ${deviceId}: ${problem}`, { code: "E_STATE" });
+  });
+  return { plan, password: passwordOf(control, owner), existed };
+}
+
+export function removePassword(control: Folder, deviceId: string): Promise<Plan> {
+  return changeLogins(control, () => {
+    control.remove(`devices/${deviceId}/password`);
+    control.remove(`devices/${deviceId}`);
+  });
+}
+
+async function changeLogins(control: Folder, change: () => void): Promise<Plan> {
+  const plan = readPlan(control);
+  const before = servedBy(control);
+  savedSecrets(control, plan);
+  change();
+  writeServerConfigs(control, plan);
+  // Someone may have edited the plan.
+  const [problem] = await lockouts(before, servedBy(control));
+  if (problem !== undefined) throw control.unusable("", `${problem}; run 'fleetctl nats init' first`);
+  return plan;
+}
+
+/** How the servers learn of a change. @param what Such as `the login` */
+export function activationStep(plan: Plan, what: string): string {
+  // A server cannot reload the list of users that bypass the callout.
+  const verb = hasCallout(plan) ? "restart" : "reload";
+  return plan.host.length > 1
+    ? `Copy each server's new nats.conf to it, and ${verb} the servers one at a time.`
+    : `Activate ${what} with: ${shell`systemctl ${verb} fleet-nats`}`;
+}

@@ -1,0 +1,113 @@
+/**
+ * Disconnects revoked devices, and records in each revocation how that went. Every callout does this for every
+ * revocation, because it may itself have admitted the device before it learnt of that.
+ *
+ * @module
+ */
+import { errorText } from "../../contracts/errors.ts";
+import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
+import { type Eviction, type RevocationRecord, REVOCATIONS } from "../../fleet/logins/records.ts";
+import type { NatsSettings } from "../../lib/bus/nats_settings.ts";
+import { type Connection, type Connections, findConnections, kick } from "../../lib/bus/server_connections.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { WorkQueue } from "../runtime/work_queue.ts";
+import { connectCallout } from "./connection.ts";
+import type { Registry } from "./registry.ts";
+
+/** Pause between looks until the device is out, in ms. */
+const LOOK_GAP_MS = 1_000;
+/** Afterwards the pauses grow by this factor, since each look makes the servers go through all their connections. */
+const GAP_FACTOR = 4;
+const GAP_MAX_MS = 6 * 3_600_000;
+const PACING = { concurrency: 8, retry: { minMs: 100, maxMs: 2_000 }, sliceMs: Infinity };
+
+export interface Servers {
+  find(deviceId: string): Promise<Connections>;
+  kick(connection: Connection): Promise<void>;
+}
+
+/** Call it before the registry runs. Ends when the signal aborts, or the connection is closed for good. */
+export async function evict(registry: Registry, system: NatsSettings, log: Logger, signal: AbortSignal): Promise<void> {
+  const connecting = connectCallout(system, log, signal);
+  const evictions = new Evictions(
+    registry,
+    {
+      find: async (deviceId) => findConnections((await connecting).core, DEVICES_ACCOUNT, deviceId),
+      kick: async (connection) => kick((await connecting).core, connection),
+    },
+    systemClock,
+    log,
+  );
+  registry.onRevocation = (deviceId, record) => evictions.add(deviceId, record);
+  const bus = await connecting.catch((error) => signal.aborted ? null : Promise.reject(error));
+  if (bus === null) return;
+  const closed = new AbortController();
+  bus.onStatus(({ kind }) => kind === "closed" && closed.abort());
+  await evictions.run(AbortSignal.any([signal, closed.signal]));
+  await bus.close();
+}
+
+export class Evictions {
+  readonly #registry: Pick<Registry, "bucket" | "isRevoked">;
+  readonly #servers: Servers;
+  readonly #log: Logger;
+  /** Revocations for which someone may be waiting. They do not queue behind the thousands that a callout starts with. */
+  readonly #fresh: WorkQueue;
+  readonly #known: WorkQueue;
+  /** The latest pause for each device, in ms. */
+  readonly #gaps = new Map<string, number>();
+
+  constructor(registry: Pick<Registry, "bucket" | "isRevoked">, servers: Servers, clock: Clock, log: Logger) {
+    this.#registry = registry;
+    this.#servers = servers;
+    this.#log = log;
+    const onError = (_id: string, error: unknown) =>
+      log.state("evictions", "cannot disconnect a revoked device", { error: errorText(error) }, "warn");
+    const options = { ...PACING, clock, onError };
+    this.#known = new WorkQueue({ ...options, handle: (id) => this.#look(id) });
+    this.#fresh = new WorkQueue({
+      ...options,
+      handle: async (id) => {
+        this.#known.addAfter(id, await this.#look(id) ?? 0);
+        return null;
+      },
+    });
+  }
+
+  add(deviceId: string, record: RevocationRecord | undefined): void {
+    this.#gaps.delete(deviceId);
+    (record?.eviction === undefined ? this.#fresh : this.#known).add(deviceId);
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    await Promise.all([this.#fresh.run(signal), this.#known.run(signal)]);
+  }
+
+  /** It never stops looking: a login may have been under way, or another callout may not know of the revocation. */
+  async #look(deviceId: string): Promise<number | null> {
+    if (!this.#registry.isRevoked(deviceId)) {
+      this.#gaps.delete(deviceId);
+      return null;
+    }
+    const { found, isComplete } = await this.#servers.find(deviceId);
+    // With a password it would be back at once. Left alone, it at least learns that it is retired.
+    const admitted = found.filter(({ isFromCallout }) => isFromCallout);
+    if (admitted.length > 0) {
+      this.#gaps.delete(deviceId);
+      this.#log.info("disconnecting a revoked device", { deviceId, connections: admitted.length });
+      await Promise.all(admitted.map((connection) => this.#servers.kick(connection)));
+      return PACING.retry.minMs;
+    }
+    const seen: Eviction = found.length > 0 ? "password" : isComplete ? "done" : "partial";
+    const record = await REVOCATIONS.change(this.#registry.bucket, deviceId, (stored) => {
+      // A server that falls silent later had no connection left, and asks a callout about each new one.
+      const isNews = seen !== stored.eviction && !(seen === "partial" && stored.eviction === "done");
+      return isNews ? { ...stored, eviction: seen } : stored;
+    });
+    const lastGapMs = record?.eviction === "done" ? this.#gaps.get(deviceId) ?? 0 : 0;
+    const gapMs = Math.min(GAP_MAX_MS, Math.max(LOOK_GAP_MS, GAP_FACTOR * lastGapMs));
+    this.#gaps.set(deviceId, gapMs);
+    return gapMs;
+  }
+}
