@@ -34,8 +34,8 @@ export const ALIASES_MAX = 16;
 export const DEPENDENCIES_MAX = 16;
 /** Maximum number of files per container, in `files` and again in `packedFiles`. Each is a mount. */
 export const FILES_MAX = 128;
-/** Maximum length of a file's content, in characters. Only a packed file can exceed the size of a workload. */
-export const FILE_MAX_CHARS = WORKLOAD_MAX_BYTES;
+/** Maximum length of a file's content and of `packedFiles`, in characters. It leaves room for the rest of a workload. */
+export const FILE_MAX_CHARS = WORKLOAD_MAX_BYTES - 8 * 1_024;
 /** Maximum number of devices, sysctls, tmpfs mounts, extra hosts and variables from the device, each per container. */
 export const SETTINGS_MAX = 32;
 /** Maximum length of a host name, in characters (RFC 1035). */

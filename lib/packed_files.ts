@@ -7,6 +7,7 @@
 import { Buffer } from "node:buffer";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { decodeError, parseJson } from "../contracts/codec.ts";
+import { firstRepeated } from "../contracts/container_formats.ts";
 import { containerFiles } from "../contracts/container_settings.ts";
 import type { WorkloadContainer } from "../contracts/podman_workload.ts";
 
@@ -29,4 +30,25 @@ export function unpackFiles(packed: string, path: string): ContainerFile[] {
     throw decodeError(path, `is not JSON of at most ${UNPACKED_FILES_MAX_BYTES} bytes, compressed with gzip`);
   }
   return containerFiles(files, path);
+}
+
+/**
+ * All files of a container, packed or not.
+ *
+ * @param prefix What precedes the names of the container's members in an error
+ * @throws {FleetError} `E_DECODE`
+ */
+export function filesOf(
+  { files = [], packedFiles }: Pick<WorkloadContainer, "files" | "packedFiles">,
+  prefix = "",
+): ContainerFile[] {
+  const path = `${prefix}packedFiles`;
+  const all = [...packedFiles === undefined ? [] : unpackFiles(packedFiles, path), ...files];
+  const twice = all[firstRepeated(all.map(({ target }) => target)) ?? -1];
+  if (twice !== undefined) throw decodeError(path, `has ${twice.target}, which is the target of another file too`);
+  return all;
+}
+
+export function bytesOf({ base64, content = "" }: ContainerFile): Uint8Array {
+  return base64 === undefined ? Buffer.from(content) : Buffer.from(base64, "base64");
 }

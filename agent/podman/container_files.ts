@@ -6,9 +6,8 @@
  *
  * @module
  */
-import { Buffer } from "node:buffer";
 import { FILE_MODE_DEFAULT } from "../../contracts/container_settings.ts";
-import { type ContainerFile, unpackFiles } from "../../lib/packed_files.ts";
+import { bytesOf, filesOf } from "../../lib/packed_files.ts";
 import type { ContainerSpec, SecretStore } from "./port.ts";
 import type { MountedSecret } from "./spec_generator.ts";
 
@@ -25,8 +24,7 @@ export class ContainerFiles {
 
   /** @param create Creates the container, with these secrets mounted */
   async lend<T>(spec: ContainerSpec, create: (secrets: readonly MountedSecret[]) => Promise<T>): Promise<T> {
-    const { files = [], packedFiles } = spec;
-    const all = [...packedFiles === undefined ? [] : unpackFiles(packedFiles, "packedFiles"), ...files];
+    const all = filesOf(spec);
     if (all.length === 0) return await create([]);
     const secrets: MountedSecret[] = [];
     try {
@@ -35,7 +33,8 @@ export class ContainerFiles {
         const name = PREFIX + crypto.randomUUID();
         this.#inUse.add(name);
         secrets.push({ Source: name, Target: target, UID: uid, GID: gid, Mode: parseInt(mode, 8) });
-        await this.#store.create(name, bytesOf(file));
+        // Podman refuses an empty secret.
+        await this.#store.create(name, bytesOf(file.content === "" ? { target, content: "\n" } : file));
       }
       return await create(secrets);
     } finally {
@@ -50,9 +49,4 @@ export class ContainerFiles {
       if (name.startsWith(PREFIX) && !this.#inUse.has(name)) await this.#store.remove(name);
     }
   }
-}
-
-/** Podman refuses an empty secret. */
-function bytesOf({ base64, content }: ContainerFile): Uint8Array {
-  return base64 === undefined ? Buffer.from(content || "\n") : Buffer.from(base64, "base64");
 }

@@ -49,9 +49,9 @@ export class PodmanNetworking implements Networking {
   async prune(labels: Readonly<Record<string, string>>): Promise<void> {
     const label = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
     const query = { filters: JSON.stringify({ label }) };
-    await this.#api.expect({ what: "remove unused networks", method: "POST", path: "/libpod/networks/prune", query }, [
-      200,
-    ]);
+    const request = { what: "remove unused networks", method: "POST", path: "/libpod/networks/prune", query } as const;
+    // Podman 3.0 lacks this request.
+    await this.#api.expect(request, [200, 404, 405]);
   }
 
   /**

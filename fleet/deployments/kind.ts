@@ -60,6 +60,7 @@ import {
   rolloutFields,
 } from "../rollout/advice.ts";
 import { unprovenState } from "../rollout/conditions.ts";
+import { packedFileProblems, settingsSections } from "./container_settings.ts";
 
 export const DEPLOYMENT_KIND: KindDefinition<FleetDeployment> = {
   name: resourceName,
@@ -76,7 +77,8 @@ spec:
   // Without defaults, so that applying a manifest that was stored before these fields existed changes nothing.
   commandFields: (stored) =>
     defined({ revision: stored?.revision, paused: stored?.paused, acknowledgedHold: stored?.acknowledgedHold }),
-  specProblems: ({ podmanV0 }, path) => workloadProblems(podmanV0, `${path}.podmanV0`),
+  specProblems: ({ podmanV0 }, path) =>
+    [workloadProblems, packedFileProblems].flatMap((find) => find(podmanV0, `${path}.podmanV0`)),
   applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings("deployment", spec, stored)],
 
   singular: "deployment",
@@ -189,6 +191,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
     blocks: [
       { fields },
       section("Containers", tableBlock(spec.podmanV0.containers, CONTAINER_COLUMNS)),
+      ...settingsSections(spec.podmanV0),
       countsSection(shell`fleetctl deployment devices ${metadata.name}`, counts),
       conditionsSection(status?.conditions, nowMs),
     ],

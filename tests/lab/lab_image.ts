@@ -67,6 +67,8 @@ const PACKAGES = [
 const NEWER_PACKAGES: readonly string[] = ["passt", "netavark", "aardvark-dns"];
 
 function packagesOf(system: LabSystem): readonly string[] {
+  // Its netavark does not use iptables.
+  if (system === "debian-13") return [...PACKAGES, "nftables"];
   return system === "debian-11" ? PACKAGES.filter((name) => !NEWER_PACKAGES.includes(name)) : PACKAGES;
 }
 

@@ -521,15 +521,15 @@ spec:
                                   maxLength: 1024
                                   pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
                                 content:
-                                  description: The content, as text. Text, up to 131072 characters.
+                                  description: The content, as text. Text, up to 122880 characters.
                                   type: string
-                                  maxLength: 131072
+                                  maxLength: 122880
                                 base64:
-                                  description: The content, if it is not text. Base64 on one line, up to 131072 characters. Must have a length that is a
+                                  description: The content, if it is not text. Base64 on one line, up to 122880 characters. Must have a length that is a
                                     multiple of 4.
                                   type: string
                                   minLength: 1
-                                  maxLength: 131072
+                                  maxLength: 122880
                                   pattern: ^[A-Za-z0-9+/]+={0,2}$
                                   x-kubernetes-validations:
                                     - rule: size(self) % 4 == 0
@@ -554,10 +554,10 @@ spec:
                                   maximum: 65535
                           packedFiles:
                             description: "Files that would not fit otherwise: a list like 'files', as JSON, compressed with gzip, in base64. Base64
-                              on one line, up to 131072 characters. Must have a length that is a multiple of 4."
+                              on one line, up to 122880 characters. Must have a length that is a multiple of 4."
                             type: string
                             minLength: 1
-                            maxLength: 131072
+                            maxLength: 122880
                             pattern: ^[A-Za-z0-9+/]+={0,2}$
                             x-kubernetes-validations:
                               - rule: size(self) % 4 == 0

@@ -21,6 +21,16 @@ import { WORKLOAD_OPTIONS } from "./workloads.ts";
 /** A name server on the device itself, which knows only `site.test`. */
 const NAME_SERVER = "192.0.2.53";
 
+const NO_NETWORK_UNIT = `[Unit]
+DefaultDependencies=no
+Before=sysinit.target
+[Service]
+Type=oneshot
+ExecStart=ip address flush dev eth0
+[Install]
+WantedBy=sysinit.target
+`;
+
 /** Serves its file `/www/name` on port 80. */
 function server(name: string, content: string, more: Partial<WorkloadContainer> = {}): WorkloadContainer {
   return containerOf(name, {
@@ -130,7 +140,9 @@ const lateNetwork: Scenario = {
     await new DesiredStateWriter(fleet.bus, DEVICE_ID).write([entry(1, containers)]);
     await untilReported(fleet.bus, ["web-1 1 ready"], DEVICE_ID, 120_000);
     await device.write("/etc/resolv.conf", "");
-    await device.sh("ip address flush dev eth0; sync");
+    // The lab gives a device its address before the boot.
+    await device.write("/etc/systemd/system/no-network.service", NO_NETWORK_UNIT);
+    await device.sh("systemctl enable no-network.service; sync");
     await device.cut();
     await fleet.server.kill9();
     await device.boot();

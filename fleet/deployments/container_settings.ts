@@ -1,0 +1,81 @@
+/**
+ * A container's network, start order, files, devices and kernel settings, for people. Files show only by name and size.
+ *
+ * @module
+ */
+import { errorText, type FleetError, isFleetError } from "../../contracts/errors.ts";
+import type { PodmanV0, WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { bytesOf, filesOf } from "../../lib/packed_files.ts";
+import { type Block, type Field, section } from "../display/blocks.ts";
+import { byteSize, joined, partialList } from "../display/format.ts";
+
+/** How many files of a container are named. */
+const FILES_NAMED_MAX = 5;
+
+/** Finds the `packedFiles` that no device could unpack. */
+export function packedFileProblems({ containers }: PodmanV0, path: string): FleetError[] {
+  return containers.flatMap((container, index) => {
+    try {
+      filesOf(container, `${path}.containers[${index}].`);
+      return [];
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      return [error];
+    }
+  });
+}
+
+/** One section for each container that has any of these settings. */
+export function settingsSections({ containers }: PodmanV0): Block[] {
+  return containers.flatMap((container) => {
+    const fields = settingsOf(container).filter(([, value]) => value !== undefined);
+    return fields.length === 0 ? [] : [section(`Container ${container.name}`, { fields })];
+  });
+}
+
+function settingsOf(container: WorkloadContainer): Field[] {
+  const { aliases = [], capabilities: { add = [], drop = [] } = {}, hostname, name, shmSizeMiB } = container;
+  const each = <T>(items: readonly T[] = [], text: (item: T) => string) => joined(items.map(text));
+  const names = [...new Set([name, hostname, ...aliases])];
+  return [
+    ["Found as", container.networkMode === "deployment" ? joined(names) : undefined],
+    ["Hostname", hostname],
+    ["Extra hosts", each(container.extraHosts, ({ address, name }) => `${name}=${address}`)],
+    ["Waits for", each(container.dependsOn, ({ condition = "started", name }) => `${name} (${condition})`)],
+    ["Files", filesText(container)],
+    ["Hardware", each(container.devices, ({ source, target }) => target ? `${source} as ${target}` : source)],
+    [
+      "From the device",
+      each(
+        Object.entries(container.deviceEnv ?? {}),
+        ([name, { label }]) => `${name}=${label ? `label ${label}` : "id"}`,
+      ),
+    ],
+    ["Capabilities", joined([...drop.map((one) => `-${one}`), ...add.map((one) => `+${one}`)])],
+    ["Sysctls", each(Object.entries(container.sysctls ?? {}), (entry) => entry.join("="))],
+    [
+      "In memory",
+      each(
+        [...container.tmpfs ?? [], ...shmSizeMiB ? [{ target: "/dev/shm", sizeMiB: shmSizeMiB }] : []],
+        ({ sizeMiB, target }) => sizeMiB ? `${target} (${sizeMiB} MiB)` : target,
+      ),
+    ],
+    ["Ulimits", each(container.ulimits, ({ hard, name, soft }) => `${name}=${soft}:${hard}`)],
+    ["Root", container.readOnlyRoot ? "read-only" : undefined],
+    ["New privileges", container.noNewPrivileges ? "none" : undefined],
+    ["Working folder", container.workingDir],
+    ["Stop signal", container.stopSignal],
+  ];
+}
+
+function filesText(container: WorkloadContainer): string | undefined {
+  try {
+    const files = filesOf(container);
+    const named = files.slice(0, FILES_NAMED_MAX).map((file) => `${file.target} (${byteSize(bytesOf(file).length)})`);
+    return files.length === 0 ? undefined : partialList(named, files.length);
+  } catch (error) {
+    // Kubernetes stores them unchecked.
+    if (!isFleetError(error)) throw error;
+    return errorText(error);
+  }
+}

@@ -1,0 +1,37 @@
+import { assertEquals } from "@std/assert";
+import { STACK_CONTAINER } from "../../testing/samples/stack_container.ts";
+import { section } from "../display/blocks.ts";
+import { packedFileProblems, settingsSections } from "./container_settings.ts";
+
+const plain = { name: "metrics", image: "localhost/metrics:1" };
+
+Deno.test("a description shows a container's settings, and of its files only names and sizes", () => {
+  assertEquals(settingsSections({ containers: [plain, STACK_CONTAINER] }), [section("Container broker", {
+    fields: [
+      ["Found as", "broker, broker-1, mqtt, Home_Broker.local"],
+      ["Hostname", "broker-1"],
+      ["Extra hosts", "device=host-gateway, plc=192.0.2.7"],
+      ["Waits for", "metrics (started)"],
+      ["Files", "/etc/broker/acl (8 B), /etc/broker/broker.conf (14 B), /etc/broker/.key (4 B)"],
+      ["Hardware", "/dev/serial/by-id/usb-Radio_1.0-if00 as /dev/ttyACM0, /dev/bus/usb"],
+      ["From the device", "SITE=label example.com/site"],
+      ["Capabilities", "-ALL, +NET_ADMIN"],
+      ["Sysctls", "net.ipv4.ip_forward=1"],
+      ["In memory", "/cache (8 MiB), /dev/shm (16 MiB)"],
+      ["Ulimits", "nofile=512:1024"],
+      ["Root", "read-only"],
+      ["New privileges", "none"],
+      ["Working folder", "/etc/broker"],
+      ["Stop signal", "SIGINT"],
+    ],
+  })]);
+});
+
+Deno.test("apply refuses packed files that cannot be unpacked, or whose target another file has", () => {
+  const twice = { ...STACK_CONTAINER, files: [{ target: "/etc/broker/acl", content: "" }] };
+  const containers = [STACK_CONTAINER, { ...plain, packedFiles: "AAAA" }, twice];
+  assertEquals(packedFileProblems({ containers }, "podmanV0").map(({ message }) => message), [
+    "podmanV0.containers[1].packedFiles: is not JSON of at most 1048576 bytes, compressed with gzip",
+    "podmanV0.containers[2].packedFiles: has /etc/broker/acl, which is the target of another file too",
+  ]);
+});
