@@ -9,6 +9,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { NATS_CONNECT_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { isWebSocketUrl } from "../../contracts/server_url.ts";
 import { readActiveStore, storeName } from "../../fleet/access/open_store.ts";
 import { recordRestore } from "../../fleet/schedules/past_ticks.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
@@ -25,10 +26,10 @@ import { parseServers } from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { backUp, requireWholeData, restore, type RestoreOptions } from "../nats/backup.ts";
 import { expiryWarnings } from "../nats/certificates.ts";
-import { checkServer, type Login } from "../nats/check_server.ts";
+import { checkLogin, checkServer, type Login } from "../nats/check_server.ts";
 import { CA_FILE, readPlan, savedSecrets, seedFile } from "../nats/control_files.ts";
 import { Folder } from "../nats/folder.ts";
-import { serverUrls } from "../nats/plan.ts";
+import { deviceUrls } from "../nats/plan.ts";
 import { serverConfig } from "../nats/server_config.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";
@@ -128,12 +129,13 @@ async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld):
   const bounds = options.timeout === undefined ? {} : { connectTimeoutMs: options.timeout * 1_000 };
   const timeoutMs = bounds.connectTimeoutMs ?? NATS_CONNECT_TIMEOUT_MS;
   let exitCode: ExitCode = EXIT.ok;
-  for (const url of options.server ? parseServers(options.server, "--server").servers : serverUrls(plan)) {
+  for (const url of options.server ? parseServers(options.server, "--server").servers : deviceUrls(plan)) {
     const connect = (login: Login) =>
       connectBus({ servers: [url], name: "fleetctl nats check", ...login, tls, bounds });
+    const check = isWebSocketUrl(url) ? checkLogin : checkServer;
     let lines: string[];
     try {
-      lines = await withProgress(terminal, `checking ${url}`, () => checkServer({ want, encryptionKey, connect }));
+      lines = await withProgress(terminal, `checking ${url}`, () => check({ want, encryptionKey, connect }));
       if (lines.length > 0 && exitCode === EXIT.ok) exitCode = EXIT.error;
     } catch (error) {
       if (!isFleetError(error)) throw error;

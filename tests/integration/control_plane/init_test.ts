@@ -9,6 +9,7 @@ import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { websocketPortOf } from "../../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 
 Deno.test("nats init changes only what its options or a deleted secret require", async () => {
@@ -54,6 +55,9 @@ Deno.test("nats init names the invalid option and writes nothing", async () => {
       ["--host a --fleet-size 0", "--fleet-size"],
       ["--host a --fleet-size 100001", "--fleet-size", "100000"],
       ["--host a --port many", "--port", "whole number"],
+      ["--host a --websocket-port 4222", "--websocket-port", "other ports"],
+      ["--host a --websocket-url wss://b/nats", "--websocket-port", "is required"],
+      ["--host a --websocket-port 443 --websocket-url https://b", "--websocket-url", "wss://"],
       ["--host a --admin ../x", "--admin"],
       ["--host a --listen a --listen b", "--listen"],
       ["--host a --zitadel-url https://id.example", "--zitadel-project"],
@@ -104,8 +108,12 @@ async function assertReported({ dir, server }: ControlPlane, ...edits: Edit[]): 
 }
 
 Deno.test("nats check reports each difference of a running server", async () => {
-  await using plane = await startControlPlane({ deviceIds: ["a"] });
-  assertEquals(await succeeds(`nats check --dir ${plane.dir}`), `${plane.url}: no differences\n`);
+  await using plane = await startControlPlane({ deviceIds: ["a"], websocketPort: -1 });
+  const websocket = `wss://127.0.0.1:${await websocketPortOf(plane.server)}`;
+  assertEquals(
+    await succeeds(`nats check --dir ${plane.dir}`),
+    `${plane.url}: no differences\n${websocket}: no differences\n`,
+  );
   await assertReported(
     plane,
     ['"always"', '"2m"', "jetstream.sync_interval is 120s, expected always"],
@@ -118,8 +126,12 @@ Deno.test("nats check reports each difference of a running server", async () => 
     ['"DEVICES": {', '"DEVICES": { jetstream: enabled', "accounts.DEVICES.jetstream is enabled"],
     ["system_account", "no_auth_user: a\nsystem_account", "a client without credentials can log in"],
   );
+  await plane.server.restart({
+    config: (await Deno.readTextFile(`${plane.dir}/nats-1/nats.conf`)).replace(/^websocket: [^]*?^}/m, ""),
+  });
+  await fails(`nats check --dir ${plane.dir}`, 5, "websocket.port is not set", `${websocket}: Cannot connect`);
   await plane.server.pause();
-  await fails(`nats check --dir ${plane.dir} --timeout 1`, 5, "Cannot connect");
+  await fails(`nats check --dir ${plane.dir} --timeout 1`, 5, "no answer within");
 });
 
 Deno.test("nats check sees whether the callout is configured, encrypted and running", async () => {
