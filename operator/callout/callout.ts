@@ -39,12 +39,17 @@ interface Login extends Waiting {
   readonly message: IncomingRequest;
   /** Whether the issuer's keys were fetched again for it. */
   readonly isRetry: boolean;
+  /** Whether it came through {@link KEYS_ONLY_GROUP}. */
+  readonly isCopy: boolean;
 }
 
 /** An overloaded callout has no time to log each dropped request. */
 const DROPS_LOG_GAP_MS = 10_000;
 /** Longest wait for the revocations at the start, in ms. After it, tokens are admitted without them. */
 const REGISTRY_WAIT_MS = 2_000;
+
+/** A callout without the issuer's keys must not take tokens from one that has them. In this group it gets copies. */
+const KEYS_ONLY_GROUP = "auth-callout-keys";
 
 const NO_REGISTRY: Verdict = { admitted: false, reason: "NoRegistry" };
 
@@ -146,16 +151,21 @@ export class Callout implements Monitored {
         subject: LOGIN_SUBJECT,
         queue,
         onRequest: (message) =>
-          this.#queue.add({ message, sizeBytes: message.data.length, arrivedMs: clock.monotonicMs(), isRetry: false }),
+          this.#queue.add({
+            message,
+            sizeBytes: message.data.length,
+            arrivedMs: clock.monotonicMs(),
+            isRetry: false,
+            isCopy: queue === KEYS_ONLY_GROUP,
+          }),
         onSubscribed,
       }, until);
     try {
       await pause(clock, REGISTRY_WAIT_MS, abortedBy(this.#registryTried.promise, signal));
       if (this.#issuerKeys?.current === null) {
-        // It must not take tokens from a callout that can admit them. In a group of its own it gets copies.
         const keysKnown = abortedBy(this.#untilIssuerKeys(firstFetch, signal), signal);
         await subscribe(
-          "auth-callout-keys",
+          KEYS_ONLY_GROUP,
           () => this.#log.info("admitting only keys until the issuer answers"),
           keysKnown,
         );
@@ -191,7 +201,7 @@ export class Callout implements Monitored {
     if (tokens === undefined || issuerKeys === undefined) {
       return this.#respond(login, request, { admitted: false, reason: request.token ? "WrongIssuer" : "NoToken" });
     }
-    if (issuerKeys.current === null) return;
+    if (login.isCopy || issuerKeys.current === null) return;
     const verdict = await verifyToken(request.token, issuerKeys.current.find, tokens, clock.nowMs());
     if (verdict.admitted && this.#registry?.isRevoked(verdict.deviceId)) {
       this.#respond(login, request, { admitted: false, reason: "Revoked", subject: verdict.deviceId });
