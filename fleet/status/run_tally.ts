@@ -15,7 +15,7 @@ import { type Absence, absenceOf } from "../tasks/targets.ts";
 export const REBOOT_OVERDUE_MS = 20 * 60_000;
 
 /** Why a target gave no result in time. */
-export type Miss = "offline" | "unanswered" | "unfinished";
+export type Miss = "offline" | "revoked" | "unanswered" | "unfinished";
 
 export class RunTally extends Tally {
   /**
@@ -85,6 +85,7 @@ export class RunTally extends Tally {
   /** The canaries that the run waits for in vain. One that is rebooting is expected to be offline. */
   absentCanaries(nowMs: number): [deviceId: string, why: Absence][] {
     return [...this.#openCanaries].flatMap((id): [string, Absence][] => {
+      if (this.#isRevoked(id)) return [[id, "retired"]];
       if (!this.#unfinished.has(id) || this.#rebootingSinceMs.has(id)) return [];
       const why = absenceOf(this.#unfinished.get(id), nowMs);
       // A hold does not stop an upgrade that has begun.
@@ -98,6 +99,7 @@ export class RunTally extends Tally {
     const released = [...this.#unfinished.keys(), ...this.#late]
       .filter((id) => this.#openCanaries.size === 0 || this.#canaries.has(id));
     return this.#missed = Map.groupBy(released, (id) => {
+      if (this.#isRevoked(id)) return "revoked";
       if (this.#accepted.has(id)) return "unfinished";
       const { liveness, livenessSince = "" } = this.#unfinished.get(id)?.status ?? {};
       // A change after the deadline means that it was the other way round before.
@@ -108,10 +110,14 @@ export class RunTally extends Tally {
 
   /** Devices that have not returned from their reboot, longest first. */
   notBack(nowMs: number): [deviceId: string, sinceMs: number][] {
-    return [...this.#rebootingSinceMs].filter(([, sinceMs]) => nowMs - sinceMs > REBOOT_OVERDUE_MS).sort((
-      [, a],
-      [, b],
-    ) => a - b);
+    return [...this.#rebootingSinceMs]
+      .filter(([id, sinceMs]) => nowMs - sinceMs > REBOOT_OVERDUE_MS && !this.#isRevoked(id))
+      .sort(([, a], [, b]) => a - b);
+  }
+
+  /** Unlike a device that is only retired, it cannot report how its upgrade ends. */
+  #isRevoked(deviceId: string): boolean {
+    return this.#unfinished.get(deviceId)?.spec.retired?.revokedAt !== undefined;
   }
 
   /** A successful upgrade replaces the kernel, so the old one would always look guilty. */

@@ -162,6 +162,7 @@ function leftOutOf({ status }: TaskRun, tally: RunTally | undefined): { count: n
 
 const MISSES: Readonly<Record<Miss, string>> = {
   offline: "never started (offline)",
+  revoked: "gave no result (revoked)",
   unanswered: "never started (online)",
   unfinished: "started, but did not finish in time",
 };

@@ -83,3 +83,13 @@ Deno.test("the runs that a restore has copied are one finding", async () => {
   for (const name of ["c", "a", "b"]) await addRun(fleet, name, ["nothing"], 0, refused);
   assertEquals((await findingsOf(fleet)).map((lines) => lines.at(-1)), ["The same goes for b, c"]);
 });
+
+Deno.test("a device that was revoked during its reboot does not count as one that failed to come back", async () => {
+  const fleet = await MemoryFleet.open();
+  await addDevices(fleet, "os", 2, silentFor(30));
+  await addRun(fleet, "os", ["succeeded", "rebooting"], 30);
+  assertEquals((await findingsOf(fleet)).map(([code]) => code), ["RebootsOverdue"]);
+  const { resourceVersion = "" } = (await fleet.store.get("Device", "os-2"))?.metadata ?? {};
+  await fleet.store.changeSpec("Device", "os-2", { retired: { at: ago(0), revokedAt: ago(0) } }, resourceVersion);
+  assertEquals(await findingsOf(fleet), []);
+});

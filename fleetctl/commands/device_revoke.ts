@@ -10,7 +10,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
-import { heldSecrets } from "../../fleet/devices/held_secrets.ts";
+import { heldSecrets } from "../../fleet/deployments/held_secrets.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
