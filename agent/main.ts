@@ -3,10 +3,11 @@
  *
  * @module
  */
+import { defined } from "../contracts/defined.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/limits.ts";
 import { formatReadinessStatus } from "../contracts/readiness.ts";
 import { askCallout } from "../lib/bus/ask_callout.ts";
-import { connectBusWithin } from "../lib/bus/connect.ts";
+import { connectBus, connectBusWithin } from "../lib/bus/connect.ts";
 import { type BusAuth, type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";
 import { writeAll } from "../lib/byte_io.ts";
 import { ConfigError } from "../lib/config/read_config.ts";
@@ -33,20 +34,33 @@ import { TokenKeeper } from "./lifecycle/token_keeper.ts";
 import { watchdogIntervalMs } from "./lifecycle/watchdog.ts";
 import { deviceLogs } from "./logs/device_logs.ts";
 import type { LastWords } from "./logs/last_words.ts";
+import { AddressBook } from "./moving/address_book.ts";
 import { PodmanEngine } from "./podman/podman_engine.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
 
-function busOptions(config: AgentConfig, name: string, auth: BusAuth): BusOptions {
-  const { bounds, deviceId, nats } = config;
+/** The configuration, and the server addresses that the device has adopted since root wrote it. */
+interface Settings extends AgentConfig {
+  readonly book: AddressBook;
+}
+
+async function loadSettings(configPath: string, log: Logger): Promise<Settings> {
+  // A typo in the configuration does not stop the agent, but must not go unnoticed.
+  const config = await loadConfig(configPath, (problem) => log.warn("ignoring an unknown setting", { problem }));
+  return { ...config, book: await AddressBook.open(osFileSystem, config.paths.agentStateDirectory, config.nats, log) };
+}
+
+function busOptions(config: Settings, name: string, auth: BusAuth, endpoints = config.book.endpoints): BusOptions {
+  const { bounds, deviceId } = config;
+  const { servers, ...trust } = endpoints;
   return {
-    servers: nats.servers,
+    servers,
     name,
     auth,
     deviceId,
     lastRoute: storedRoute(config.paths.agentStateDirectory),
-    ...(nats.caFile === undefined ? {} : { tls: { caFile: nats.caFile } }),
+    tls: defined(trust),
     bounds: {
       connectTimeoutMs: bounds.natsConnectTimeoutMs,
       requestTimeoutMs: bounds.natsRequestTimeoutMs,
@@ -58,7 +72,7 @@ function busOptions(config: AgentConfig, name: string, auth: BusAuth): BusOption
   };
 }
 
-function connector(config: AgentConfig, name: string, auth: BusAuth, changes: Partial<BusOptions> = {}): Connector {
+function connector(config: Settings, name: string, auth: BusAuth, changes: Partial<BusOptions> = {}): Connector {
   return (window) =>
     connectBusWithin({ ...busOptions(config, `${name} ${config.deviceId}`, auth), ...changes }, window);
 }
@@ -68,7 +82,7 @@ function configuredAuth({ nats }: AgentConfig, tokens: TokenKeeper | null): BusA
   return tokens === null ? natsAuth(nats) : { kind: "token-source", source: tokens };
 }
 
-function joiningOf(config: AgentConfig, { bootId }: DeviceFacts, notifier: Notifier, log: Logger): Joining | null {
+function joiningOf(config: Settings, { bootId }: DeviceFacts, notifier: Notifier, log: Logger): Joining | null {
   if (config.join === undefined) return null;
   return new Joining({
     fleetId: config.join.fleetId,
@@ -120,11 +134,6 @@ function print(text: string): Promise<void> {
   return writeAll(Deno.stdout, new TextEncoder().encode(text));
 }
 
-/** A typo in the configuration does not stop the agent, but must not go unnoticed. */
-function unknownTo(log: Logger): (line: string) => void {
-  return (line) => log.warn("ignoring an unknown setting", { problem: line });
-}
-
 async function runSelfTest(
   configPath: string,
   facts: DeviceFacts,
@@ -132,18 +141,19 @@ async function runSelfTest(
   signal: AbortSignal,
 ): Promise<number> {
   let member: Member | null = null;
+  let config: Settings;
   const report = await selfTestRun({
     facts,
     clock: systemClock,
     loadConfig: async () => {
-      const config = await loadConfig(configPath, unknownTo(startLog));
+      config = await loadSettings(configPath, startLog);
       if (config.join === undefined) return config;
       member = await new JoiningFiles(osFileSystem, config.paths).readMember(config.join.fleetId);
       if (member === null) throw new ConfigError(configPath, ["join: the device has not joined yet"], "environment");
-      return { ...config, deviceId: member.deviceId };
+      return config = { ...config, deviceId: member.deviceId };
     },
     // Without the stored token: a release that cannot get its own would pass, and strand the device hours later.
-    connector: (config) => {
+    connector: () => {
       const auth = member ? memberAuth(member) : configuredAuth(config, tokensOf(config, silentLogger, null));
       // A copy, because the self-test writes nothing.
       const lastRoute = { ...storedRoute(config.paths.agentStateDirectory) };
@@ -158,10 +168,10 @@ async function runSelfTest(
 
 async function run(configPath: string, facts: DeviceFacts, startLog: Logger, signal: AbortSignal): Promise<number> {
   const notifier = notifierFromEnvironment();
-  let config: AgentConfig;
+  let config: Settings;
   try {
     await notifier.notify({ status: formatReadinessStatus("config", `reading ${configPath}`) });
-    config = await loadConfig(configPath, unknownTo(startLog));
+    config = await loadSettings(configPath, startLog);
   } catch (error) {
     if (error instanceof ConfigError) {
       for (const problem of error.problems) startLog.error("configuration problem", { problem });
@@ -201,7 +211,7 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
 }
 
 async function runWithId(
-  options: Omit<AgentOptions, "ports">,
+  options: Omit<AgentOptions, "ports"> & { readonly config: Settings },
   host: HostPorts,
   joining: Joining | null,
   signal: AbortSignal,
@@ -209,11 +219,18 @@ async function runWithId(
   const { config } = options;
   const { log, ...logs } = deviceLogs(config, podmanSocket(config), host);
   using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
-  const auth = joining ? { ...memberAuth(joining.member), source: joining } : configuredAuth(config, tokens);
+  const login = joining && memberAuth(joining.member);
+  const auth = login ? { ...login, source: joining } : configuredAuth(config, tokens);
   const ports: AgentPorts = {
     ...host,
     log,
     connect: connector(config, "fleet-agent", auth),
+    moves: {
+      book: config.book,
+      // A refused trial must not slow down the logins of the first connection.
+      connect: (endpoints, signal) =>
+        connectBus(busOptions(config, `fleet-agent trial ${config.deviceId}`, login ?? auth, endpoints), signal),
+    },
     tokens,
     engine: engineOf(config, logs.lastWords),
     logs: logs.service,

@@ -112,6 +112,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   binarySha256: optional(sha256Hex),
   logs: optional(flag),
   hold: optional(deviceHold),
+  serverMove: optional(integer(0)),
   step: oneOf(READINESS_STEPS),
   blocked: optional(detail),
   bootId: shortText,
@@ -137,6 +138,8 @@ export type DeviceInfo = {
   readonly logs?: boolean;
   /** The updater's hold, while it is in force. */
   readonly hold?: DeviceHold;
+  /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */
+  readonly serverMove?: number;
   /** The agent's current startup step; `ready` after READY. */
   readonly step: ReadinessStep;
   /** What is blocking that step, if anything. */

@@ -16,6 +16,7 @@ export const BLOCKED_CAUSES = [
   "ledger",
   "link",
   "updater's journal",
+  "move",
 ] as const;
 export type BlockedCause = (typeof BLOCKED_CAUSES)[number];
 

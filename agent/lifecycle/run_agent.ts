@@ -160,8 +160,8 @@ async function serve(
 }
 
 function startLoops({ clock, log, notifier, watchdogMs }: AgentPorts, session: Session, loops: Loops): void {
-  const { desired, progress, statuses, upgrades, workloads } = session;
-  for (const loop of [upgrades, desired, statuses, workloads]) {
+  const { desired, moves, progress, statuses, upgrades, workloads } = session;
+  for (const loop of [upgrades, desired, statuses, workloads, moves]) {
     if (loop !== null) loops.start(loop);
   }
   if (watchdogMs === null) return;

@@ -17,6 +17,7 @@ import type { Logger } from "../../lib/log.ts";
 import type { Notifier } from "../../lib/systemd/notify.ts";
 import type { AgentConfig } from "../config.ts";
 import type { LogService } from "../logs/log_service.ts";
+import { MoveFollower, type MovePorts } from "../moving/move_follower.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
@@ -50,6 +51,8 @@ export interface AgentPorts {
   readonly log: Logger;
   readonly notifier: Notifier;
   readonly connect: Connector;
+  /** Without it, the agent keeps to the configured servers. */
+  readonly moves?: MovePorts;
   /** Set if the agent gets its own access tokens. */
   readonly tokens?: Pick<TokenKeeper, "lockoutMs"> | null;
   readonly client: UpdaterClient;
@@ -100,6 +103,7 @@ export class Session {
   readonly statuses: StatusPublisher;
   /** Null when the agent manages no workloads. */
   readonly workloads: WorkloadLoop | null;
+  readonly moves: MoveFollower | null;
   readonly #options: SessionOptions;
   readonly #blockers = new Blockers(() => this.heartbeats.wake());
   readonly #deviceInfo: DeviceInfoPublisher;
@@ -148,6 +152,12 @@ export class Session {
       onProgress: () => this.progress.record("deployment-status"),
     });
     this.workloads = this.#workloadLoop();
+    this.moves = ports.moves === undefined ? null : new MoveFollower({
+      ...common,
+      ...ports.moves,
+      onProblem: (problem) => this.#blockers.set("move", problem),
+      onAdopted: () => this.heartbeats.wake(),
+    });
 
     const isReady = () => this.#isForwardingFirst || options.reporter.state.step === "ready";
     const upgrading = { ...common, bounds, client, isReady, wake: () => this.upgrades.wake() };
@@ -179,6 +189,7 @@ export class Session {
       binarySha256: this.#binarySha256,
       updater: this.updater.summary,
       hold: this.updater.hold,
+      serverMove: this.#options.ports.moves?.book.adopted.generation,
     });
   }
 
@@ -286,7 +297,7 @@ export class Session {
           paths,
           clockSkewMs: await this.#clockSkew.readMs(),
           restarts: ports.restarts ?? starts,
-          credentialsExpireAt: await credentialsExpireAt(config, ports.tokens?.lockoutMs),
+          credentialsExpireAt: await credentialsExpireAt(config, ports.tokens?.lockoutMs, ports.moves?.book.endpoints),
           loginInClear: bus.loginInClear,
         });
       },

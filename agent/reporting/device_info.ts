@@ -89,6 +89,7 @@ interface DeviceInfoState {
   readonly updater?: DeviceInfo["updater"];
   readonly workloads?: DeviceInfo["workloads"];
   readonly hold?: DeviceInfo["hold"];
+  readonly serverMove?: number | undefined;
   readonly binarySha256?: string | undefined;
 }
 
@@ -138,7 +139,7 @@ export class DeviceInfoPublisher {
     await this.#document.write({ ...info, updatedAt: new Date(this.#options.clock.nowMs()).toISOString() });
   }
 
-  #info({ step, binarySha256, blocked, hold, updater, workloads }: DeviceInfoState, updatedAt: string): DeviceInfo {
+  #info({ step, ...optional }: DeviceInfoState, updatedAt: string): DeviceInfo {
     const { deviceId, facts } = this.#options;
     return {
       schema: DEVICE_SCHEMA,
@@ -148,7 +149,7 @@ export class DeviceInfoPublisher {
       arch: facts.arch,
       os: facts.os,
       step,
-      ...defined({ updater, workloads, binarySha256, blocked, hold }),
+      ...defined(optional),
       logs: this.#options.servesLogs ?? false,
       bootId: facts.bootId,
       startedAt: this.#startedAt,

@@ -9,6 +9,7 @@ import { defined } from "../../contracts/defined.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { readGuardedFile, SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
@@ -158,13 +159,16 @@ async function expiryOf(
  * weeks before the device drops off.
  *
  * @param lockoutMs Expiry of an access token that cannot be renewed. One that can is no cause for a warning
+ * @param trust The CAs of NATS, if a move may have changed them
  */
 export async function credentialsExpireAt(
   { identity, nats }: Pick<AgentConfig, "identity" | "nats">,
   lockoutMs?: number | null,
+  trust: Pick<Endpoints, "authorities" | "caFile"> = { authorities: [], caFile: nats.caFile },
 ): Promise<string | undefined> {
   const ends = [
-    ...await expiryOf(nats.caFile, CA_BUNDLE_MAX_BYTES, certificatesExpireMs),
+    ...await expiryOf(trust.caFile, CA_BUNDLE_MAX_BYTES, certificatesExpireMs),
+    certificatesExpireMs(trust.authorities.join("")) ?? Infinity,
     ...await expiryOf(nats.tokenFile, SECRET_FILE_MAX_BYTES, tokenExpiresMs),
     ...await expiryOf(nats.credentialsFile, SECRET_FILE_MAX_BYTES, tokenExpiresMs),
     ...await expiryOf(identity?.caFile, CA_BUNDLE_MAX_BYTES, certificatesExpireMs),

@@ -1,5 +1,5 @@
 /**
- * `fleetctl nats init|check|backup|restore|resume`
+ * `fleetctl nats init|check|move|backup|restore|resume`
  *
  * @module
  */
@@ -34,6 +34,7 @@ import { serverConfig } from "../nats/server_config.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 import { addInit, folderOption, INIT_HELP } from "./nats_init.ts";
+import { addMove } from "./nats_move.ts";
 
 const BACKUP_HELP = `
 Examples:
@@ -50,6 +51,7 @@ export function addNats(root: Command, runner: CommandRunner): void {
     .addHelpText("after", INIT_HELP);
   addInit(nats, runner);
   addCheck(nats, runner);
+  addMove(nats, runner);
   nats.command("backup").description("save all buckets while the fleet keeps running")
     .argument("<folder>", "a new or empty folder").addHelpText("after", BACKUP_HELP)
     .action((folder) => runner.onServer((core) => backupCommand(core, new Folder(folder), terminal)));

@@ -148,7 +148,10 @@ async function authorityLoss(before: Served, after: Served): Promise<string[]> {
   if (anchors.length === 0 && await lastIssuer(before.chain) === await lastIssuer(after.chain)) return [];
   const problem = await rejectionWith(anchors.join("\n"));
   if (problem !== null) {
-    return [`the certificate must be one for servers, with a chain to a CA that enrolled devices trust (${problem})`];
+    return [
+      `the certificate must be one for servers, with a chain to a CA that enrolled devices trust (${problem}; ` +
+      "'fleetctl nats move --trust' gives them another)",
+    ];
   }
   return await rejectionWith(after.trusted + system) === null
     ? []

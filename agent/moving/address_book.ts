@@ -1,0 +1,115 @@
+/**
+ * `servers.json`: the server addresses and CAs that this device has adopted. `agent.json` stays as root wrote it, so an
+ * earlier agent still starts after a rollback.
+ *
+ * @module
+ */
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { decodeBytes, type Decoded, flag, integer, list, object } from "../../contracts/codec.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { type Endpoints, NATS_SERVERS_MAX, type NatsSettings } from "../../lib/bus/nats_settings.ts";
+import { serverUrl } from "../../contracts/server_url.ts";
+import { certificate, MOVE_AUTHORITIES_MAX, type ServerMove } from "../../lib/bus/server_move.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+import type { Logger } from "../../lib/log.ts";
+
+/** Those of a few moves that were never followed by a withdrawal. */
+const AUTHORITIES_MAX = 4 * MOVE_AUTHORITIES_MAX;
+const FILE_MAX_BYTES = 128 * 1_024;
+
+/** Both lists have the newest first. */
+const adoptedShape = object({
+  generation: integer(0),
+  servers: list(serverUrl, NATS_SERVERS_MAX),
+  authorities: list(certificate, AUTHORITIES_MAX),
+  /** Whether `nats.servers` of `agent.json` is still in use. */
+  keepsServers: flag,
+  /** Whether `nats.caFile` is still trusted. */
+  keepsCaFile: flag,
+});
+export type Adopted = Decoded<typeof adoptedShape>;
+
+const bookFile = object({
+  /** `nats.servers` at the time. Once root names other servers, what was adopted is void. */
+  configured: list(serverUrl, NATS_SERVERS_MAX),
+  adopted: adoptedShape,
+});
+
+export const NOTHING_ADOPTED: Adopted = {
+  generation: 0,
+  servers: [],
+  authorities: [],
+  keepsServers: true,
+  keepsCaFile: true,
+};
+
+/** A withdrawal drops only what the move replaces: one without a CA leaves the device's trust as it is. */
+export function afterMove(
+  before: Adopted,
+  { authorities, generation, servers, withdraw = false }: ServerMove,
+): Adopted {
+  const merged = (added: string[] | undefined, earlier: string[], max: number) =>
+    withdraw && added !== undefined ? added : distinct([...added ?? [], ...earlier], max);
+  return {
+    generation,
+    servers: merged(servers, before.servers, NATS_SERVERS_MAX),
+    authorities: merged(authorities, before.authorities, AUTHORITIES_MAX),
+    keepsServers: before.keepsServers && !(withdraw && servers !== undefined),
+    keepsCaFile: before.keepsCaFile && !(withdraw && authorities !== undefined),
+  };
+}
+
+export function endpointsOf({ caFile, servers }: NatsSettings, adopted: Adopted): Endpoints {
+  return {
+    servers: distinct([...adopted.servers, ...adopted.keepsServers ? servers : []], NATS_SERVERS_MAX),
+    caFile: adopted.keepsCaFile ? caFile : undefined,
+    authorities: adopted.authorities,
+  };
+}
+
+function distinct(items: readonly string[], max: number): string[] {
+  return [...new Set(items)].slice(0, max);
+}
+
+export class AddressBook {
+  readonly #fs: FileSystem;
+  readonly #path: string;
+  readonly nats: NatsSettings;
+  #adopted = NOTHING_ADOPTED;
+
+  private constructor(fs: FileSystem, path: string, nats: NatsSettings) {
+    this.#fs = fs;
+    this.#path = path;
+    this.nats = nats;
+  }
+
+  /** No problem with the file keeps the agent from starting: it then has the configured addresses. */
+  static async open(fs: FileSystem, directory: string, nats: NatsSettings, log: Logger): Promise<AddressBook> {
+    const book = new AddressBook(fs, `${directory}/servers.json`, nats);
+    try {
+      const bytes = await fs.readFile(book.#path, FILE_MAX_BYTES);
+      const stored = bytes && decodeBytes(bookFile, bytes, FILE_MAX_BYTES);
+      if (stored?.configured.join() === nats.servers.join()) book.#adopted = stored.adopted;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      log.warn("cannot read the adopted server addresses", { path: book.#path, error: errorText(error) });
+    }
+    return book;
+  }
+
+  get adopted(): Adopted {
+    return this.#adopted;
+  }
+
+  get endpoints(): Endpoints {
+    return endpointsOf(this.nats, this.#adopted);
+  }
+
+  /** @throws {FleetError} `E_FS_*`, `E_FSYNC`; the book is then unchanged */
+  async save(adopted: Adopted): Promise<void> {
+    const text = `${canonicalJson({ configured: this.nats.servers, adopted })}\n`;
+    await replaceFile(this.#fs, this.#path, new TextEncoder().encode(text), { mode: 0o640 });
+    this.#adopted = adopted;
+  }
+}

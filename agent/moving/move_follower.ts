@@ -1,0 +1,108 @@
+/**
+ * Looks for new server addresses and CAs, tries them on a second connection, and adopts them only if they lead to this
+ * fleet. The first connection is not touched: it uses them when it next reconnects.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
+import { decodeBytes } from "../../contracts/codec.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { pause } from "../../lib/async.ts";
+import type { Endpoints } from "../../lib/bus/nats_settings.ts";
+import type { Bus, KvBucket } from "../../lib/bus/port.ts";
+import { type ServerMove, serverMove } from "../../lib/bus/server_move.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
+
+/**
+ * Reads between two trials of a move that keeps failing, at most; also between requests that the server denies. A trial
+ * costs forty times the traffic of a read, and the server logs each denial.
+ */
+const READS_PER_RETRY_MAX = 6;
+
+export interface MovePorts {
+  readonly book: AddressBook;
+  /** Opens a second connection with the agent's login, trying each server once. */
+  readonly connect: (endpoints: Endpoints, signal: AbortSignal) => Promise<Bus>;
+}
+
+interface MoveFollowerOptions extends MovePorts {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly rereadMs: number;
+  /** Receives why the present move cannot be adopted, or null. */
+  readonly onProblem: (problem: string | null) => void;
+  readonly onAdopted: () => void;
+}
+
+export class MoveFollower {
+  readonly #options: MoveFollowerOptions;
+  #bucket: KvBucket | undefined;
+  #failed: { readonly generation: number; readonly trials: number; readsLeft: number } | undefined;
+
+  constructor(options: MoveFollowerOptions) {
+    this.#options = options;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { clock, log, rereadMs } = this.#options;
+    while (!signal.aborted) {
+      let pauseMs = rereadMs;
+      try {
+        await this.#follow(signal);
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        // A server that an earlier release configured has no such bucket.
+        if (error.code === "E_BUS_NO_BUCKET" || error.code === "E_BUS_AUTH") pauseMs *= READS_PER_RETRY_MAX;
+        log.state("move", "cannot look for new server addresses", { error: errorText(error) }, "debug");
+      }
+      await pause(clock, pauseMs, signal);
+    }
+  }
+
+  async #follow(signal: AbortSignal): Promise<void> {
+    const { book, bus, log, onAdopted, onProblem } = this.#options;
+    const move = await readMove(this.#bucket ??= await bus.bucket(BUCKETS.settings));
+    if (move === null || move.generation <= book.adopted.generation) return onProblem(null);
+    const { generation, servers, withdraw } = move;
+    const failed = this.#failed?.generation === generation ? this.#failed : undefined;
+    if (failed !== undefined && --failed.readsLeft > 0) return;
+    const adopted = afterMove(book.adopted, move);
+    const endpoints = endpointsOf(book.nats, adopted);
+    try {
+      await this.#try({ ...endpoints, servers: servers ?? endpoints.servers }, generation, signal);
+      await book.save(adopted);
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      const trials = (failed?.trials ?? 0) + 1;
+      this.#failed = { generation, trials, readsLeft: Math.min(trials, READS_PER_RETRY_MAX) };
+      if (trials === 1) {
+        log.warn("keeping the present server addresses", { servers, withdraw, error: errorText(error) });
+      }
+      return onProblem(errorText(error));
+    }
+    bus.setEndpoints?.(endpoints);
+    log.info("adopted new server addresses", { generation, servers, withdraw });
+    onProblem(null);
+    onAdopted();
+  }
+
+  /** A login alone would also succeed on a server that has the fleet's keys but not its data. */
+  async #try(endpoints: Endpoints, generation: number, signal: AbortSignal): Promise<void> {
+    const second = await this.#options.connect(endpoints, signal);
+    try {
+      const seen = await readMove(await second.bucket(BUCKETS.settings));
+      if (seen !== null && seen.generation >= generation) return;
+      throw new FleetError("Cannot use the new address: its server does not know of this move", { code: "E_STATE" });
+    } finally {
+      await second.close();
+    }
+  }
+}
+
+async function readMove(bucket: KvBucket): Promise<ServerMove | null> {
+  const entry = await bucket.get(SERVER_MOVE_KEY);
+  return entry === null ? null : decodeBytes(serverMove, entry.value, documentMaxBytes(bucket.name));
+}

@@ -1,0 +1,201 @@
+/**
+ * `fleetctl nats move`
+ *
+ * @module
+ */
+import { X509Certificate } from "node:crypto";
+import { type Command, Option } from "commander";
+import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
+import { defined } from "../../contracts/defined.ts";
+import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
+import { counted, joined, someNames } from "../../fleet/display/format.ts";
+import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { connectBus } from "../../lib/bus/connect.ts";
+import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import type { Bus, KvBucket } from "../../lib/bus/port.ts";
+import { MOVE_AUTHORITIES_MAX, type ServerMove, serverMove } from "../../lib/bus/server_move.ts";
+import { writtenText } from "../../lib/config/written_text.ts";
+import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../lib/http/trusted_authorities.ts";
+import { printable } from "../../lib/printable.ts";
+import { inputError } from "../../lib/program.ts";
+import { checked, collect } from "../arguments.ts";
+import { parseServers } from "../connection/settings.ts";
+import { EXIT } from "../errors.ts";
+import { note, type Terminal } from "../render/terminal.ts";
+import type { CommandRunner } from "../runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl nats move --to tls://fleet.example.org:4222
+  fleetctl nats move --trust new-ca.pem
+  fleetctl nats move                count the devices that have moved; exits with 10 until all have
+  fleetctl nats move --withdraw     then let them forget the old addresses and CAs
+
+Within ten minutes, each device tries the new settings on a second connection. It adopts them only if they work, and
+keeps the old ones to fall back on.`;
+
+/** Reasons shown for devices that have not moved. Each may name another address or errno. */
+const REASONS_SHOWN_MAX = 10;
+
+interface MoveOptions {
+  readonly to?: readonly string[];
+  readonly trust?: string;
+  readonly withdraw?: true;
+  readonly force?: true;
+  readonly cancel?: true;
+}
+
+type Change = Pick<ServerMove, "servers" | "authorities" | "withdraw">;
+
+export function addMove(nats: Command, runner: CommandRunner): void {
+  const move = nats.command("move").description("give the devices new server addresses or a further CA")
+    .option("--to <url>", "a new address, tls:// or wss://; repeat it for each", collect)
+    .option("--trust <file>", "a further CA, as PEM")
+    .addOption(new Option("--withdraw", "let devices drop what the move replaces").conflicts(["to", "trust"]))
+    .option("--force", "withdraw although some devices have not moved")
+    .addOption(new Option("--cancel", "stop offering the move").conflicts(["to", "trust", "withdraw"]))
+    .addHelpText("after", HELP)
+    .action(async (options: MoveOptions) => {
+      if (options.force && !options.withdraw) move.error("--force needs --withdraw");
+      const servers = options.to && parseServers(options.to, "--to").servers;
+      const authorities = options.trust === undefined ? undefined : await readAuthorities(options.trust, runner);
+      const change = defined({ servers, authorities });
+      checked(move, () => documentOf(change, undefined, 1), (message) => message.replace(/servers(\[\d+\])?/, "--to"));
+      await runner.onServer((core) => moveCommand(core, change, options, runner));
+    });
+}
+
+async function readAuthorities(file: string, { world }: CommandRunner): Promise<string[]> {
+  const pem = writtenText(await world.readInput(file, CA_BUNDLE_MAX_BYTES));
+  const refusal = (problem: string) => inputError(`Cannot use --trust ${file}: ${problem}`);
+  const found = certificatesIn(pem);
+  if (found.length === 0 || found.length > MOVE_AUTHORITIES_MAX) {
+    throw refusal(`it has ${counted(found.length, "PEM certificate")}, and needs 1 to ${MOVE_AUTHORITIES_MAX}`);
+  }
+  try {
+    return found.flatMap((one) => certificatesIn(new X509Certificate(one).toString()));
+  } catch (error) {
+    throw refusal(`it has a damaged certificate (${errorText(error)})`);
+  }
+}
+
+function documentOf(change: Change, before: ServerMove | undefined, nowMs: number): ServerMove {
+  const generation = Math.max((before?.generation ?? 0) + 1, Math.round(nowMs));
+  return serverMove({ schema: 1, generation, ...change, updatedAt: new Date(nowMs).toISOString() }, "");
+}
+
+async function moveCommand(core: BusCore, change: Change, options: MoveOptions, runner: CommandRunner): Promise<void> {
+  const { terminal } = runner.world;
+  const bus = new NatsBus(core);
+  if (runner.settings === undefined) throw new Error("The move needs the settings of a connection");
+  const fleet = await fleetOnBus(bus, { ...runner.settings, onMalformed: () => {} });
+  using _ = { [Symbol.dispose]: () => fleet.store.close?.() };
+  const bucket = await settingsBucket(bus);
+  const entry = await bucket.get(SERVER_MOVE_KEY);
+  const before = reportedValue(decodeEntry(entry, serverMove, documentMaxBytes(bucket.name)));
+  // Devices that have missed the earlier move still need its other half.
+  const carried = defined({ servers: before?.servers, authorities: before?.authorities });
+  const store = async (next: Change) => {
+    if (sameJson(next, defined({ ...carried, withdraw: before?.withdraw }))) return;
+    const bytes = new TextEncoder().encode(JSON.stringify(documentOf(next, before, fleet.nowMs())));
+    const { ok } =
+      await (entry ? bucket.update(SERVER_MOVE_KEY, bytes, entry.revision) : bucket.create(SERVER_MOVE_KEY, bytes));
+    if (!ok) throw new FleetError("Cannot move: someone else has just changed the move", { code: "E_CONFLICT" });
+  };
+  if (Object.keys(change).length > 0) {
+    await warnOfUnreachable({ ...carried, ...change }, core, terminal);
+    await store({ ...carried, ...change });
+    return await terminal.out("Devices try it within ten minutes. 'fleetctl nats move' counts them\n");
+  }
+  if (options.cancel && entry !== null) {
+    await bucket.delete(SERVER_MOVE_KEY);
+    return await terminal.out("The move is canceled. Devices that have moved keep what they have adopted\n");
+  }
+  if (before === undefined) {
+    if (options.withdraw) throw stateError("Cannot withdraw: there is no move; start one with --to or --trust");
+    return await terminal.out("There is no move\n");
+  }
+  const progress = await readProgress(bus, fleet.store, before);
+  await terminal.out(progressText(before, progress));
+  if (!options.withdraw || before.withdraw) {
+    if (progress.behind.size > 0) runner.exitCode = EXIT.unfinished;
+    return;
+  }
+  if (progress.behind.size > 0 && !options.force) {
+    throw stateError("Cannot withdraw: some devices have not moved; wait for them, retire them, or add --force");
+  }
+  await store({ ...carried, withdraw: true });
+  await terminal.out("Devices drop the old settings within ten minutes, if the new ones work alone\n");
+}
+
+function stateError(message: string): FleetError {
+  return new FleetError(message, { code: "E_STATE" });
+}
+
+function settingsBucket(bus: Bus): Promise<KvBucket> {
+  return bus.bucket(BUCKETS.settings).catch((error) => {
+    if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+    throw stateError(
+      `Cannot move: there is no bucket ${BUCKETS.settings}; run this release's 'install.sh --control-plane'`,
+    );
+  });
+}
+
+/** Only a warning: devices may be on another network, and each tries for itself. */
+async function warnOfUnreachable({ authorities = [], servers = [] }: Change, core: BusCore, terminal: Terminal) {
+  const { auth, bounds, caFile, name } = core.options;
+  await Promise.all(servers.map(async (server) => {
+    try {
+      await (await connectBus({ servers: [server], name, auth, bounds, tls: defined({ caFile, authorities }) }))
+        .close();
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      await note(terminal, `warning: ${server} does not work from here: ${errorText(error)}`);
+    }
+  }));
+}
+
+interface Progress {
+  readonly total: number;
+  /** The devices that have not adopted the move, by reason. */
+  readonly behind: ReadonlyMap<string, readonly string[]>;
+}
+
+async function readProgress(bus: Bus, store: ResourceStore, move: ServerMove): Promise<Progress> {
+  const reasons = new Map<string, string | null>();
+  for (const { metadata, spec } of await store.list("Device")) {
+    if (spec.retired === undefined) reasons.set(metadata.name, "never reported");
+  }
+  await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
+    const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
+    if (info !== undefined && reasons.has(entry.key)) reasons.set(entry.key, whyBehind(info, move));
+  });
+  const behind = Map.groupBy([...reasons.keys()].filter((id) => reasons.get(id)).sort(), (id) => reasons.get(id) ?? "");
+  return { total: reasons.size, behind };
+}
+
+/** Null if the device has adopted the move. An agent that was rolled back to an older one reports no move at all. */
+function whyBehind({ blocked = "", serverMove: adopted }: DeviceInfo, { generation }: ServerMove): string | null {
+  if (adopted === undefined) return "the agent is too old to move; release a newer one";
+  if (adopted >= generation) return null;
+  return /(?:^|; )move: (.*)/.exec(blocked)?.[1] ?? "not tried yet, or offline";
+}
+
+function progressText({ authorities, servers, updatedAt, withdraw }: ServerMove, { behind, total }: Progress): string {
+  const names = authorities?.map((pem) => new X509Certificate(pem).subject.replaceAll("\n", ", "));
+  const target = joined([servers && `to ${servers.join(", ")}`, names && `trusting ${names.join("; ")}`]);
+  const groups = [...behind].sort(([, a], [, b]) => b.length - a.length);
+  const done = total - groups.reduce((sum, [, ids]) => sum + ids.length, 0);
+  const lines = [
+    `Move ${target}, ${withdraw ? "withdrawing the old settings " : ""}since ${updatedAt}`,
+    `${withdraw ? "Have dropped the old settings" : "Moved"}: ${done} of ${counted(total, "device")}`,
+    ...groups.slice(0, REASONS_SHOWN_MAX).map(([reason, ids]) => `  ${ids.length} (${someNames(ids)}): ${reason}`),
+    ...groups.length > REASONS_SHOWN_MAX ? [`  and ${counted(groups.length - REASONS_SHOWN_MAX, "other reason")}`] : [],
+  ];
+  return lines.map((line) => `${printable(line)}\n`).join("");
+}

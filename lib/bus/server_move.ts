@@ -1,0 +1,50 @@
+/**
+ * The document with which an administrator gives all devices new server addresses, a further CA, or both
+ * (docs/decisions/0057-moving-house.md).
+ *
+ * @module
+ */
+import {
+  type Decoded,
+  decodeError,
+  flag,
+  integer,
+  list,
+  object,
+  oneOf,
+  optional,
+  refined,
+  text,
+} from "../../contracts/codec.ts";
+import { instant } from "../../contracts/formats.ts";
+import { serverUrl } from "../../contracts/server_url.ts";
+import { NATS_SERVERS_MAX } from "./nats_settings.ts";
+
+/** Half of what a connection takes, so that the earlier addresses fit beside them. */
+export const MOVE_SERVERS_MAX = NATS_SERVERS_MAX / 2;
+/** Enough for a root, its successor and their intermediates. */
+export const MOVE_AUTHORITIES_MAX = 4;
+
+/** A move must not make a device send its login in clear. */
+const securedUrl = refined(serverUrl, (url, path) => {
+  if (!/^(?:tls|wss):/.test(url)) throw decodeError(path, "must begin with tls:// or wss://");
+  return url;
+});
+
+export const certificate = text({
+  what: "a PEM certificate",
+  maxChars: 6_000,
+  pattern: /^-----BEGIN CERTIFICATE-----\n[^-]+\n-----END CERTIFICATE-----\n$/,
+});
+
+export const serverMove = object({
+  schema: oneOf([1]),
+  /** The previous one plus one, or the clock in ms if that is more. A device ignores a lower one, as from a backup. */
+  generation: integer(1),
+  servers: optional(list(securedUrl, MOVE_SERVERS_MAX, 1)),
+  authorities: optional(list(certificate, MOVE_AUTHORITIES_MAX, 1)),
+  /** Whether these replace what the device had, rather than come before it. */
+  withdraw: optional(flag),
+  updatedAt: instant,
+});
+export type ServerMove = Decoded<typeof serverMove>;
