@@ -50,7 +50,7 @@ Deno.test("with join tokens and no issuer", async (t) => {
     for (const option of ["--uses 0", "--expires 90", "--prefix A", "--group a*", "--label a", "--device-server x"]) {
       await fails(`${ctl} token create --out - ${option}`, 2, option.split(" ")[0] ?? "");
     }
-    await fails(`--config ${plane.dir}/dashboard/fleetctl.json token list`, 6, "only administrators");
+    await fails(`--config ${plane.dir}/dashboard/fleetctl.json token list`, 6, "read-only login");
   });
 
   await t.step("a device joins, logs in, and appears with the token's groups and labels", async () => {
