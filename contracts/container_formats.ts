@@ -52,3 +52,12 @@ export function firstRepeated(items: readonly string[]): number | undefined {
   const index = items.findIndex((item, at) => items.indexOf(item) !== at);
   return index < 0 ? undefined : index;
 }
+
+/** Maximum number of paths that root may grant to containers. */
+export const ALLOWED_DEVICES_MAX = 32;
+/** Decodes a granted path. It covers what is below it, and a final `*` stands for any ending. */
+export const allowedDevice: Decoder<string> = text({
+  what: "a path below /dev",
+  maxChars: 128,
+  pattern: /^\/dev\/[!-~]+$/,
+});

@@ -17,6 +17,7 @@ import {
   parseJson,
   text,
 } from "./codec.ts";
+import { ALLOWED_DEVICES_MAX, allowedDevice } from "./container_formats.ts";
 import { unknownProblems } from "./decode_problems.ts";
 import {
   type Architecture,
@@ -66,15 +67,6 @@ export const CAPABILITY_HTTPS = "https";
 export const CAPABILITY_OCI = "oci";
 
 const capabilities = list(shortText, CAPABILITIES_MAX);
-
-/** Maximum number of paths that root may grant to containers. */
-export const ALLOWED_DEVICES_MAX = 32;
-/** Decodes a granted path. It covers what is below it, and a final `*` stands for any ending. */
-export const allowedDevice: Decoder<string> = text({
-  what: "a path below /dev",
-  maxChars: 128,
-  pattern: /^\/dev\/[!-~]+$/,
-});
 
 /** Decodes an agent's support for deployments. */
 export const workloadSupport: Decoder<WorkloadSupport> = object({

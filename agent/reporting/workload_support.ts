@@ -5,8 +5,9 @@
  */
 import { existsSync } from "node:fs";
 import { accepts } from "../../contracts/codec.ts";
+import { ALLOWED_DEVICES_MAX, allowedDevice } from "../../contracts/container_formats.ts";
 import { defined } from "../../contracts/defined.ts";
-import { ALLOWED_DEVICES_MAX, allowedDevice, type WorkloadSupport } from "../../contracts/device.ts";
+import type { WorkloadSupport } from "../../contracts/device.ts";
 import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
 import type { AgentConfig } from "../config.ts";
 import type { ContainerEngine } from "../podman/port.ts";
