@@ -1349,7 +1349,7 @@ check_podman_network() {
     [0-3]) network_needs slirp4netns slirp4netns ;;
     4) network_needs slirp4netns slirp4netns && network_needs iptables iptables ;;
     '') network_needs passt pasta slirp4netns && network_needs iptables iptables nft ;;
-    *) network_needs passt pasta && network_needs nftables nft iptables ;;
+    *) network_needs passt pasta && network_needs nftables nft ;;
   esac
   case $network_major in [0-3]) ;; *) network_needs aardvark-dns aardvark-dns dnsname ;; esac
 }

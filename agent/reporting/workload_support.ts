@@ -71,15 +71,14 @@ export class SupportProbe {
   async #missingPackages(): Promise<string[]> {
     const has = (name: string) => PROGRAM_FOLDERS.some((folder) => existsSync(`${this.#config.root}${folder}/${name}`));
     const dns = has("aardvark-dns") || has("dnsname") ? [] : ["aardvark-dns"];
-    if (has("iptables")) return dns;
-    if (await this.#needsIptables()) return [...dns, "iptables"];
-    return has("nft") ? dns : [...dns, "nftables"];
-  }
-
-  /** Before version 5, Podman cannot use nftables. */
-  async #needsIptables(): Promise<boolean> {
+    if (has("iptables") && has("nft")) return dns;
     this.#podmanVersion ??= await this.#engine?.version(AbortSignal.timeout(VERSION_WAIT_MS)).catch(() => undefined);
-    return Number.parseInt(this.#podmanVersion ?? "") < 5;
+    if (this.#podmanVersion === undefined) return dns;
+    // Debian's Podman 4 uses iptables and its Podman 5 nftables. Neither falls back to the other.
+    const [program, firewall] = Number.parseInt(this.#podmanVersion) < 5
+      ? ["iptables", "iptables"]
+      : ["nft", "nftables"];
+    return has(program) ? dns : [...dns, firewall];
   }
 }
 
