@@ -11,6 +11,7 @@ import { busError } from "./bus_error.ts";
 import { NatsBucket } from "./kv_bucket.ts";
 import type { Endpoints } from "./nats_settings.ts";
 import type { Bus, BusStatus, KvBucket, Service } from "./port.ts";
+import { ReadOnlyError } from "./read_only.ts";
 import { serveRequests } from "./serve_requests.ts";
 
 /** Buckets in which a device may read the keys below its id, but not the id itself. */
@@ -38,7 +39,8 @@ export class NatsBus implements Bus {
       await bucket.get(this.#bindKey(name));
     } catch (error) {
       if (!isFleetError(error, "E_BUS_AUTH")) throw error;
-      throw busError("E_BUS_NO_BUCKET", `Cannot bind bucket ${name}: the server denied permission`, error);
+      const cause = error instanceof ReadOnlyError ? new ReadOnlyError(`use bucket ${name}`, error.user) : error;
+      throw busError("E_BUS_NO_BUCKET", `Cannot bind bucket ${name}: the server denied permission`, cause);
     }
     return bucket;
   }

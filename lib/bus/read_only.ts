@@ -31,11 +31,14 @@ export function isRefusedSilently(subject: string): boolean {
 }
 
 export class ReadOnlyError extends FleetError {
+  readonly user: string;
+
   constructor(what: string, user: string) {
     super(`Cannot ${what}: permission denied, because ${user} is a read-only login`, {
       code: "E_BUS_AUTH",
       retry: "transient",
       failureClass: "environment",
     });
+    this.user = user;
   }
 }

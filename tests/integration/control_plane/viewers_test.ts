@@ -26,6 +26,7 @@ Deno.test("a viewer", async (t) => {
       "delete device d --yes",
       "logs d",
       "token list",
+      "secret list",
       `nats backup ${plane.dir}/backup`,
     ];
     for (const line of lines) {
