@@ -159,7 +159,9 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
       ? await deletePassword(folder, name, context)
       : { state: folder ? "none" : "unknown" } as const;
     const { isOut, steps } = revocationVerdict({ name, eviction, password, hasKey: keysOf(name).length > 0 });
-    await terminal.out(`${qualifiedName("Device", name)} ${isOut ? "revoked and disconnected" : "is NOT out yet"}\n`);
+    await terminal.out(
+      `${qualifiedName("Device", name)} ${isOut ? "revoked and disconnected" : "is NOT known to be out"}\n`,
+    );
     for (const step of steps) await note(terminal, `${name}: ${step}`);
     if (!isOut) exitCode = EXIT.unfinished;
     await nameSecrets(name, await heldSecrets(bus, fleet, name), terminal);

@@ -43,7 +43,12 @@ Deno.test("device revoke", async (t) => {
 
   await t.step("says that no callout has acted, as status does, and the next callout makes up for it", async () => {
     await fails(`${ctl} device revoke early`, 3, "--force");
-    await fails(`${ctl} --timeout 1 device revoke early --force`, 10, "NOT out", "no callout has confirmed");
+    await fails(
+      `${ctl} --timeout 1 device revoke early --force`,
+      10,
+      "NOT known to be out",
+      "no callout has confirmed",
+    );
     const config = await loadConfig(`${plane.dir}/operator/operator.json`);
     await using _operator = startOperator({ config, connect: () => plane.connect("operator") });
     await eventually("the finding", () => fails(`${ctl} status`, 11, "RevocationPending", "early").then(() => true));
@@ -118,7 +123,12 @@ Deno.test("device revoke", async (t) => {
 
   await t.step("deletes a password where the folder is, and elsewhere says that one would still work", async () => {
     await fails(`${ctl} device revoke by-password --force`, 0, "if it has a password, that still works");
-    await fails(`${ctl} device revoke by-password --dir ${plane.dir}`, 10, "NOT out", "systemctl restart fleet-nats");
+    await fails(
+      `${ctl} device revoke by-password --dir ${plane.dir}`,
+      10,
+      "NOT known to be out",
+      "systemctl restart fleet-nats",
+    );
     assertEquals(existsSync(`${plane.dir}/devices/by-password`), false);
     assertEquals((await Deno.readTextFile(`${plane.dir}/nats-1/nats.conf`)).includes("by-password"), false);
   });
@@ -127,7 +137,13 @@ Deno.test("device revoke", async (t) => {
 Deno.test("device revoke says what it cannot do on a control plane without a callout", async () => {
   await using plane = await startControlPlane({ deviceIds: ["old"] });
   await (await plane.connect("admin")).ensureBuckets(BUCKET_SPECS.filter(({ optional }) => !optional), 1_000, 1);
-  await fails(`${asAdmin(plane)} device revoke old --force`, 10, "NOT out", "install.sh --control-plane", "--dir");
+  await fails(
+    `${asAdmin(plane)} device revoke old --force`,
+    10,
+    "NOT known to be out",
+    "install.sh --control-plane",
+    "--dir",
+  );
   await fails(`${asAdmin(plane)} device revoke old --dir ${plane.dir}`, 10, "systemctl reload fleet-nats");
   assertEquals(existsSync(`${plane.dir}/devices/old`), false);
 });
