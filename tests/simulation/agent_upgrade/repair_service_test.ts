@@ -47,7 +47,7 @@ interface Device {
   readonly services: WaitingService;
   /** Versions that were started, and how often. */
   readonly starts: ReadonlyMap<string, number>;
-  select(version: string): Promise<RepairResponse>;
+  select(version: string, joinedAs?: string): Promise<RepairResponse>;
 }
 
 /** An updater in the middle of something, with a frozen clock: what it waits for does not come by itself. */
@@ -92,7 +92,7 @@ async function device(record: UpdaterRecord | undefined, waits: boolean): Promis
     disk,
     services,
     starts: process.starts,
-    select: (version) => repairs.handle({ request: "select", version }),
+    select: (version, joinedAs) => repairs.handle({ request: "select", version, ...(joinedAs && { joinedAs }) }),
   };
 }
 
@@ -177,6 +177,12 @@ Deno.test("root replaces an agent that no longer starts, and the journal blames 
     assertEquals(record, one.machine.record);
     assertEquals(record.history.filter((one) => one.attemptId === attemptId).map(({ phase }) => phase), ["failed"]);
   }
+});
+
+Deno.test("the journal of a repair names the id under which the device has joined", async () => {
+  const one = await broken("no transaction");
+  assert((await one.select("0.9.0", "edge-1")).ok);
+  assertEquals(one.machine.record.transaction?.attempt.deviceId, "edge-1");
 });
 
 Deno.test("root replaces an agent that keeps crashing after READY, or whose binary is gone", async () => {
