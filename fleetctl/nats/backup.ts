@@ -9,16 +9,17 @@ import { createReadStream } from "node:fs";
 import { join } from "node:path";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { type Decoded, list, map, object, oneOf, optional } from "../../contracts/codec.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
-import { REVOCATIONS } from "../../fleet/logins/records.ts";
+import { type RevocationRecord, REVOCATIONS, type Stored } from "../../fleet/logins/records.ts";
 import { keepRevocations } from "../../fleet/logins/revocations.ts";
 import { distrustTokens } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
 import { isFollowed } from "../../lib/bus/republish.ts";
 import { readRestoreHold, setRestoreHold } from "../../lib/bus/restore_hold.ts";
 import {
@@ -144,17 +145,31 @@ export async function restore(
     }
   }
   if (buckets.some(({ name }) => name === BUCKETS.logins)) {
-    const logins = await new NatsBus(core).bucket(BUCKETS.logins);
-    const kept = await keepRevocations(logins, revoked);
-    if (kept.length > 0) {
-      await warn(`revoked since the backup, and still so; revoke again to retire: ${kept.join(" ")}`);
-    }
-    await distrustTokens(logins, Date.now());
+    await secureLogins(core, revoked, warn);
   } else if (revoked.length > 0) {
     await warn(`this backup forgets all revocations; revoke again: ${revoked.map(({ name }) => name).join(" ")}`);
   }
   await setRestoreHold(core, "restored", replicas);
   return createdAt;
+}
+
+async function secureLogins(
+  core: BusCore,
+  revoked: readonly Stored<RevocationRecord>[],
+  warn: (text: string) => Promise<void>,
+): Promise<void> {
+  let logins: KvBucket;
+  try {
+    logins = await new NatsBus(core).bucket(BUCKETS.logins);
+  } catch (error) {
+    if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+    return await warn(
+      `this login may not use ${BUCKETS.logins}, so the backup's join tokens work without confirmation`,
+    );
+  }
+  const kept = await keepRevocations(logins, revoked);
+  if (kept.length > 0) await warn(`revoked since the backup, and still so; revoke again to retire: ${kept.join(" ")}`);
+  await distrustTokens(logins, Date.now());
 }
 
 /** A broken bucket must not stop the restore that replaces it. */

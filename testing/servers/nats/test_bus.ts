@@ -26,6 +26,12 @@ export class TestBus extends AdminBus {
     return jetstreamManager(this.core.connection, { checkAPI: false });
   }
 
+  /** For a client that will be kicked. It would keep dialing, and Deno leaks a socket that is aborted as it connects. */
+  withoutReconnect(): this {
+    this.onStatus(({ kind }) => kind === "disconnected" && void this.close());
+    return this;
+  }
+
   async deleteBucket(name: BucketName): Promise<void> {
     const { streams } = await this.manager();
     await streams.delete(streamName(name));

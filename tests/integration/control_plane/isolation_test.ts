@@ -271,6 +271,7 @@ Deno.test("a device, whether it logs in by token, by key or by password", async 
     await assertCannotListen(evictor, [">", "$SYS.>", "$SYS.ACCOUNT.*.CONNECT", "$SYS.REQ.SERVER.PING.CONNZ"]);
   });
   await t.step("keeps only a password's connection once it is revoked, and can only read that answer", async () => {
+    for (const bus of logins) bus.withoutReconnect();
     await fails(`${asAdmin(plane)} device revoke me`, 10, "NOT known to be out", "connected with a password");
     await waitUntil("the kicks", () => logins.map(({ connected }) => connected).join() === "false,false,true");
     for (const connect of [() => byKey.logIn(), () => plane.open({ deviceId: "me", auth: { kind: "token", token } })]) {

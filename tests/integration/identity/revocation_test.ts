@@ -38,7 +38,7 @@ Deno.test("device revoke", async (t) => {
     plane.open({ deviceId: id, auth: { kind: "token", token: { value: plane.issuer.token(id) } } });
   const retirement = async (id: string) => JSON.parse(await succeeds(`${ctl} get device ${id} -o json`)).spec.retired;
   const first = await readyCallout(plane);
-  const [early, bystander] = [await byToken("early"), await byToken("bystander")];
+  const [early, bystander] = [(await byToken("early")).withoutReconnect(), await byToken("bystander")];
   await first.stop();
 
   await t.step("says that no callout has acted, as status does, and the next callout makes up for it", async () => {
@@ -55,7 +55,6 @@ Deno.test("device revoke", async (t) => {
     assert(early.connected);
     await using _callout = await readyCallout(plane);
     await disconnected(early);
-    await early.close();
     await waitUntil("the list", async () => /early +Disconnected/.test(await succeeds(`${ctl} device revoke`)));
   });
 
@@ -70,7 +69,7 @@ Deno.test("device revoke", async (t) => {
     const entry = entryDocument(1, [containerOf("db", { secrets: [{ name: "db-password" }] })]);
     entry.logins = { "registry.example": "0123456789abcdef" };
     await (await admin.bucket(BUCKETS.desiredState)).put(`${id}.${entry.deploymentId}`, bytes(JSON.stringify(entry)));
-    const logins = [await device.logIn(), await device.logIn()];
+    const logins = [await device.logIn(), await device.logIn()].map((bus) => bus.withoutReconnect());
     await fails(`${ctl} device revoke ${id} --dry-run`, 0, "nothing was changed", "secret db-password");
     assertEquals(await retirement(id), undefined);
     const { code, err, out } = await fleetctl(`${ctl} device revoke ${id} --reason stolen`);
@@ -78,7 +77,6 @@ Deno.test("device revoke", async (t) => {
     assertStringIncludes(err, "rotate what it had: login to registry.example, secret db-password\n");
     assertStringIncludes(err, `fleetctl token revoke ${device.tokenId}`);
     await disconnected(...logins);
-    await Promise.all(logins.map((bus) => bus.close()));
     await assertRefused(() => device.logIn());
     assert(bystander.connected);
     assertMatch(await succeeds(`${ctl} get devices`), /Revoked +stolen/);
@@ -181,6 +179,7 @@ testWithCluster("device revoke reaches every server of a cluster, by TLS and by 
   const urls = [...hosts.map((host) => `tls://${host}:${port}`), `wss://${hosts[1]}:${websocketPort}`];
   const auth = { kind: "token", token: { value: issuer.token("stolen") } } as const;
   const logins = await Promise.all(urls.map((url) => eventually("a login", () => open(url, auth))));
+  for (const bus of logins) bus.withoutReconnect();
   await succeeds(`${asAdmin({ dir })} device revoke stolen --force`);
   await disconnected(...logins);
   for (const url of urls) await assertRefused(() => open(url, auth));
