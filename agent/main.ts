@@ -229,7 +229,7 @@ async function runWithId(
       book: config.book,
       // A refused trial must not slow down the logins of the first connection.
       connect: (endpoints, signal) =>
-        connectBus(busOptions(config, `fleet-agent trial ${config.deviceId}`, login ?? auth, endpoints), signal),
+        connectBus(busOptions(config, "fleet-agent trying a move", login ?? auth, endpoints), signal),
     },
     tokens,
     engine: engineOf(config, logs.lastWords),

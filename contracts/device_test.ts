@@ -18,6 +18,7 @@ pure("a device info validates every field", () => {
     ...info,
     workloads,
     logs: true,
+    serverMove: 1,
     updater,
     hold: { reason: "disk", until: info.updatedAt },
   });
