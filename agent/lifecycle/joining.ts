@@ -7,9 +7,10 @@
  */
 import { errorText, type FleetError, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import type { JoinAnswer, JoinRefusal } from "../../contracts/joining.ts";
+import type { Credential, JoinAnswer, JoinRefusal } from "../../contracts/joining.ts";
 import { aborted } from "../../lib/async.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
+import type { DeviceKey } from "../../lib/bus/device_key.ts";
 import type { KeyAuth, LoginHooks } from "../../lib/bus/nats_settings.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -139,17 +140,28 @@ export class Joining implements LoginHooks, Disposable {
   }
 
   async #tryToJoin(signal: AbortSignal): Promise<Member | Setback> {
-    const { ask, files, fleetId, log } = this.#options;
+    const { files, fleetId, log } = this.#options;
     const known = await files.readMember(fleetId);
     if (known !== null) return known;
-    const [key, token] = [await files.durableKey(), await files.readToken()];
-    if (token === null) throw keptOut("Cannot join: this device has no token; run install.sh --join");
-    const answer = await ask({ kind: "key", key, fleetId, credential: { purpose: "join", token } }, signal);
+    const key = await files.durableKey();
+    const answer = await this.#askToJoin(key, await files.readToken(), signal);
     if (answer.state !== "admitted") return setbackOf(answer);
     const member = { key, fleetId, deviceId: answer.deviceId, receipt: answer.receipt };
     await files.writeMembership(member);
     log.info("joined the fleet", { deviceId: member.deviceId });
     return member;
+  }
+
+  /** A device that has lost its id has no token left, but the server may still know its key. */
+  async #askToJoin(key: DeviceKey, token: string | null, signal: AbortSignal): Promise<JoinAnswer> {
+    const { ask, fleetId } = this.#options;
+    const credential: Credential = token === null ? { purpose: "ask", receipt: "none" } : { purpose: "join", token };
+    try {
+      return await ask({ kind: "key", key, fleetId, credential }, signal);
+    } catch (error) {
+      if (token !== null || !isFleetError(error, "E_BUS_AUTH")) throw error;
+      throw keptOut("Cannot join: this device has no token; run install.sh --join");
+    }
   }
 
   #setbackFrom(error: unknown): Setback {

@@ -123,9 +123,17 @@ Deno.test("a device that has joined starts on a read-only disk without asking", 
 Deno.test("a device needs a token again for another fleet, or after its key is damaged", async () => {
   const fs = await installed();
   await joinAtOnce(agent(fs, new Callout()));
-  await assertRejects(() => joinAtOnce(agent(fs, new Callout(), { fleetId: "0".repeat(32) })), Error, "has no token");
+  const stranger = Object.assign(new Callout(), { answer: new BusConnectError("nats", "no", { code: "E_BUS_AUTH" }) });
+  await assertRejects(() => joinAtOnce(agent(fs, stranger, { fleetId: "0".repeat(32) })), Error, "has no token");
   await write(fs, "device-key", "\0\0");
-  for (const _start of [1, 2]) await assertRejects(() => joinAtOnce(agent(fs, new Callout())), Error, "has no token");
+  for (const _start of [1, 2]) await assertRejects(() => joinAtOnce(agent(fs, stranger)), Error, "has no token");
+});
+
+Deno.test("a device that has lost its id but not its key asks for the id, without a token", async () => {
+  const [fs, callout] = [await installed(), new Callout()];
+  await joinAtOnce(agent(fs, callout));
+  await write(fs, "membership.json", "\0\0");
+  assertEquals([await joinAtOnce(agent(fs, callout)), callout.asked], ["edge-1", 2]);
 });
 
 function waitingAgent(fs: FileSystem, callout: Callout, phase?: string) {

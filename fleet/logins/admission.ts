@@ -46,10 +46,15 @@ export async function approve(
   if (isRenamed && record.state === "returning") throw refusal("it has joined before, and keeps its id");
   if (admittedIds.has(deviceId)) throw refusal(`another key logs in as ${deviceId}`);
   if (await REVOCATIONS.get(bucket, deviceId) !== null) throw refusal(`${deviceId} is revoked`);
+  const device = await store.get("Device", deviceId);
+  // The bucket may have lost the revocation together with the key.
+  if (device?.spec.retired?.revokedAt !== undefined) {
+    throw refusal(`${deviceId} is revoked; repeat 'fleetctl device revoke' for it, or undo that with 'unrevoke'`);
+  }
   const token = (await TOKENS.get(bucket, record.tokenId))?.record;
   const groups = approval.groups ?? token?.groups;
   const labels = { ...token?.labels, ...approval.labels };
-  if (groups === undefined && await store.get("Device", deviceId) === null) {
+  if (groups === undefined && device === null) {
     throw refusal("its token is forgotten too, and without its groups it would remove its containers; give --group");
   }
   if (!isRenamed) await provideDevice(store, deviceId, { groups: groups ?? [], labels });

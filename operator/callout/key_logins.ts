@@ -72,7 +72,8 @@ export class KeyLogins {
       ? await this.#takeBack(request, receipt)
       : known ?? (token && await this.#queueJoin(request, token.tokenId));
     if (record === null) return refuse(purpose === "join" ? "UnknownJoinToken" : "UnknownDevice", key);
-    const answer = this.#answer(key, record);
+    // The receipt names the fleet id that the device signs with. After a lost bucket, a new token has another than its record.
+    const answer = this.#answer(key, typeof record === "string" ? record : { ...record, ...defined({ fleetId }) });
     if (purpose !== "device") return { key, answer };
     if (answer.state !== "admitted") return refuse(answer.state === "waiting" ? "NotApproved" : "Revoked", key);
     return {
@@ -111,7 +112,7 @@ export class KeyLogins {
     if (stored !== null && !isForgotten(receipt, stored.record)) return stored.record;
     const record: KeyRecord = { ...receipt, state: "returning", since: this.#now(), address: client.address };
     if (await KEYS.write(bucket, key, record, stored?.revision)) {
-      this.#log.warn("a forgotten device asks for approval", { ...record, key });
+      this.#log.warn("a forgotten device asks for approval", logFields(key, record));
     }
     return record;
   }
@@ -161,13 +162,18 @@ export class KeyLogins {
       ...defined({ address }),
     };
     if (!await KEYS.write(this.#registry.bucket, key, record)) return undefined;
-    this.#log.info(mustWait(token) ? "a new device asks for approval" : "device joined", { ...record, key });
+    this.#log.info(mustWait(token) ? "a new device asks for approval" : "device joined", logFields(key, record));
     return record;
   }
 
   #now(): string {
     return new Date(this.#clock.nowMs()).toISOString();
   }
+}
+
+/** The log would redact a field that is named after a token. */
+function logFields(key: string, { address, deviceId, tokenId }: KeyRecord) {
+  return { deviceId, key, joinedWith: tokenId, address };
 }
 
 function mustWait({ requiresApproval, unconfirmed }: TokenRecord): boolean {

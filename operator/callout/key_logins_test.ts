@@ -185,3 +185,27 @@ Deno.test("a revoked key or id stays out, even with a new token", async () => {
     assertEquals(await join(key, await world.token()), { state: "refused", reason: "Revoked" });
   }
 });
+
+Deno.test("a known key that joins again with a token of a new fleet id can log in with that id", async () => {
+  await using world = await openWorld();
+  const { join, logIn } = await world.callout();
+  const lost = await world.token();
+  const before = await join(A, lost);
+  assert(before.state === "admitted");
+  await world.bucket.delete(TOKENS.key(lost.id));
+  const token = await world.token();
+  assertEquals(await logIn(A, token.fleetId, await join(A, token)), before.deviceId);
+  assertEquals(await logIn(A, lost.fleetId, before), before.deviceId);
+});
+
+Deno.test("a returning device is not approved while its Device remembers a revocation that was lost", async () => {
+  await using world = await openWorld();
+  const { join } = await world.callout();
+  await join(A, await world.token());
+  await KEYS.change(world.bucket, A.publicKey, (record) => ({ ...record, state: "returning" }));
+  const key = await KEYS.get(world.bucket, A.publicKey);
+  assert(key !== null);
+  const spec = { groups: [], retired: { at: NOW, revokedAt: NOW } };
+  await world.store.create("Device", { name: key.record.deviceId, labels: {}, spec });
+  await assertRejects(() => approve(world, key, {}, new Set()), FleetError, "is revoked");
+});

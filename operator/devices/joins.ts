@@ -144,7 +144,7 @@ export class Joins {
     if (record?.state === "joined") {
       const { groups = [], labels = {} } = (await TOKENS.get(bucket, record.tokenId))?.record ?? {};
       const { ok } = await store.create("Device", { name: id, labels, spec: { groups } });
-      if (ok) log.info("device joined", { device: id, token: record.tokenId });
+      if (ok) log.info("device joined", { device: id, joinedWith: record.tokenId });
       await KEYS.change(bucket, key, (stored) => stored.state === "joined" ? { ...stored, state: "admitted" } : stored);
     }
     this.#joined.delete(id);
