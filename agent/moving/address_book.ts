@@ -5,13 +5,17 @@
  * @module
  */
 import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { decodeBytes, type Decoded, flag, integer, list, object } from "../../contracts/codec.ts";
+import { decodeBytes, type Decoded, flag, integer, list, object, optional } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { sha256Hex } from "../../contracts/formats.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { type Endpoints, NATS_SERVERS_MAX, type NatsSettings } from "../../lib/bus/nats_settings.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
 import { certificate, MOVE_AUTHORITIES_MAX, type ServerMove } from "../../lib/bus/server_move.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
+import { digestFile } from "../../lib/durable/sha256_stream.ts";
+import { CA_BUNDLE_MAX_BYTES } from "../../lib/http/trusted_authorities.ts";
 import type { Logger } from "../../lib/log.ts";
 
 /** Those of a few moves that were never followed by a withdrawal. */
@@ -33,6 +37,8 @@ export type Adopted = Decoded<typeof adoptedShape>;
 const bookFile = object({
   /** `nats.servers` at the time. Once root names other servers, what was adopted is void. */
   configured: list(serverUrl, NATS_SERVERS_MAX),
+  /** Of `nats.caFile` at the time. Once root changes that file, it is trusted again. */
+  caSha256: optional(sha256Hex),
   adopted: adoptedShape,
 });
 
@@ -90,7 +96,11 @@ export class AddressBook {
     try {
       const bytes = await fs.readFile(book.#path, FILE_MAX_BYTES);
       const stored = bytes && decodeBytes(bookFile, bytes, FILE_MAX_BYTES);
-      if (stored?.configured.join() === nats.servers.join()) book.#adopted = stored.adopted;
+      if (stored?.configured.join() !== nats.servers.join()) return book;
+      const { adopted } = stored;
+      book.#adopted = adopted;
+      const caSha256 = await book.#caSha256();
+      if (caSha256 !== undefined && caSha256 !== stored.caSha256) book.#adopted = { ...adopted, keepsCaFile: true };
     } catch (error) {
       if (!isFleetError(error)) throw error;
       log.warn("cannot read the adopted server addresses", { path: book.#path, error: errorText(error) });
@@ -108,8 +118,14 @@ export class AddressBook {
 
   /** @throws {FleetError} `E_FS_*`, `E_FSYNC`; the book is then unchanged */
   async save(adopted: Adopted): Promise<void> {
-    const text = `${canonicalJson({ configured: this.nats.servers, adopted })}\n`;
+    const stored = defined({ configured: this.nats.servers, caSha256: await this.#caSha256(), adopted });
+    const text = `${canonicalJson(stored)}\n`;
     await replaceFile(this.#fs, this.#path, new TextEncoder().encode(text), { mode: 0o640 });
     this.#adopted = adopted;
+  }
+
+  async #caSha256(): Promise<string | undefined> {
+    const { caFile } = this.nats;
+    return caFile && (await digestFile(this.#fs, caFile, { maxBytes: CA_BUNDLE_MAX_BYTES }))?.sha256;
   }
 }

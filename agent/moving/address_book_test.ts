@@ -63,3 +63,22 @@ Deno.test("an agent with a damaged address book uses its configuration", async (
   await replaceFile(fs, "/state/servers.json", bytes('{"generation":'), { mode: 0o640 });
   assertEquals((await AddressBook.open(fs, "/state", NATS, silentLogger)).endpoints, CONFIGURED);
 });
+
+Deno.test("a withdrawn CA file is trusted again once root has changed it, and the rest stays adopted", async () => {
+  const fs = new MemoryFileSystem();
+  await fs.makeDirectory("/state", 0o750);
+  const nats = { ...NATS, caFile: "/state/ca.pem" };
+  const open = () => AddressBook.open(fs, "/state", nats, silentLogger);
+  await replaceFile(fs, nats.caFile, bytes("old"), { mode: 0o640 });
+  const pem = "-----BEGIN CERTIFICATE-----\nA\n-----END CERTIFICATE-----\n";
+  await (await open()).save({
+    generation: 5,
+    servers: ["tls://a"],
+    authorities: [pem],
+    keepsServers: false,
+    keepsCaFile: false,
+  });
+  assertEquals((await open()).endpoints, { servers: ["tls://a"], caFile: undefined, authorities: [pem] });
+  await replaceFile(fs, nats.caFile, bytes("new"), { mode: 0o640 });
+  assertEquals((await open()).endpoints, { servers: ["tls://a"], caFile: nats.caFile, authorities: [pem] });
+});

@@ -10,10 +10,10 @@ import { defined } from "../../contracts/defined.ts";
 import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
+import { storeName } from "../../fleet/access/open_store.ts";
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
-import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import { NatsBus } from "../../lib/bus/nats_bus.ts";
@@ -101,7 +101,6 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
   // Devices that have missed the earlier move still need its other half.
   const carried = defined({ servers: before?.servers, authorities: before?.authorities });
   const store = async (next: Change) => {
-    if (sameJson(next, defined({ ...carried, withdraw: before?.withdraw }))) return;
     const bytes = new TextEncoder().encode(JSON.stringify(documentOf(next, before, fleet.nowMs())));
     const { ok } =
       await (entry ? bucket.update(SERVER_MOVE_KEY, bytes, entry.revision) : bucket.create(SERVER_MOVE_KEY, bytes));
@@ -120,7 +119,7 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
     if (options.withdraw) throw stateError("Cannot withdraw: there is no move; start one with --to or --trust");
     return await terminal.out("There is no move\n");
   }
-  const progress = await readProgress(bus, fleet.store, before);
+  const progress = await readProgress(bus, fleet, before);
   await terminal.out(progressText(before, progress));
   if (!options.withdraw || before.withdraw) {
     if (progress.behind.size > 0) runner.exitCode = EXIT.unfinished;
@@ -166,10 +165,20 @@ interface Progress {
   readonly behind: ReadonlyMap<string, readonly string[]>;
 }
 
-async function readProgress(bus: Bus, store: ResourceStore, move: ServerMove): Promise<Progress> {
+async function readProgress(bus: Bus, fleet: FleetAccess, move: ServerMove): Promise<Progress> {
+  if (fleet.isStoreUnused) {
+    throw stateError(
+      `Cannot count: the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`,
+    );
+  }
   const reasons = new Map<string, string | null>();
-  for (const { metadata, spec } of await store.list("Device")) {
+  for (const { record } of await readKeys(bus)) {
+    if (needsApproval(record)) reasons.set(record.deviceId, "waits for approval");
+    else if (record.state === "joined") reasons.set(record.deviceId, "never reported");
+  }
+  for (const { metadata, spec } of await fleet.store.list("Device")) {
     if (spec.retired === undefined) reasons.set(metadata.name, "never reported");
+    else reasons.delete(metadata.name);
   }
   await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
     const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
@@ -179,10 +188,19 @@ async function readProgress(bus: Bus, store: ResourceStore, move: ServerMove): P
   return { total: reasons.size, behind };
 }
 
+/** None for a viewer, who cannot withdraw either. */
+function readKeys(bus: Bus): Promise<Stored<KeyRecord>[]> {
+  return bus.bucket(BUCKETS.logins).then(
+    (bucket) => KEYS.list(bucket),
+    (error) => isFleetError(error, "E_BUS_NO_BUCKET") ? [] : Promise.reject(error),
+  );
+}
+
 /** Null if the device has adopted the move. An agent that was rolled back to an older one reports no move at all. */
 function whyBehind({ blocked = "", serverMove: adopted }: DeviceInfo, { generation }: ServerMove): string | null {
   if (adopted === undefined) return "the agent is too old to move; release a newer one";
-  if (adopted >= generation) return null;
+  if (adopted === generation) return null;
+  if (adopted > generation) return "it has a later move, which a restore has undone here; repeat --to or --trust";
   return /(?:^|; )move: (.*)/.exec(blocked)?.[1] ?? "not tried yet, or offline";
 }
 

@@ -1,6 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { connect, createServer, type Socket } from "node:net";
 import { BUCKET_SPECS, BUCKETS, SERVER_MOVE_KEY } from "../../../contracts/buckets.ts";
+import { KEYS } from "../../../fleet/logins/records.ts";
 import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
@@ -97,6 +98,17 @@ Deno.test("fleetctl nats move takes a real agent to a new address and a new CA",
       await succeeds(move);
     });
 
+    await t.step("the count includes a device that waits for approval, and needs the fleet's store", async () => {
+      const [logins, resources] = [await admin.bucket(BUCKETS.logins), await admin.bucket(BUCKETS.resources)];
+      const ids = { fleetId: "f".repeat(32), tokenId: "0".repeat(8), deviceId: "newcomer" };
+      await KEYS.write(logins, "U", { ...ids, state: "waiting", since: new Date().toISOString() });
+      await fails(`${move} --withdraw`, 4, "Moved: 1 of 2", "(newcomer): waits for approval");
+      await logins.delete(KEYS.key("U"));
+      await resources.put("active-store", bytesOf({ namespace: "fleet" }));
+      await fails(`${move} --withdraw`, 4, "the fleet is in the Kubernetes namespace fleet");
+      await resources.delete("active-store");
+    });
+
     const settings = await admin.bucket(BUCKETS.settings);
     const backup = (await settings.get(SERVER_MOVE_KEY))?.value ?? new Uint8Array();
     const authority = await createTestAuthority();
@@ -129,6 +141,9 @@ Deno.test("fleetctl nats move takes a real agent to a new address and a new CA",
       assertEquals(await device.start("--self-test").end(), 0);
       await untilHeard();
       assertEquals([await Deno.readTextFile(book), await Deno.readTextFile(device.configPath)], [adopted, config]);
+      await fails(move, 10, "Moved: 0 of 1", "it has a later move");
+      await succeeds(`${move} --to ${second.url}`);
+      await untilSaid("Moved: 1 of 1 device");
       await succeeds(`${move} --cancel`);
       assertEquals(await succeeds(move), "There is no move\n");
     });
