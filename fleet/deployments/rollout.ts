@@ -255,8 +255,10 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView): { stage: Tar
 
 /** A device that may have a bad change gets the next one first. Others in its place would add to those it has reached. */
 export function goesFirst(deployment: StagedDeployment, view: WorkloadView): boolean {
-  return runsUnknown(deployment, view) ||
-    (deployment.round?.isGood === false && isTakingPart(deployment, view) && !hasChange(deployment, view));
+  const hasLostBadValues = view.entry === undefined && view.report?.values !== undefined &&
+    view.report.phase === "failed";
+  return runsUnknown(deployment, view) || hasLostBadValues ||
+    (deployment.round?.isGood === false && isTakingPart(deployment, view));
 }
 
 /** Whether a device has lost the entry of a workload that is not known to be good. That may well be the present one. */

@@ -24,26 +24,50 @@ import {
   type ValueSource,
 } from "../secrets/device_values.ts";
 import { storedEntry } from "./entries.ts";
-import { deploymentChange, isOnlyValues, ranWell, type StagedDeployment, takenGeneration } from "./rollout.ts";
-import { type Assignment, type AssignmentFacts, assignWorkload, isLastGood, turnState } from "./staging.ts";
+import {
+  deploymentChange,
+  isGoodWorkload,
+  isOnlyValues,
+  ranWell,
+  type StagedDeployment,
+  takenGeneration,
+  type WorkloadView,
+} from "./rollout.ts";
+import { type Assignment, type AssignmentFacts, assignWorkload, hasTaken, isLastGood, turnState } from "./staging.ts";
+
+/** Whether a device waits for no values for now: it is away with a workload that may be bad, and must keep its place. */
+export function keepsValues(
+  deployment: StagedDeployment,
+  { device, entry, isOnHold }: Pick<WorkloadView, "device" | "entry" | "isOnHold">,
+): boolean {
+  return (isOnHold || device.status?.liveness !== "Online") && !isGoodWorkload(deployment) &&
+    entry?.identity === deploymentChange(deployment.resource).identity;
+}
 
 /** The change for which a device needs a new round, if the present one does not cover its latest values. */
 export function unstagedChange(
-  { resource, round }: StagedDeployment,
-  { entry, isOnHold, device }: AssignmentFacts,
+  { resource, round, workloadGeneration }: StagedDeployment,
+  facts: AssignmentFacts,
   source: ValueSource,
 ): ValueChange | undefined {
+  const { device, entry, isOnHold, report } = facts;
+  // Its place was earned with other values.
+  const hasHadTurn = entry !== undefined && (entry.round === round?.id || hasTaken(facts));
   const latest = latestValues(resource.spec.podmanV0, source, entry?.document);
   const hasWorkload = entry?.identity === deploymentChange(resource).identity;
   const changes = changesBetween(entry?.document.values, latest, source);
   const isNew = ({ group, version = "" }: (typeof changes)[number]) =>
     group !== undefined && !round?.versions.includes(version);
+  // After a restore, only its report tells that it runs the workload with other values.
+  const hasLostOthers = entry === undefined && (report?.generation ?? 0) >= workloadGeneration &&
+    report?.values !== valuesDigest(latest);
   const isCovered = ({ group }: ValueChange) =>
     round !== undefined &&
-    (round.isGood ? group !== undefined : entry?.round !== round.id);
+    (round.isGood ? group !== undefined && !hasLostOthers : !hasHadTurn);
   // One that is away would begin a round whenever another has ended.
   const isThere = device.status?.liveness === "Online" && !isOnHold;
-  const change = changes.find(isNew) ?? (hasWorkload && isThere ? changes.find((one) => !isCovered(one)) : undefined);
+  const change = changes.find(isNew) ??
+    ((hasWorkload || hasLostOthers) && isThere ? changes.find((one) => !isCovered(one)) : undefined);
   return change && defined({ ...change, version: undefined });
 }
 
@@ -109,7 +133,7 @@ function assignValues(deployment: StagedDeployment, facts: AssignmentFacts, sour
   const withValues = (put: StagedEntry, values: DeviceValues | undefined, id = entry?.round) =>
     defined({ ...put, values, round: id });
 
-  if (entry?.identity === deploymentChange(resource).identity) {
+  if (entry?.identity === deploymentChange(resource).identity && !keepsValues(deployment, facts)) {
     const { isClosed, isOpen } = turnState(deployment, facts);
     const isItsTurn = isOpen && mayGetLatest;
     const values = isItsTurn ? latest : isClosed && !resource.spec.paused ? interimOf(entry.document) : held?.values;
@@ -131,8 +155,10 @@ function assignValues(deployment: StagedDeployment, facts: AssignmentFacts, sour
   if (assignment.reliesOn === "closed") return { ...assignment, put: withValues(put, interimOf(put)) };
   if (entry !== undefined) return { put: withValues(put, held?.values) };
   // The entry was lost, and the report tells its values if they are still known. The latest ones may be unproven.
-  const known = [[interimOf(put)], [latestValues(put.podmanV0, source), round?.id], [undefined]] as const;
+  const taken = hasTaken(facts) ? round?.id : undefined;
+  const known = [[interimOf(put), taken], [latestValues(put.podmanV0, source), round?.id], [undefined]] as const;
   const found = known.find(([values]) => valuesDigest(values) === report?.values);
   if (found !== undefined) return { put: withValues(put, found[0], found[1]) };
+  if (!mayGetLatest || !isOnline) return {};
   return assignValues(deployment, { ...facts, report: report && { ...report, generation: 0 } }, source);
 }

@@ -81,6 +81,11 @@ export class SecretCatalog {
   }
 }
 
+/** Every record that could give a device its value. */
+export function refsFor(type: SecretRef["type"], name: string, { groups, id }: Recipient): SecretRef[] {
+  return [{ type, name, device: id }, ...groups.map((group) => ({ type, name, group }))];
+}
+
 function versionsIn(secret: KnownSecret | undefined): string[] {
   return [...secret?.versions.map(({ version }) => version) ?? [], ...secret?.undone ? [secret.undone] : []];
 }

@@ -140,7 +140,7 @@ function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Co
     const course = courses.get(qualifiedName("FleetDeployment", name));
     // A device that joins gets the last good workload meanwhile.
     if (gained.includes(name)) return !course?.isStopped || status?.lastGoodGeneration !== undefined;
-    if (course === undefined) return changed.includes(name);
+    if (course === undefined || change.relabeled.includes(name)) return changed.includes(name);
     return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.isRenewed);
   });
   return [...affected.map(([name]) => name), ...lost].some((name) => obstacle(change, name) === undefined);

@@ -17,6 +17,7 @@ import {
   type InfoFacts,
 } from "../../fleet/releases/attempt.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
+import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
 import { byName, type FleetState, isEdited, ofKind } from "./plan.ts";
 
 /** What the operator would decide for one device. */
@@ -36,6 +37,8 @@ export interface DeviceChange {
   /** Undefined for a new device. */
   readonly was: Outlook | undefined;
   readonly will: Outlook;
+  /** The deployments that pass a changed label to their containers. They are among the `changed` ones too. */
+  readonly relabeled: readonly string[];
   /** Sorted names. */
   readonly deployments: Readonly<Record<"gained" | "lost" | "changed", readonly string[]>>;
 }
@@ -47,8 +50,12 @@ export function* deviceChanges(before: FleetState, after: FleetState, nowMs: num
     const former = formerDevices.get(device.metadata.name);
     const was = former && outlookBefore(former);
     const will = outlookAfter(device);
-    const deployments = compareDeployments(was?.deployments ?? new Map(), will.deployments);
-    yield { device, isEdited: isEdited(former, device), was, will, deployments };
+    const isChanged = (key: string) => memberOf(former?.metadata.labels, key) !== memberOf(device.metadata.labels, key);
+    const relabeled = [...will.deployments].flatMap(([name, { spec }]) =>
+      was?.deployments.has(name) && namedBy(spec.podmanV0).labels.some(isChanged) ? [name] : []
+    );
+    const deployments = compareDeployments(was?.deployments ?? new Map(), will.deployments, relabeled);
+    yield { device, isEdited: isEdited(former, device), was, will, relabeled, deployments };
   }
 }
 
@@ -97,11 +104,16 @@ function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
   return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
 }
 
-function compareDeployments(before: Outlook["deployments"], after: Outlook["deployments"]) {
+function compareDeployments(
+  before: Outlook["deployments"],
+  after: Outlook["deployments"],
+  relabeled: readonly string[],
+) {
   return {
     gained: [...after.keys()].filter((name) => !before.has(name)).sort(),
     lost: [...before.keys()].filter((name) => !after.has(name)).sort(),
     changed: [...after].flatMap(([name, { spec }]) => {
+      if (relabeled.includes(name)) return [name];
       const old = before.get(name)?.spec;
       return old === undefined || old === spec || sameContainers(old.podmanV0, spec.podmanV0) ? [] : [name];
     }).sort(),

@@ -47,7 +47,7 @@ export async function environmentOf(service: Field, root: Field, delivered: Read
       const suggested = name.toLowerCase().replaceAll(/[_.]+/g, "-");
       field.note(
         `${name} looks like a password, and manifests are not secret; ` +
-          `run '${shell`fleetctl secret set ${suggested}`}' and pass --secret ${name}=${suggested}`,
+          `run '${shell`fleetctl secret set ${suggested} --group GROUP`}' and pass --secret ${name}=${suggested}`,
       );
     }
   }
@@ -84,7 +84,9 @@ function mountedSecret(item: Field, declared: Field) {
   const declaration = declared.get(source).settle();
   if (!declaration.isSet) item.error(`names ${JSON.stringify(source)}, which is not under the top-level secrets`);
   const name = declaration.get("name").text() ?? source;
-  item.note(`the value stays out of the manifest; deliver it with '${shell`fleetctl secret set ${name}`}'`);
+  item.note(
+    `the value stays out of the manifest; deliver it with '${shell`fleetctl secret set ${name} --group GROUP`}'`,
+  );
   const target = resolve("/run/secrets", (item.isMapping ? item.get("target").text() : undefined) ?? source);
   return { name, target: target === `/run/secrets/${name}` ? undefined : target };
 }

@@ -12,11 +12,12 @@ import {
   BUCKETS,
   deploymentStatusKey,
   desiredEntryKey,
+  desiredStateFilter,
   generationKey,
 } from "../../contracts/buckets.ts";
 import { type StagedEntry, workloadVersion } from "../../contracts/deployment_rollout.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import type { DesiredGeneration, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { DesiredDeployment, DesiredGeneration, FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import type { PlacementSubject } from "../../contracts/placement.ts";
 import {
@@ -32,9 +33,11 @@ import type { Assignment } from "../../fleet/deployments/staging.ts";
 import type { Turn } from "../../fleet/deployments/turn.ts";
 import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
 import { sameJson } from "../../fleet/same_json.ts";
+import { refsFor } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
-import type { DeploymentCache, KnownDeployment } from "../cache/deployment_cache.ts";
+import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import { type DeploymentCache, type KnownDeployment, splitKey } from "../cache/deployment_cache.ts";
 import type { HeldEntry } from "../cache/deployment_documents.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore } from "../cache/group_source.ts";
@@ -105,7 +108,7 @@ export class DesiredStateReconciler {
       const isStored = !hasChanged || await this.#writeEntries(id, subject, plan);
       if (isStored) await this.#writeGeneration(id, hasChanged, plan);
       if (subject === null) await this.#deleteReports(id);
-      if (isStored && this.#context.secrets.concerns(id)) await this.#syncSecrets(id);
+      if (isStored && this.#context.secrets.concerns(id)) await this.#syncSecrets(id, hasChanged);
       return null;
     } catch (error) {
       if (error === LOST_RACE) return LOST_RACE_PAUSE_MS;
@@ -139,7 +142,7 @@ export class DesiredStateReconciler {
     if (!await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
     if (!await this.#deploymentsMatchStore(plan)) throw LOST_RACE;
     if (!await this.#secretsMatchBucket(id, subject?.groups ?? [], plan)) throw LOST_RACE;
-    await secrets.deliver(id, plan.puts.map(({ entry }) => entry));
+    if (secrets.concerns(id)) await secrets.deliver(id, plan.puts.map(({ entry }) => entry), this.#documentsOf(id));
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
     const { generation } = this.#cache.held(id);
@@ -174,29 +177,40 @@ export class DesiredStateReconciler {
 
   /** A lagging watch must not take a device back to the value before. */
   async #secretsMatchBucket(id: string, groups: readonly string[], { puts }: DesiredPlan): Promise<boolean> {
-    const names = puts.flatMap(({ deployment, entry: { logins, podmanV0, values } }) => {
+    const refs = puts.flatMap(({ deployment, entry: { logins, podmanV0, values } }) => {
       const held = this.#cache.held(id).entries.get(deployment.uid)?.content?.document;
-      const { registries, secrets } = namedBy(podmanV0);
+      const secrets = sameJson(values?.secrets, held?.values?.secrets) ? [] : namedBy(podmanV0).secrets;
+      const registries = sameJson(logins, held?.logins) ? [] : namedBy(podmanV0).registries;
       return [
-        ...sameJson(values?.secrets, held?.values?.secrets)
-          ? []
-          : secrets.map((name) => ({ type: "secret", name } as const)),
-        ...sameJson(logins, held?.logins) ? [] : registries.map((name) => ({ type: "login", name } as const)),
+        ...secrets.flatMap((name) => refsFor("secret", name, { id, groups })),
+        ...registries.flatMap((name) => refsFor("login", name, { id, groups })),
       ];
     });
-    return await this.#context.secrets.matchBucket(names, { id, groups });
+    return await this.#context.secrets.matchBucket(refs);
   }
 
-  /** Restores lost values, and deletes those that no entry names. */
-  async #syncSecrets(id: string): Promise<void> {
-    const { secrets } = this.#context;
-    const { entries, generation } = this.#cache.held(id);
-    const documents = [...entries.values()].flatMap(({ content }) => content?.document ?? []);
+  /**
+   * Restores lost values, and deletes those that no entry names.
+   *
+   * @param hasChanged Whether this reconcile has written entries, which shows that its cache is current
+   */
+  async #syncSecrets(id: string, hasChanged: boolean): Promise<void> {
+    const { bucket, secrets } = this.#context;
+    const [{ entries, generation }, documents] = [this.#cache.held(id), this.#documentsOf(id)];
     await secrets.deliver(id, documents);
+    const unneeded = secrets.unneeded(id, documents);
     // An entry that is lost or unreadable may name any of them.
-    const areAllKnown = documents.length === entries.size &&
-      (generation !== null || this.#cache.reports(id).size === 0);
-    if (areAllKnown) await secrets.withdraw(id, documents);
+    const isAnyUnknown = documents.length < entries.size || (generation === null && this.#cache.reports(id).size > 0);
+    if (unneeded.size === 0 || isAnyUnknown) return;
+    const stored = hasChanged ? [] : await snapshotMap(await bucket(BUCKETS.desiredState), desiredStateFilter(id));
+    for (const [key, { revision }] of stored) {
+      if (this.#cache.desiredRevision(...splitKey(key)) !== revision) throw LOST_RACE;
+    }
+    await secrets.withdraw(id, unneeded);
+  }
+
+  #documentsOf(id: string): DesiredDeployment[] {
+    return [...this.#cache.held(id).entries.values()].flatMap(({ content }) => content?.document ?? []);
   }
 
   /** A lagging watch must neither start a change that is held, nor take back one whose turn has just come. */

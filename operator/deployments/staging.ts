@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, deviceKey } from "../../contracts/buckets.ts";
-import { DEPLOYMENT_ROLLOUT_PREFIX, type DeviceEntry, type ValueRound } from "../../contracts/deployment_rollout.ts";
+import { DEPLOYMENT_ROLLOUT_PREFIX, type ValueRound } from "../../contracts/deployment_rollout.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
@@ -23,7 +23,13 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "../../fleet/deployments/rollout.ts";
-import { assignWithValues, judgedRound, nextRound, unstagedChange } from "../../fleet/deployments/rounds.ts";
+import {
+  assignWithValues,
+  judgedRound,
+  keepsValues,
+  nextRound,
+  unstagedChange,
+} from "../../fleet/deployments/rounds.ts";
 import {
   type Assignment,
   assignWorkload,
@@ -41,6 +47,7 @@ import { silentSinceMs } from "../../fleet/rollout/survival_index.ts";
 import { type Verdict, verdictOn } from "../../fleet/rollout/verdict.ts";
 import { placesOf } from "../../fleet/rollout/waves.ts";
 import { sameJson } from "../../fleet/same_json.ts";
+import { refsFor } from "../../fleet/secrets/catalog.ts";
 import { latestValues, namedBy, secretProblemsOf, type ValueSource } from "../../fleet/secrets/device_values.ts";
 import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cache/deployment_cache.ts";
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
@@ -62,7 +69,7 @@ export interface StagingContext extends OperatorContext {
   readonly onRound: (name: string, round: ValueRound | undefined) => void;
 }
 
-type Values = Pick<WorkloadView, "latest"> & { readonly source?: ValueSource };
+type Values = { readonly source?: ValueSource };
 
 export class Staging {
   readonly rollouts: Rollouts<FleetDeployment>;
@@ -173,7 +180,7 @@ export class Staging {
     const recipient = { id, groups: fleet.device(id)?.groups ?? [] };
     const isCurrent = isSameSpec(resource, await store.get("FleetDeployment", name)) &&
       isSameSpec(fleet.device(id)?.device ?? null, await store.get("Device", id)) &&
-      (change.type === "label" || await secrets.matchBucket([{ type: "secret", name: change.name }], recipient, true));
+      (change.type === "label" || await secrets.matchBucket(refsFor("secret", change.name, recipient), true));
     if (!isCurrent || deployment.round !== this.staged(known).round) return false;
     return await this.#good.write(
       name,
@@ -182,10 +189,13 @@ export class Staging {
     );
   }
 
-  /** An operator that knows only the round before would judge the new record by the wrong devices. */
+  /** An operator that has yet to see a round, or the secret that began it, would take the old values for proof. */
   async #hasMissedRound(name: string): Promise<boolean> {
-    const known = this.#cache.named(name);
-    return known !== undefined && this.#mayHaveValues(this.staged(known)) && !await this.#good.refresh(name);
+    const [known, { secrets }] = [this.#cache.named(name), this.#context];
+    if (known === undefined || !this.#mayHaveValues(this.staged(known))) return false;
+    if (!await this.#good.refresh(name)) return true;
+    const { change, isGood } = this.staged(known).round ?? {};
+    return change?.type === "secret" && !isGood && !await secrets.matchBucket([{ ...change, type: "secret" }], true);
   }
 
   #mayHaveValues({ good, resource, round }: StagedDeployment): boolean {
@@ -229,34 +239,30 @@ export class Staging {
     await this.#good.remove(name);
   }
 
-  /** Empty for most devices of a fleet without secrets. */
-  #values(
-    known: KnownDeployment,
-    { metadata, status }: Device,
-    groups: readonly string[],
-    entry?: DeviceEntry,
-  ): Values {
+  /** Adds nothing in a fleet without secrets, unless the workload reads labels. */
+  #withValues(known: KnownDeployment, groups: readonly string[], view: WorkloadView): WorkloadView & Values {
+    const [deployment, { device: { metadata, status }, entry }] = [this.staged(known), view];
     const { logins, values } = entry?.document ?? {};
-    if ((logins ?? values) === undefined && !this.#mayHaveValues(this.staged(known))) return {};
+    if ((logins ?? values) === undefined && !this.#mayHaveValues(deployment)) return view;
     const { catalog } = this.#context.secrets;
     const source = { catalog, id: metadata.name, groups, labels: metadata.labels ?? {}, status };
-    const latest = latestValues(known.resource.spec.podmanV0, source, entry?.document);
-    return { source, latest: { values: sameJson(latest, values) ? entry?.values : valuesDigest(latest) } };
+    const latest = keepsValues(deployment, view)
+      ? values
+      : latestValues(known.resource.spec.podmanV0, source, entry?.document);
+    return { ...view, source, latest: { values: sameJson(latest, values) ? entry?.values : valuesDigest(latest) } };
   }
 
   #view(known: KnownDeployment, device: Device, groups: readonly string[]): WorkloadView & Values {
     const { fleet, time } = this.#context;
     const [{ uid }, id] = [known, device.metadata.name];
-    const entry = deviceEntry(this.#cache.held(id).entries.get(uid));
-    return {
-      ...this.#values(known, device, groups, entry),
+    return this.#withValues(known, groups, {
       isOnHold: isOnHold(device, time.nowMs()),
       device,
-      entry,
+      entry: deviceEntry(this.#cache.held(id).entries.get(uid)),
       report: this.#cache.reports(id).get(uid),
       heartbeatAtMs: fleet.device(id)?.documents[BUCKETS.deviceHeartbeat]?.receivedAtMs,
       info: fleet.device(id)?.documents[BUCKETS.deviceInfo]?.value,
-    };
+    });
   }
 
   #target(name: string, id: string): Target | undefined {
@@ -279,8 +285,7 @@ export class Staging {
     const info = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(id));
     const desired = await (await bucket(BUCKETS.desiredState)).get(desiredEntryKey(id, uid));
     const entry = desired === null ? undefined : deviceEntry(readEntry(desired, uid, interner).held);
-    return targetOf(this.staged(known), {
-      ...this.#values(known, device, groups, entry),
+    const view = this.#withValues(known, groups, {
       isOnHold: isOnHold(device, time.nowMs()),
       device,
       entry,
@@ -288,6 +293,7 @@ export class Staging {
       heartbeatAtMs: heartbeat?.receivedAtMs,
       info: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value,
     });
+    return targetOf(this.staged(known), view);
   }
 }
 

@@ -30,6 +30,12 @@ Deno.test("observe: every bucket can be read, and none can be changed", async ()
   }
 });
 
+Deno.test("observe: the line for a delivered secret has no value", async () => {
+  const { bus, lines } = await world();
+  await (await bus.bucket(BUCKETS.deviceSecrets)).create("d1.0123", bytesOf({ schema: 1, base64: "aHVudGVyMg==" }));
+  assertEquals(lines, [{ write: "deliverSecret", name: "d1.0123" }]);
+});
+
 Deno.test("observe: the store can be read and not changed, and a real conflict is distinct from a refusal", async () => {
   const { real, store } = await world();
   const created = await real.store.create("Device", DEVICE);

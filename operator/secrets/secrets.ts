@@ -10,7 +10,7 @@ import { decodeBytes, decodeError } from "../../contracts/codec.ts";
 import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
 import { deviceSecretKey, SECRET_SCHEMA } from "../../contracts/secrets.ts";
 import { secretKey, type SecretRef, type StoredSecret, storedSecret } from "../../contracts/stored_secret.ts";
-import { type Recipient, SecretCatalog, withoutValues } from "../../fleet/secrets/catalog.ts";
+import { SecretCatalog, withoutValues } from "../../fleet/secrets/catalog.ts";
 import { versionsOf } from "../../fleet/secrets/device_values.ts";
 import { pause } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
@@ -61,24 +61,27 @@ export class Secrets {
   }
 
   /**
-   * Checks what is set for a device against the bucket, because the watch may lag.
+   * Checks these records against the bucket, because the watch may lag.
    *
    * @param isStrict Otherwise a read of the last second will do
    */
-  async matchBucket(names: readonly Pick<SecretRef, "type" | "name">[], to: Recipient, isStrict = false) {
-    if (!this.#isAvailable) return true;
-    const scopes = [{ device: to.id }, ...to.groups.map((group) => ({ group }))];
-    for (const key of names.flatMap((name) => scopes.map((scope) => secretKey({ ...name, ...scope })))) {
+  async matchBucket(refs: readonly SecretRef[], isStrict = false): Promise<boolean> {
+    for (const key of this.#isAvailable ? refs.map(secretKey) : []) {
       if (isStrict) this.#recent.forget(key);
       if ((await this.#recent.get(key))?.revision !== this.#records.get(key)?.revision) return false;
     }
     return true;
   }
 
-  /** Writes the values that these entries name. One that was deleted or lost is left out: the device may still have it. */
-  async deliver(id: string, entries: readonly DesiredDeployment[]): Promise<void> {
-    for (const version of versionsIn(entries)) {
-      const secret = this.#delivered.get(id)?.has(version) ? undefined : this.catalog.ofVersion(version);
+  /**
+   * Writes the values that these entries name. One that was deleted or lost is left out: the device may still have it.
+   *
+   * @param stored The device's present entries. Any other value may just have been withdrawn, whatever the cache says
+   */
+  async deliver(id: string, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
+    const present = versionsIn(stored).intersection(this.#delivered.get(id) ?? new Set());
+    for (const version of versionsIn(entries).difference(present)) {
+      const secret = this.catalog.ofVersion(version);
       const entry = secret && await this.#recent.get(secretKey(secret));
       const found = entry && readRecord(entry).value?.versions.find((one) => one.version === version);
       if (!found) continue;
@@ -89,9 +92,13 @@ export class Secrets {
     }
   }
 
-  /** Deletes a device's values, except those that these entries name. */
-  async withdraw(id: string, entries: readonly DesiredDeployment[]): Promise<void> {
-    for (const version of this.#delivered.get(id)?.difference(versionsIn(entries)) ?? []) {
+  /** The device's values that these entries do not name. */
+  unneeded(id: string, entries: readonly DesiredDeployment[]): ReadonlySet<string> {
+    return this.#delivered.get(id)?.difference(versionsIn(entries)) ?? new Set();
+  }
+
+  async withdraw(id: string, versions: Iterable<string>): Promise<void> {
+    for (const version of versions) {
       await (await this.#context.bucket(BUCKETS.deviceSecrets)).delete(deviceSecretKey(id, version));
       this.#note(id, version, false);
     }
