@@ -24,6 +24,7 @@ export interface DeviceScript {
   readonly version?: string;
   readonly arch?: DeviceInfo["arch"];
   readonly form?: DeviceInfo["form"];
+  readonly workloads?: DeviceInfo["workloads"];
   /** Null for an updater that cannot be reached. */
   readonly capabilities?: readonly string[] | null;
   readonly downloadedBytes?: number;
@@ -86,6 +87,7 @@ export class ScriptedDevice {
       form,
       os: { name: "Debian GNU/Linux", version: "12", kernel: "6.1.0-18" },
       ...(capabilities === null ? {} : { updater: { version: "1.0.0", capabilities: [...capabilities] } }),
+      ...this.#script.workloads && { workloads: this.#script.workloads },
       step: "ready",
       bootId: BOOT_ID,
       startedAt: now(),

@@ -4,9 +4,17 @@
  *
  * @module
  */
-import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../agent/workloads/desired_state.ts";
+import {
+  applySnapshot,
+  type HeldEntry,
+  type HeldState,
+  NOTHING_HELD,
+  readSnapshot,
+} from "../../agent/workloads/desired_state.ts";
 import { BUCKETS, deploymentStatusKey, desiredStateFilter } from "../../contracts/buckets.ts";
+import { defined } from "../../contracts/defined.ts";
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { valuesDigest } from "../../contracts/secrets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 
@@ -69,9 +77,10 @@ export class ScriptedWorkloads {
     for (const token of change.removed) {
       await (await this.#bus.bucket(BUCKETS.deploymentStatus)).delete(deploymentStatusKey(this.id, token));
     }
-    for (const token of [...change.added, ...change.changed]) {
-      const entry = change.held.entries.get(token);
-      if (entry !== undefined) await this.#report(token, entry);
+    for (const [token, entry] of change.held.entries) {
+      const { generation, values } = before.entries.get(token) ?? {};
+      const isSame = generation === entry.generation && valuesDigest(values) === valuesDigest(entry.values);
+      if (!isSame) await this.#report(token, entry);
     }
   }
 
@@ -92,10 +101,10 @@ export class ScriptedWorkloads {
     await bucket.put(deploymentStatusKey(this.id, uid), new TextEncoder().encode(JSON.stringify(status)));
   }
 
-  async #report(uid: string, { name, generation }: { readonly name: string; readonly generation: number }) {
+  async #report(uid: string, { name, generation, values }: HeldEntry) {
     const outcome = this.#script.outcome?.(name, generation) ?? "ready";
     if (outcome === "silent") return;
     const failure = outcome === "failed" ? { reason: "ImageUnavailable", error: `app: no image for ${name}` } : {};
-    await this.publish(uid, outcome, { name, generation, ...failure });
+    await this.publish(uid, outcome, defined({ name, generation, values: valuesDigest(values), ...failure }));
   }
 }

@@ -7,6 +7,7 @@ import { openStore } from "../../../fleet/access/open_store.ts";
 import { pastTicksIn } from "../../../fleet/schedules/past_ticks.ts";
 import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { definitionPath, INITIAL_STATUSES } from "../../../fleet/stores/kubernetes/objects.ts";
+import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { EventTaker } from "../../../testing/conformance/store_subject.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
@@ -36,6 +37,31 @@ async function deploy({ world }: ClusterFleet, name: string, kept: readonly stri
   await world.deployment(name);
   await world.untilTold("d1", [name, ...kept].sort().map((name) => `${name} 1`), WAIT_MS);
 }
+
+test("a secret rolls out to a deployment in the cluster, and its loss shows in the status", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { world } = fleet;
+  await fleet.operator();
+  world.device("d1", { workloads: { enabled: true, schema: 4 } });
+  world.workloads("d1");
+  await world.groups("d1", ["edge"]);
+  const containers = [{ name: "app", image: "registry.example/app:1", secrets: [{ name: "key" }] }];
+  await world.deployment("web", { podmanV0: { containers }, soakSeconds: 0 });
+  await world.until("FleetDeployment", "web", ({ status }) => status?.lastGoodGeneration === 1, WAIT_MS);
+  await fleet.fleetctl("secret set key --group edge $K", "hunter2");
+  const listed = async () => /key +secret +group edge +1 +0/.test(await fleet.fleetctl("secret list $K"));
+  await waitUntil("the device to run with it", listed, WAIT_MS, 100);
+  assertEquals(/hunter2|aHVudGVyMg/.test(await fleet.fleetctl("export $K")), false);
+  const secrets = await world.bus.bucket(BUCKETS.secrets);
+  for (const key of (await snapshotMap(secrets, ">")).keys()) await secrets.delete(key);
+  await world.until(
+    "FleetDeployment",
+    "web",
+    ({ status }) => status?.secretProblems?.[0]?.reason === "NotSet",
+    WAIT_MS,
+  );
+  assertEquals((await snapshotMap(await world.bus.bucket(BUCKETS.deviceSecrets), ">")).size, 1);
+});
 
 const KINDS: ResourceKind[] = ["Device", "FleetDeployment", "TaskRun"];
 

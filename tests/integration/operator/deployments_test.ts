@@ -1,6 +1,11 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
+import { FleetError } from "../../../contracts/errors.ts";
+import { SecretStore } from "../../../fleet/secrets/secret_store.ts";
+import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 testOnNats("a deployment reaches the devices that it is placed on, and is counted", async (world) => {
@@ -127,4 +132,21 @@ testOnNats("the keys of a deleted, offline device are deleted too", async (world
   // If it comes back after all, it must run nothing.
   await waitUntil("its count", async () => (await world.told("d1")).count === 0);
   await world.untilDeployment("web", { targets: 0 });
+});
+
+Deno.test("operator on NATS: deployments work on a server that denies the buckets of secrets", async () => {
+  const deny = ["fleet-secrets", "device-secrets"].flatMap((
+    name,
+  ) => [`$JS.API.*.*.KV_${name}`, `$JS.API.*.*.KV_${name}.>`]);
+  const user = `{ user: a, password: b, permissions: { publish: { deny: ${JSON.stringify(deny)} } } }`;
+  const server = await startNatsServer({ config: `accounts: { A: { jetstream: enabled, users: [${user}] } }` });
+  const auth = { kind: "password", user: "a", password: { value: "b" } } as const;
+  const connect = () => connectAdminBus({ servers: [server.url], name: "test", auth });
+  await using world = await InProcessFleet.open({ connect, close: () => server.stop() });
+  await world.operator();
+  world.device("d1");
+  await world.groups("d1", ["edge"]);
+  await world.deployment("web");
+  await world.untilTold("d1", ["web 1"]);
+  await assertRejects(() => new SecretStore(world.bus).list(), FleetError, "install.sh --control-plane");
 });

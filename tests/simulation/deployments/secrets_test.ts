@@ -32,13 +32,14 @@ const set = (world: ContainerFleet, value: string, scope = "--group edge") =>
   fleetctl(world, `secret set key ${scope}`, value);
 
 /** All devices run `a+one`. */
-async function running(world: ContainerFleet, devices: number, canaries: string[] = []): Promise<void> {
+async function running(world: ContainerFleet, devices: number, canaries: string[] = []) {
   for (const id of canaries) await world.add(id, NEW_AGENT);
   await world.addMany(devices, NEW_AGENT);
   await set(world, "one");
   await world.deploy(workload("a"));
-  await world.operator();
+  const operator = await world.operator();
   await settled(world);
+  return operator;
 }
 
 async function settled(world: ContainerFleet): Promise<void> {
@@ -102,6 +103,7 @@ containerTest("one device's secret or label restarts only that device, without w
   const before = untouched();
   await set(world, "own", "--device d1");
   await settled(world);
+  assertMatch(await fleetctl(world, "label device d2 site=north --dry-run"), /containers on 1 device/);
   await world.edit("d2", { site: "north" });
   await settled(world);
   await world.edit("d3", { other: "x" });
@@ -201,6 +203,16 @@ containerTest("no lost bucket and no deletion of a secret changes a container", 
   await fleetctl(world, "secret delete key --group edge --yes");
   await settled(world);
   assertEquals(world.pasts, { "a+one a+two": 1, "a+one a+own a+two": 1 });
+});
+
+containerTest("values that differ after a restore go to the canary first", async (world) => {
+  const operator = await running(world, 2, ["c0"]);
+  await operator.stop();
+  await world.lose(BUCKETS.desiredState);
+  for (const { id } of world.devices) await world.edit(id, { site: "typo", canary: String(id === "c0") });
+  await world.operator();
+  await world.untilCondition("Held CanaryFailed");
+  assertEquals(world.pasts, { "a+one a+one+typo": 1, "a+one": 2 });
 });
 
 containerTest("an older agent and a device on hold keep what they run until they can take a secret", async (world) => {

@@ -47,7 +47,8 @@ export function contentIn(text: string): number {
 /** The members of a spec that hold its content. */
 export function specOf(kind: Kind, content: number) {
   if (kind === "deployment") {
-    return { podmanV0: { containers: [{ name: "app", image: `registry.example/app:${content}` }] } };
+    const container = { name: "app", image: `registry.example/app:${content}`, secrets: [{ name: "key" }] };
+    return { podmanV0: { containers: [container] } };
   }
   const artifacts = BUILDS.map((build) => ({
     ...build,

@@ -8,6 +8,7 @@ import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../..
 import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../../contracts/limits.ts";
+import { valuesDigest } from "../../../contracts/secrets.ts";
 import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
@@ -37,6 +38,8 @@ export interface Surroundings {
   /** Null deletes the key. */
   publish(bucket: BucketName, key: string, value: Uint8Array | null): void;
   onStart(start: Start): void;
+  /** The value that `device-secrets` holds for a device. */
+  secret(deviceId: string, version: string): string | undefined;
 }
 
 export interface Traits {
@@ -65,6 +68,8 @@ export class Machine {
   readonly runs: { release: Program; deployment?: Program | undefined };
   /** Since when a change has made it crash or kept it silent. */
   readonly harmedSinceMs: Partial<Record<Kind, number | undefined>> = {};
+  /** The delivered secret that it was last told to use. One that begins with `typo` keeps a container from starting. */
+  secret: string | undefined;
   readonly #world: Surroundings;
   /** The last word on each key, and the keys that the broker has yet to get. */
   readonly #said = new Map<string, readonly [BucketName, string, Uint8Array | null]>();
@@ -190,7 +195,7 @@ export class Machine {
       ...build,
       os: { name: "Debian", version: "12", kernel: "6.1" },
       updater: { version: "1.0.0", capabilities: ["https", APT_FULL_UPGRADE_V1] },
-      ...!isOld && { workloads: { enabled: true, schema: 2 }, binarySha256: binaryOf(content, build) },
+      ...!isOld && { workloads: { enabled: true, schema: 4 }, binarySha256: binaryOf(content, build) },
       step: "ready",
       bootId: this.#bootId,
       startedAt: this.#now,
@@ -301,12 +306,16 @@ export class Machine {
           undefined;
     }
     if (entry === undefined) return;
-    const isRetried = !this.traits.isOld && entry.revision !== before?.revision;
+    const version = entry.values?.secrets?.key;
+    const isRekeyed = version !== before?.values?.secrets?.key;
+    if (isRekeyed) this.secret = version && (this.#world.secret(this.id, version) ?? "undelivered");
+    const isRetried = isRekeyed || (!this.traits.isOld && entry.revision !== before?.revision);
     if (before?.deploymentId === entry.deploymentId && imageOf(before) === imageOf(entry) && !isRetried) {
       if (before.generation !== entry.generation) this.#reportWorkload(this.#outcome);
     } else if (contentIn(imageOf(entry)) === this.runs.deployment?.content) {
       this.#pullEndsAtMs = undefined;
-      this.#reportRunning(this.runs.deployment);
+      if (this.#hasTypo) this.#reportWorkload({ phase: "failed", reason: "ContainerFailed" });
+      else this.#reportRunning(this.runs.deployment);
     } else {
       this.#pullEndsAtMs = this.#begin("deployment", imageOf(entry), entry.revision);
       this.#reportWorkload({ phase: "progressing", reason: "Pulling" });
@@ -318,7 +327,9 @@ export class Machine {
     const content = contentIn(imageOf(this.#entry));
     const symptom = this.traits.isBroken ? "unavailable" : this.#flawOf(content)?.symptom;
     if (symptom === "unavailable") return this.#reportWorkload({ phase: "failed", reason: "ImageUnavailable" });
-    if (symptom === "neverStarts") return this.#reportWorkload({ phase: "failed", reason: "ContainerFailed" });
+    if (symptom === "neverStarts" || this.#hasTypo) {
+      return this.#reportWorkload({ phase: "failed", reason: "ContainerFailed" });
+    }
     this.#previous = this.harmedSinceMs.deployment === undefined ? this.runs.deployment?.content : undefined;
     this.#run("deployment", content);
     this.#reportWorkload({ phase: "ready" });
@@ -352,6 +363,7 @@ export class Machine {
     const state = reason === "ContainerRestarts" ? "restarting" : { ready: "running", failed: "failed" }[phase];
     this.#say(BUCKETS.deploymentStatus, deploymentStatusKey(this.id, deploymentId), {
       ...{ schema: 1, deviceId: this.id, deploymentId, name, generation, phase, reason },
+      values: valuesDigest(this.#entry.values),
       error: phase === "failed" ? `app: ${reason}` : undefined,
       containers: [{ name: "app", state: state ?? "pulling", restarts }],
       since: this.#outcomeSince,
@@ -371,6 +383,10 @@ export class Machine {
       if (said !== undefined) this.#world.publish(...said);
     }
     this.#unsent.clear();
+  }
+
+  get #hasTypo(): boolean {
+    return this.secret?.startsWith("typo") ?? false;
   }
 
   get #now(): string {

@@ -28,6 +28,7 @@ const REMOVED_WITHIN_MS = 60_000;
 /** What people have asked for. */
 interface Wish {
   readonly content: number;
+  readonly revision: number;
   readonly soakS: number;
   readonly targets: ReadonlySet<string>;
 }
@@ -44,6 +45,7 @@ export class Referee {
   readonly #reached = new Map<string, Set<Machine>>();
   /** Since when each device has run a container that it should not have, although it could have been told. */
   readonly #strayingSinceMs = new Map<Machine, number>();
+  readonly #secrets = new Map<Machine, string | undefined>();
   readonly #hasContainer = new Set<Machine>();
   /** Contents that had silenced devices before a restore, so that nothing shows any more what those had taken. */
   readonly #forgotten = new Set<number | undefined>();
@@ -98,6 +100,7 @@ export class Referee {
       const selected = Object.entries(spec.targetSelector.matchLabels ?? {});
       this.wishes[kind] = {
         content: contentIn("version" in spec ? spec.version : spec.podmanV0.containers[0]?.image ?? ""),
+        revision: spec.revision ?? 1,
         soakS: spec.soakSeconds ?? DEFAULT_SOAK_S[kind],
         targets: idsOf(({ metadata: { labels = {} }, spec: { groups = [], retired } }) =>
           groups.includes("edge") && !retired && selected.every(([key, value]) => labels[key] === value)
@@ -110,7 +113,29 @@ export class Referee {
   judge(): void {
     for (const start of this.starts.slice(this.#judged)) this.#judgeStart(start);
     this.#judged = this.starts.length;
-    for (const machine of this.#world.machines.values()) this.#judgeContainer(machine);
+    for (const machine of this.#world.machines.values()) {
+      this.#judgeContainer(machine);
+      this.#judgeSecret(machine);
+    }
+  }
+
+  #judgeSecret(machine: Machine): void {
+    const { id, secret, traits: { build } } = machine;
+    if (secret === this.#secrets.get(machine)) return;
+    this.#secrets.set(machine, secret);
+    assert(secret !== undefined, `${id} has lost its secret`);
+    assert(secret !== "undelivered", `${id} was told of a secret that it cannot fetch`);
+    if (!secret.startsWith("typo")) return;
+    this.#world.note(`${id} takes ${secret}`);
+    const key = `deployment with ${secret}, revision ${this.wishes.deployment?.revision}, on ${build.arch}`;
+    const reached = this.#reached.get(key) ?? new Set();
+    this.#reached.set(key, reached.add(machine));
+    assert(reached.size <= REACH_MAX, `${key} has reached ${reached.size} devices`);
+  }
+
+  lacksSecret({ id, secret, traits }: Machine): boolean {
+    const { secrets } = this.#world;
+    return !traits.isOld && secret !== (secrets.get(`--device ${id}`) ?? secrets.get("--group edge"));
   }
 
   #judgeStart({ content, kind, machine, revision }: Start): void {
@@ -168,7 +193,8 @@ export class Referee {
     const wish = this.wishes[kind];
     return [...this.#world.machines.values()].filter((machine) =>
       wish?.targets.has(machine.id) && !this.onHold.has(machine.id) && machine.hasNetwork && !machine.traits.isBroken &&
-      (machine.runs[kind]?.content !== wish.content || machine.isBusyWith(kind))
+      (machine.runs[kind]?.content !== wish.content || machine.isBusyWith(kind) ||
+        (kind === "deployment" && this.lacksSecret(machine)))
     );
   }
 

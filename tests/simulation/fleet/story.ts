@@ -19,6 +19,7 @@ const AFTERMATH_S = 600;
 const FINISH_WITHIN_S = 3_600;
 /** An install takes longer, so nothing that starts in this time depends on how another device has fared. */
 const PREVIEW_S = 15;
+const GROUP = "--group edge";
 /** How many devices have each of the {@link BUILDS}. Each architecture has well over a first wave. */
 const FLEET = [16, 12, 14, 3];
 
@@ -45,6 +46,7 @@ export class Story implements AsyncDisposable {
       for (let count = 0; count < size; count++) await this.#enroll(index, index === 0 && count === 5);
     }
     await this.#run(35);
+    await this.world.setSecret(GROUP, "first");
     for (const kind of KINDS) {
       await this.#command(
         "apply -f -",
@@ -181,6 +183,13 @@ export class Story implements AsyncDisposable {
         await this.#command(`${kind} pause ${name}`);
         forAWhile(() => this.#command(`${kind} resume ${name}`));
       },
+      rotate: () => world.setSecret(this.#pick([GROUP, `--device ${one.id}`]), `value-${++this.#serial}`),
+      typo: async () => {
+        const good = world.secrets.get(GROUP) ?? "";
+        if (good.startsWith("typo")) return;
+        await world.setSecret(GROUP, `typo-${++this.#serial}`);
+        forAWhile(() => world.setSecret(GROUP, good));
+      },
       retry: () => this.#command(`${kind} retry ${name}`),
       task: () => this.#command(`task run run-${++this.#serial} --group edge -l ring=early --deadline 10m --yes`),
       backUp: () => {
@@ -212,6 +221,7 @@ export class Story implements AsyncDisposable {
     await this.world.restore(backup);
     this.#referee.excuseRestore();
     await this.world.command("apply -f -", manifests);
+    for (const [scope, value] of this.world.secrets) await this.world.setSecret(scope, value);
     // An apply leaves alone what commands have set.
     for (const { metadata: { name }, spec } of await store.list("Device")) {
       const wanted = resources[0]?.find(({ metadata }) => metadata.name === name)?.spec ?? {};
@@ -245,7 +255,11 @@ export class Story implements AsyncDisposable {
   async #steer(kind: Kind, verb: "undo" | "retry" | "proceed"): Promise<void> {
     const line = `${kind} ${verb} ${RESOURCES[kind].name}`;
     const preview = await this.world.command(`${line} --dry-run`);
-    const isQuiet = this.world.machines.values().every((machine) => machine.isOnline && !machine.isBusyWith(kind));
+    // A dry run reads no secrets, so it cannot know who waits for one.
+    const isQuiet = this.world.machines.values().every((machine) =>
+      machine.isOnline && !machine.isBusyWith(kind) &&
+      (kind === "release" || machine.secret === undefined || !this.#referee.lacksSecret(machine))
+    );
     const [sinceMs, orders] = [this.world.nowMs(), this.#referee.orders(kind)];
     await this.#command(line);
     if (!isQuiet) return;

@@ -7,6 +7,7 @@ import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { HEARTBEAT_INTERVAL_MS, LOST_AFTER_MS, STALE_AFTER_MS } from "../../../contracts/limits.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
+import { deviceSecretKey } from "../../../contracts/secrets.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { BusEntry } from "../../../lib/bus/port.ts";
@@ -40,6 +41,8 @@ export class World implements Surroundings, AsyncDisposable {
   readonly broker = new MemoryBroker(() => this.#restoredAtMs ?? this.nowMs());
   readonly machines = new Map<string, Machine>();
   readonly flaws = new Map<number, Flaw>();
+  /** The latest value of the secret, by scope. */
+  readonly secrets = new Map<string, string>();
   readonly operators = new Set<Awaited<ReturnType<typeof startOperator>>>();
   readonly store: EmbeddedStore;
   /** What happened, for the report of a failure. */
@@ -77,6 +80,18 @@ export class World implements Surroundings, AsyncDisposable {
     this.broker.stream(bucket)?.write(key, value ?? new Uint8Array(), null, value === null);
   }
 
+  secret(deviceId: string, version: string): string | undefined {
+    const entry = this.broker.stream(BUCKETS.deviceSecrets)?.newest(deviceSecretKey(deviceId, version));
+    return entry?.deleted === false ? atob(JSON.parse(new TextDecoder().decode(entry.value)).base64) : undefined;
+  }
+
+  /** @param scope Such as `--group edge` */
+  async setSecret(scope: string, value: string): Promise<void> {
+    this.secrets.set(scope, value);
+    this.note(`secret ${scope}: ${value}`);
+    assertEquals((await this.fleetctl(`secret set key ${scope}`, value)).code, 0);
+  }
+
   /** Enrolls a device in the group `edge`, and switches it on. */
   async add(id: string, traits: Traits, labels: Record<string, string> = {}): Promise<Machine> {
     await this.store.create("Device", { name: id, labels, spec: { groups: ["edge"] } });
@@ -106,10 +121,12 @@ export class World implements Surroundings, AsyncDisposable {
     await settle();
   }
 
-  /** @param input What `-f -` reads */
-  async fleetctl(line: string, input: readonly Manifest[] = []) {
+  /** @param input Its standard input */
+  async fleetctl(line: string, input: readonly Manifest[] | string = []) {
     const access = busFleet(this.#bus, this.store, () => this.nowMs(), this.#bus.space);
-    const text = input.map((manifest) => JSON.stringify({ apiVersion: API_VERSION, ...manifest })).join("\n---\n");
+    const text = typeof input === "string"
+      ? input
+      : input.map((manifest) => JSON.stringify({ apiVersion: API_VERSION, ...manifest })).join("\n---\n");
     return await runLine(await MemoryFleet.open(), line, {
       openFleet: () => Promise.resolve({ ...access, close: () => Promise.resolve() }),
       readInput: () => Promise.resolve(new TextEncoder().encode(text)),
