@@ -73,15 +73,15 @@ export class NatsClient {
 
   /** Replaces the servers for reconnecting, announced ones too. An open connection stays. */
   setServers(urls: readonly string[]): void {
+    const { servers } = this.#connection.protocol;
+    const current = servers.getCurrentServer().src;
     // The package tells servers apart by host and port. It would merge wss://host/a with wss://host/b and tls://host.
-    const keepApart = () => {
-      for (const server of this.#connection.protocol.servers.getServers()) {
-        if (isWebSocketUrl(server.src)) server.listen = server.src;
-      }
-    };
-    keepApart();
-    this.#connection.setServers([...urls]);
-    keepApart();
+    servers.clear();
+    servers.setServers([...urls]);
+    for (const server of servers.getServers()) {
+      if (isWebSocketUrl(server.src)) server.listen = server.src;
+      if (server.src === current) servers.setCurrent(server);
+    }
   }
 
   /** Sets the servers and the timeout for reconnecting. Servers that the cluster has announced stay in the pool. */

@@ -2,6 +2,7 @@
 import type { ConnectionOptions, Server } from "@nats-io/nats-core";
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { errors, isOlderVersion, NatsClient, type Transport } from "./nats_core.ts";
+import { BusTransport } from "./transport.ts";
 import { AbortableQueue } from "./watch.ts";
 
 const GREETING = { version: "2.10.0", proto: 1, max_payload: 1_024 };
@@ -113,4 +114,15 @@ test("the transport can switch server announcements off and on", async (client, 
 Deno.test("nats-core: versions compare numerically", () => {
   const versions = ["2.9.25", "2.10.0-RC.1", "2.10.0", "3.0.0"];
   assertEquals(versions.map((version) => isOlderVersion(version, "2.10.0")), [true, false, false, false]);
+});
+
+Deno.test("a client keeps a wss:// address without a port apart from tls:// on the same host", () => {
+  const [direct, web] = ["tls://host:4222", "wss://host/nats"];
+  for (const first of [direct, web]) {
+    const client = new NatsClient({ servers: [first] }, () => new BusTransport());
+    for (const urls of [[direct, web], [web], [direct, web], [direct]]) {
+      client.setServers(urls);
+      assertEquals(client.connection.getServers().map(({ src }) => src).sort(), urls);
+    }
+  }
 });
