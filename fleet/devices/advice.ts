@@ -109,6 +109,7 @@ function sharedId({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): A
     `Two machines have been reporting as ${name} since ${sharedIdSince}; upgrades are on hold`,
     [
       "find the duplicate (often a cloned SD card) and give it a new id: install.sh --device-id NAME",
+      "if it joined with a token, delete /var/lib/harmony-fleet/agent/device-key there, and run install.sh --join",
       `confirm that only one machine is left: ${shell`fleetctl device confirm ${name}`}`,
     ],
   );
