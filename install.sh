@@ -1449,7 +1449,8 @@ put_devices() {
   cat >"$work/script" <<EOF
 #!/bin/sh
 # Written by install.sh. Sets the access of $ACCOUNT (rw or ---) to the character devices in $DEVICES_LIST.
-for path in \$(cat $DEVICES_LIST); do find -L "\$path" -type c -exec readlink -f {} + 2>/dev/null; done |
+# It skips those that everyone may use: --- would lock Podman out of /dev/net/tun.
+for path in \$(cat $DEVICES_LIST); do find -L "\$path" -type c ! -perm -006 -exec readlink -f {} + 2>/dev/null; done |
   sort -u | sed "s/.*/a+ & - - - - group:$ACCOUNT:\$1,mask::rw/" | systemd-tmpfiles --create -
 EOF
   put_file "$work/script" "$DEVICES_SCRIPT" 755 root:root ''

@@ -54,22 +54,22 @@ const grants: Scenario = {
   options: WORKLOAD_OPTIONS,
   async run(lab) {
     const { device, fleet: { bus } } = lab;
-    const desired = new DesiredStateWriter(bus);
+    const desired = new DesiredStateWriter(bus, DEVICE_ID);
     await importAppImage(device);
     await device.write("/etc/tmpfiles.d/stand-ins.conf", STAND_INS);
     await device.sh("systemd-tmpfiles --create stand-ins.conf");
     const secret = bytesOf({ schema: 1, base64: btoa("s3cret") });
     await (await bus.bucket(BUCKETS.deviceSecrets)).put(deviceSecretKey(DEVICE_ID, "a1"), secret);
     await desired.write([entry(STICK, 1)]);
-    const [refused] = await untilReported(bus, ["web-1 1 failed NotGranted"]);
+    const [refused] = await untilReported(bus, ["web-1 1 failed NotGranted"], DEVICE_ID);
     assertEquals(refused?.error, `it needs install.sh --allow-device ${STICK} --lowest-port 80`);
 
     const granted = await lab.installAgain(`--allow-device ${STICK} --allow-device i2c --lowest-port 80`);
     assertEquals([granted.code, granted.stderr, await readable(lab)], [0, "", "/dev/ttyUSB0"]);
-    await untilReported(bus, ["web-1 1 ready"]);
+    await untilReported(bus, ["web-1 1 ready"], DEVICE_ID);
     await assertServed(lab);
     await desired.write([entry("/dev/i2c-9", 2)]);
-    await untilReported(bus, ["web-1 2 failed HardwareMissing"]);
+    await untilReported(bus, ["web-1 2 failed HardwareMissing"], DEVICE_ID);
 
     await device.sh(`systemctl disable ${AGENT}`);
     await device.shutDown("reboot");
@@ -78,8 +78,9 @@ const grants: Scenario = {
 
     // A container has no udev, but its tool can say what the rules would do for hardware that appears.
     await lab.installAgain("--allow-device /dev/zero");
-    assertStringIncludes(await device.sh("udevadm test /sys/class/mem/zero 2>&1"), "fleet-allow-devices rw");
+    assertStringIncludes(await device.sh("udevadm test /sys/class/mem/zero 2>&1; :"), "fleet-allow-devices rw");
     assertEquals((await lab.installAgain("--uninstall")).code, 0);
+    await device.sh("runuser -u fleet-agent -- test -r /dev/zero");
     assertEquals([await readable(lab), await device.sh("cat /proc/sys/net/ipv4/ip_unprivileged_port_start")], [
       "",
       "1024",
