@@ -35,6 +35,14 @@ import {
 } from "./rollout.ts";
 import { type Assignment, type AssignmentFacts, assignWorkload, hasTaken, isLastGood, turnState } from "./staging.ts";
 
+const SETS = new WeakMap<readonly string[], ReadonlySet<string>>();
+
+/** Every device asks, and a secret may be set for thousands of groups. */
+function setOf(versions: readonly string[]): ReadonlySet<string> {
+  if (!SETS.has(versions)) SETS.set(versions, new Set(versions));
+  return SETS.get(versions) as ReadonlySet<string>;
+}
+
 /** Whether a device waits for no values for now: it is away with a workload that may be bad, and must keep its place. */
 export function keepsValues(
   deployment: StagedDeployment,
@@ -57,7 +65,7 @@ export function unstagedChange(
   const hasWorkload = entry?.identity === deploymentChange(resource).identity;
   const changes = changesBetween(entry?.document.values, latest, source);
   const isNew = ({ group, version = "" }: (typeof changes)[number]) =>
-    group !== undefined && !round?.versions.includes(version);
+    group !== undefined && !setOf(round?.versions ?? []).has(version);
   // After a restore, only its report tells that it runs the workload with other values.
   const hasLostOthers = entry === undefined && (report?.generation ?? 0) >= workloadGeneration &&
     report?.values !== valuesDigest(latest);
@@ -124,7 +132,7 @@ function assignValues(deployment: StagedDeployment, facts: AssignmentFacts, sour
   const { device: { status }, entry, report } = facts;
   const held = entry?.document;
   const interimOf = ({ podmanV0 }: Pick<StagedEntry, "podmanV0">) =>
-    interimValues(podmanV0, source, goodVersions(round), held);
+    interimValues(podmanV0, source, setOf(goodVersions(round)), held);
   const latest = latestValues(resource.spec.podmanV0, source, held);
   const isOnline = status?.liveness === "Online";
   // Nothing would take a bad value back from a device that is away.
@@ -135,7 +143,9 @@ function assignValues(deployment: StagedDeployment, facts: AssignmentFacts, sour
 
   if (entry?.identity === deploymentChange(resource).identity && !keepsValues(deployment, facts)) {
     const { isClosed, isOpen } = turnState(deployment, facts);
-    const isItsTurn = isOpen && mayGetLatest;
+    // The new value may be the fix, and the hold would last for as long as the devices fail without it.
+    const isStranded = facts.record?.hold !== undefined && !resource.spec.paused && report?.phase === "failed";
+    const isItsTurn = (isOpen || isStranded) && mayGetLatest;
     const values = isItsTurn ? latest : isClosed && !resource.spec.paused ? interimOf(entry.document) : held?.values;
     if (!sameJson(values, held?.values)) {
       const past = ranWell(deployment, facts).slice(0, RAN_WELL_MAX);

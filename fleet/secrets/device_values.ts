@@ -105,7 +105,7 @@ function keptVersion(name: string, { catalog }: ValueSource, held: Held | undefi
 export function interimValues(
   workload: PodmanV0,
   source: ValueSource,
-  good: readonly string[],
+  good: ReadonlySet<string>,
   held?: Held,
 ): DeviceValues | undefined {
   const before = held && namedBy(held.podmanV0);
@@ -115,7 +115,7 @@ export function interimValues(
     const record = recordFor("secret", name, source);
     const versions = record?.versions.map(({ version }) => version) ?? [];
     if (record?.group === undefined) return before?.secrets.includes(name) ? kept : versions[0];
-    const at = versions.findIndex((version) => good.includes(version));
+    const at = versions.findIndex((version) => good.has(version));
     return at !== -1 && (kept === undefined || versions.indexOf(kept) > at) ? versions[at] : kept;
   });
 }

@@ -215,6 +215,18 @@ containerTest("values that differ after a restore go to the canary first", async
   assertEquals(world.pasts, { "a+one a+one+typo": 1, "a+one": 2 });
 });
 
+containerTest("a corrected secret reaches the devices whose crashes hold a new workload", async (world) => {
+  await running(world, 13);
+  await world.deploy({ ...workload("b"), soakSeconds: 600 });
+  await world.run(3);
+  await set(world, "typo");
+  await world.run(10);
+  await set(world, "one");
+  await world.run(10);
+  const { failed, ready, rollout } = (await world.deployment()).status ?? {};
+  assertEquals([failed, ready, rollout?.hold], [0, 10, undefined]);
+});
+
 containerTest("an older agent and a device on hold keep what they run until they can take a secret", async (world) => {
   const old = await world.add("old", { workloads: { schema: 3, enabled: true } });
   await world.addMany(2, NEW_AGENT);

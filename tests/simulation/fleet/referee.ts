@@ -36,6 +36,8 @@ interface Wish {
 export class Referee {
   readonly starts: Start[] = [];
   wishes: Partial<Record<Kind, Wish>> = {};
+  /** The deployment as it last reached every device. */
+  finished: Wish | undefined;
   /** The devices that a person has put on hold. */
   onHold: ReadonlySet<string> = new Set();
   readonly #world: World;
@@ -83,6 +85,14 @@ export class Referee {
     }
   }
 
+  /** A new value starts the rollout over, which forgets the places of devices that are no targets any more. */
+  excuseRound(): void {
+    for (const [key, reached] of this.#reached) {
+      if (key.startsWith("release")) continue;
+      for (const machine of reached) if (!this.wishes.deployment?.targets.has(machine.id)) reached.delete(machine);
+    }
+  }
+
   /** Call it after each command. */
   async readSpecs(): Promise<void> {
     const { broker, store } = this.#world;
@@ -120,14 +130,17 @@ export class Referee {
   }
 
   #judgeSecret(machine: Machine): void {
-    const { id, secret, traits: { build } } = machine;
+    const { id, secret, traits: { build, isBroken } } = machine;
     if (secret === this.#secrets.get(machine)) return;
     this.#secrets.set(machine, secret);
     assert(secret !== undefined, `${id} has lost its secret`);
     assert(secret !== "undelivered", `${id} was told of a secret that it cannot fetch`);
     if (!secret.startsWith("typo")) return;
     this.#world.note(`${id} takes ${secret}`);
-    const key = `deployment with ${secret}, revision ${this.wishes.deployment?.revision}, on ${build.arch}`;
+    // During a workload's rollout it shares the waves of that. A broken device may try any value.
+    const { content, revision } = this.wishes.deployment ?? {};
+    if (content !== this.finished?.content || revision !== this.finished?.revision || isBroken) return;
+    const key = `deployment with ${secret} on ${build.arch}`;
     const reached = this.#reached.get(key) ?? new Set();
     this.#reached.set(key, reached.add(machine));
     assert(reached.size <= REACH_MAX, `${key} has reached ${reached.size} devices`);

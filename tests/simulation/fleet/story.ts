@@ -143,6 +143,10 @@ export class Story implements AsyncDisposable {
         this.#referee.excuseOutage();
       });
     };
+    const setSecret = (scope: string, value: string) => {
+      this.#referee.excuseRound();
+      return world.setSecret(scope, value);
+    };
     const meddle = (line: string) => {
       this.#meddledWith.add(one.id);
       return this.#command(line);
@@ -183,12 +187,12 @@ export class Story implements AsyncDisposable {
         await this.#command(`${kind} pause ${name}`);
         forAWhile(() => this.#command(`${kind} resume ${name}`));
       },
-      rotate: () => world.setSecret(this.#pick([GROUP, `--device ${one.id}`]), `value-${++this.#serial}`),
+      rotate: () => setSecret(this.#pick([GROUP, `--device ${one.id}`]), `value-${++this.#serial}`),
       typo: async () => {
         const good = world.secrets.get(GROUP) ?? "";
         if (good.startsWith("typo")) return;
-        await world.setSecret(GROUP, `typo-${++this.#serial}`);
-        forAWhile(() => world.setSecret(GROUP, good));
+        await setSecret(GROUP, `typo-${++this.#serial}`);
+        forAWhile(() => setSecret(GROUP, good));
       },
       retry: () => this.#command(`${kind} retry ${name}`),
       task: () => this.#command(`task run run-${++this.#serial} --group edge -l ring=early --deadline 10m --yes`),
@@ -296,6 +300,7 @@ export class Story implements AsyncDisposable {
     }
     await this.#run(60);
     this.#meddledWith.clear();
+    referee.finished = referee.wishes.deployment;
     for (const kind of KINDS) this.#lastGood[kind] = referee.wishes[kind]?.content ?? 0;
   }
 
