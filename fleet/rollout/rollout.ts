@@ -111,6 +111,8 @@ export function currentRollout(change: Change, stored: RolloutRecord | undefined
     attempted: [],
     content: contentAfter(earlier, change.content, nowMs),
   };
+  // Old deaths keep a hold but begin none, and nobody has asked to try this identity again.
+  if (earlier?.identity === identity && isDyingHold(earlier.hold)) return defined({ ...fresh, hold: earlier.hold });
   if (earlier !== undefined) return fresh;
   if (summary === "unguarded" && sinceMs === 0) {
     return defined({ ...fresh, rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
