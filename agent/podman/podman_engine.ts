@@ -300,7 +300,7 @@ export class PodmanEngine implements ContainerEngine {
   async create(given: ContainerSpec): Promise<string> {
     const what = `create ${given.name}`;
     const image = given.inheritedVolumes?.length ? await this.#image(given.image) : null;
-    const spec = await this.networking.withGateway(given, () => this.version());
+    const spec = await this.networking.adapted(given);
     // A container whose network a power failure has lost would never start.
     if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();
     const answer = await this.#files.lend(spec, (files) => {

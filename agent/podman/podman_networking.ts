@@ -13,7 +13,7 @@ import { containerPath, type PodmanApi } from "./podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "./port.ts";
 import { engineReference } from "./spec_generator.ts";
 
-/** What Podman gives a container if the device has no name server. */
+/** What Podman gives a container if the device has no name server, unless it shares the device's network. */
 const FALLBACK_NAME_SERVER = "8.8.8.8";
 /** Podman reads the second instead if the first only names the stub of systemd-resolved. */
 const DEVICE_RESOLV_CONFS = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
@@ -21,6 +21,18 @@ const DEVICE_RESOLV_CONFS = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.co
 const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
 const GATEWAY_PROBE = "fleet-gateway-probe";
 
+/**
+ * Before netavark 1.9, a bridge may take another MAC address whenever a container starts or stops. The others then lose
+ * their gateway, which is also their name server, until they ask for it again: with these settings, within three seconds.
+ */
+const QUICK_ARP = {
+  "net.ipv4.neigh.eth0.base_reachable_time_ms": "1000",
+  "net.ipv4.neigh.eth0.delay_first_probe_time": "1",
+  "net.ipv4.neigh.eth0.ucast_solicit": "0",
+  "net.ipv4.neigh.eth0.mcast_resolicit": "3",
+};
+
+const versions = object({ Version: anyString, KernelVersion: optional(anyString) });
 const inspectedFiles = object({
   ResolvConfPath: optional(anyString),
   HostsPath: optional(anyString),
@@ -54,20 +66,29 @@ export class PodmanNetworking implements Networking {
     await this.#api.expect(request, [200, 404, 405]);
   }
 
-  /**
-   * Replaces `host-gateway` with the device's present address, for a Podman older than 4.7, which would write the word
-   * itself into `/etc/hosts`.
-   */
-  async withGateway(spec: ContainerSpec, version: () => Promise<string>): Promise<ContainerSpec> {
-    const { extraHosts = [] } = spec;
-    if (extraHosts.every(({ address }) => address !== HOST_GATEWAY) || !/^(?:3\.|4\.[0-6]\.)/.test(await version())) {
-      return spec;
+  /** Works around the faults of older versions of Podman. */
+  async adapted(given: ContainerSpec): Promise<ContainerSpec> {
+    const { extraHosts = [], image, network, sysctls } = given;
+    const needsGateway = extraHosts.some(({ address }) => address === HOST_GATEWAY);
+    if (!needsGateway && network === undefined) return given;
+    const { KernelVersion = "", Version } = await this.#api.get(
+      { what: "reach Podman", path: "/libpod/version" },
+      versions,
+    );
+    let spec = given;
+    // Before Linux 5.10, a rootless container may lack these settings, and would not start.
+    if (network !== undefined && isBefore(Version, 5, 0) && !isBefore(KernelVersion, 5, 10)) {
+      spec = { ...spec, sysctls: { ...QUICK_ARP, ...sysctls } };
     }
-    const address = await this.#deviceAddress(spec.image);
-    return {
-      ...spec,
-      extraHosts: extraHosts.map((host) => host.address === HOST_GATEWAY ? { ...host, address } : host),
-    };
+    // It would write the word itself into /etc/hosts.
+    if (needsGateway && isBefore(Version, 4, 7)) {
+      const address = await this.#deviceAddress(image);
+      spec = {
+        ...spec,
+        extraHosts: extraHosts.map((host) => host.address === HOST_GATEWAY ? { ...host, address } : host),
+      };
+    }
+    return spec;
   }
 
   /** The agent's sandbox hides the interfaces, so it reads the hosts file of a container that is prepared and never runs. */
@@ -88,7 +109,8 @@ export class PodmanNetworking implements Networking {
       await this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       await this.#api.expect({ what, method: "POST", path: `${path}/init` }, [204]);
       const { HostsPath = "" } = await this.#api.get({ what, path: `${path}/json` }, inspectedFiles);
-      const address = /^(\S+)\s.*\bhost\.containers\.internal\b/m.exec(await this.#read(HostsPath))?.[1];
+      const hosts = await readFile(this.#machineRoot + HostsPath, "utf8").catch(() => "");
+      const address = /^(\S+)\s.*\bhost\.containers\.internal\b/m.exec(hosts)?.[1];
       if (address === undefined) throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: the device has no address yet`);
       return address;
     } finally {
@@ -106,29 +128,40 @@ export class PodmanNetworking implements Networking {
     const request = { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
     const { HostConfig, ResolvConfPath: own } = await this.#api.get(request, inspectedFiles);
     if (!own) return false;
-    for (const path of HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own]) {
-      const { servers, writtenMs } = await this.#resolvConf(path);
-      // A file that is newer than the device's would come out the same again.
-      const isStale = writtenMs <= device.writtenMs && !device.servers.some((server) => servers.includes(server));
-      if (isStale && servers.includes(FALLBACK_NAME_SERVER)) return true;
-    }
-    return false;
+    const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
+    // A file that is newer than the device's would come out the same again.
+    return (await this.#resolvConfs(paths)).some(({ servers, writtenMs }) =>
+      writtenMs <= device.writtenMs && !device.servers.some((server) => servers.includes(server)) &&
+      (servers.length === 0 || servers.includes(FALLBACK_NAME_SERVER))
+    );
   }
 
-  async #deviceResolvConf() {
-    const files = await Promise.all(DEVICE_RESOLV_CONFS.map((path) => this.#resolvConf(path)));
-    return files.find(({ servers }) => servers.length > 0);
+  /** With only the servers that Podman hands to every container: IPv4, and not on loopback. */
+  async #deviceResolvConf(): Promise<ResolvConf | undefined> {
+    return (await this.#resolvConfs(DEVICE_RESOLV_CONFS))
+      .map((file) => ({ ...file, servers: file.servers.filter((server) => /^(?!127\.)[0-9.]+$/.test(server)) }))
+      .find(({ servers }) => servers.length > 0);
   }
 
-  /** Lists only the servers that Podman hands to every container: IPv4, and not on loopback. */
-  async #resolvConf(path: string): Promise<{ servers: string[]; writtenMs: number }> {
-    const lines = (await this.#read(path)).matchAll(/^\s*nameserver\s+(?!127\.)([0-9.]+)(?=\s|$)/gm);
-    const writtenMs = await stat(this.#machineRoot + path).then(({ mtimeMs }) => mtimeMs, () => 0);
-    return { servers: [...lines].flatMap(([, server]) => server ?? []), writtenMs };
+  /** Leaves out those that cannot be read. */
+  async #resolvConfs(paths: readonly string[]): Promise<ResolvConf[]> {
+    const files = await Promise.allSettled(paths.map((path) => readResolvConf(this.#machineRoot + path)));
+    return files.flatMap((file) => file.status === "fulfilled" ? [file.value] : []);
   }
+}
 
-  /** Empty if the file cannot be read. */
-  #read(path: string): Promise<string> {
-    return readFile(this.#machineRoot + path, "utf8").catch(() => "");
-  }
+interface ResolvConf {
+  readonly servers: string[];
+  readonly writtenMs: number;
+}
+
+async function readResolvConf(path: string): Promise<ResolvConf> {
+  const lines = (await readFile(path, "utf8")).matchAll(/^\s*nameserver\s+(\S+)/gm);
+  return { servers: [...lines].flatMap(([, server]) => server ?? []), writtenMs: (await stat(path)).mtimeMs };
+}
+
+/** An unknown version counts as an old one. */
+function isBefore(version: string, major: number, minor: number): boolean {
+  const [first, second] = version.split(".").map((part) => Number.parseInt(part));
+  return ((first || 0) - major || (second || 0) - minor) < 0;
 }

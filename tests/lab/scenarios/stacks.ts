@@ -58,6 +58,7 @@ async function podman({ device }: LabFleet, ...args: string[]): Promise<string> 
   return (await device.exec(["sh", "-c", script, "sh", ...args])).stdout.trim();
 }
 
+/** Leaves time for a second query: on Debian 12, the first after a change may be lost. */
 function fetchName(lab: LabFleet, from: string, host: string): Promise<string> {
   return podman(
     lab,
@@ -65,7 +66,7 @@ function fetchName(lab: LabFleet, from: string, host: string): Promise<string> {
     from,
     "/bin/busybox",
     "timeout",
-    "3",
+    "8",
     "/bin/busybox",
     "wget",
     "-qO-",
