@@ -1,0 +1,42 @@
+import { assertEquals } from "@std/assert";
+import { dirname } from "node:path";
+import { tempFolder } from "../../testing/temp_files.ts";
+import { PodmanApi } from "./podman_api.ts";
+import { PodmanNetworking } from "./podman_networking.ts";
+
+const DEVICE = "/etc/resolv.conf";
+const RESOLVED = "/run/systemd/resolve/resolv.conf";
+const OWN = "/run/containers/overlay-containers/1/userdata/resolv.conf";
+const SHARED = "/run/containers/networks/rootless-netns/resolv.conf";
+
+class OneContainer extends PodmanApi {
+  override ask() {
+    const body = JSON.stringify({ ResolvConfPath: OWN, HostConfig: { NetworkMode: "bridge" } });
+    return Promise.resolve({ status: 200, body });
+  }
+}
+
+/** The name servers in each file, in the order in which the files were written. */
+const CASES: [string, boolean, Record<string, string[]>][] = [
+  ["has the public fallback", true, { [OWN]: ["10.0.2.3", "8.8.8.8"], [DEVICE]: ["192.0.2.1"] }],
+  ["has none", true, { [OWN]: [], [DEVICE]: ["192.0.2.1"] }],
+  ["shares a network with the fallback", true, { [SHARED]: ["8.8.8.8"], [DEVICE]: ["192.0.2.1"], [OWN]: ["10.89.0.1"] }],
+  ["started before systemd-resolved had one", true, { [DEVICE]: ["127.0.0.53"], [OWN]: ["8.8.8.8"], [RESOLVED]: ["192.0.2.1"] }],
+  ["asks systemd-resolved itself", false, { [DEVICE]: ["127.0.0.53"], [OWN]: ["127.0.0.53"], [RESOLVED]: ["192.0.2.1"] }],
+  ["has the device's own choice", false, { [OWN]: ["8.8.8.8"], [DEVICE]: ["8.8.8.8"] }],
+  ["would get the fallback again", false, { [OWN]: ["8.8.8.8"], [DEVICE]: ["127.0.0.1", "2001:db8::1"] }],
+  ["started after the device got one", false, { [DEVICE]: ["192.0.2.1"], [OWN]: ["8.8.8.8"] }],
+  ["has a file that cannot be read", false, { [DEVICE]: ["192.0.2.1"] }],
+];
+for (const [condition, lacks, files] of CASES) {
+  Deno.test(`a container ${lacks ? "lacks" : "does not lack"} name servers if it ${condition}`, async () => {
+    await using folder = await tempFolder();
+    for (const [index, [name, servers]] of Object.entries(files).entries()) {
+      const path = folder.dir + name;
+      await Deno.mkdir(dirname(path), { recursive: true });
+      await Deno.writeTextFile(path, `# nameserver 192.0.2.9\n${servers.map((one) => `nameserver ${one}\n`).join("")}`);
+      await Deno.utime(path, index + 1, index + 1);
+    }
+    assertEquals(await new PodmanNetworking(new OneContainer(""), folder.dir).lacksNameServers("1"), lacks);
+  });
+}
