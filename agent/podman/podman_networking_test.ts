@@ -20,9 +20,21 @@ class OneContainer extends PodmanApi {
 const CASES: [string, boolean, Record<string, string[]>][] = [
   ["has the public fallback", true, { [OWN]: ["10.0.2.3", "8.8.8.8"], [DEVICE]: ["192.0.2.1"] }],
   ["has none", true, { [OWN]: [], [DEVICE]: ["192.0.2.1"] }],
-  ["shares a network with the fallback", true, { [SHARED]: ["8.8.8.8"], [DEVICE]: ["192.0.2.1"], [OWN]: ["10.89.0.1"] }],
-  ["started before systemd-resolved had one", true, { [DEVICE]: ["127.0.0.53"], [OWN]: ["8.8.8.8"], [RESOLVED]: ["192.0.2.1"] }],
-  ["asks systemd-resolved itself", false, { [DEVICE]: ["127.0.0.53"], [OWN]: ["127.0.0.53"], [RESOLVED]: ["192.0.2.1"] }],
+  ["shares a network with the fallback", true, {
+    [SHARED]: ["8.8.8.8"],
+    [DEVICE]: ["192.0.2.1"],
+    [OWN]: ["10.89.0.1"],
+  }],
+  ["started before systemd-resolved had one", true, {
+    [DEVICE]: ["127.0.0.53"],
+    [OWN]: ["8.8.8.8"],
+    [RESOLVED]: ["192.0.2.1"],
+  }],
+  ["asks systemd-resolved itself", false, {
+    [DEVICE]: ["127.0.0.53"],
+    [OWN]: ["127.0.0.53"],
+    [RESOLVED]: ["192.0.2.1"],
+  }],
   ["has the device's own choice", false, { [OWN]: ["8.8.8.8"], [DEVICE]: ["8.8.8.8"] }],
   ["would get the fallback again", false, { [OWN]: ["8.8.8.8"], [DEVICE]: ["127.0.0.1", "2001:db8::1"] }],
   ["started after the device got one", false, { [DEVICE]: ["192.0.2.1"], [OWN]: ["8.8.8.8"] }],

@@ -18,8 +18,14 @@ import { askPodman, importAppImage, networkNames, podmanSocket } from "../lab_po
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
-/** A name server on the device itself, which knows only `site.test`. */
+/** A name server on the device itself, and its program, which answers every question with 192.0.2.99. */
 const NAME_SERVER = "192.0.2.53";
+const NAME_SERVER_PERL = String.raw`use IO::Socket::INET;
+my $socket = IO::Socket::INET->new(LocalAddr => "${NAME_SERVER}:53", Proto => "udp") or die $!;
+while ($socket->recv(my $query, 512)) {
+  my ($id, $question) = $query =~ /^(..).{10}([^\0]*\0....)/s;
+  $socket->send($id . pack("n5", 0x8180, 1, 1, 0, 0) . $question . pack("n3NnC4", 0xc00c, 1, 1, 0, 4, 192, 0, 2, 99));
+}`;
 
 const NO_NETWORK_UNIT = `[Unit]
 DefaultDependencies=no
@@ -159,10 +165,10 @@ const lateNetwork: Scenario = {
     const early = await starts();
     assertInOrder(early);
 
+    await device.write("/root/name_server.pl", NAME_SERVER_PERL);
     await device.sh(`
       ip address add 192.0.2.10/24 dev eth0; ip route add default via ${GATEWAY}; ip address add ${NAME_SERVER} dev lo
-      echo site.test 192.0.2.99 >/root/names
-      systemd-run busybox dnsd -c /root/names -i ${NAME_SERVER}`);
+      systemd-run --property=Type=exec perl /root/name_server.pl`);
     await device.write("/etc/resolv.conf", `nameserver ${NAME_SERVER}\n`);
     const areRestarted = async () =>
       (await starts()).filter((ms) => ms > Math.max(...early)).length === containers.length;
