@@ -12,6 +12,8 @@ import type { ContainerSpec, SecretStore } from "./port.ts";
 import type { MountedSecret } from "./spec_generator.ts";
 
 const PREFIX = "fleet-file-";
+/** The prefix alone could also begin the name of somebody's own secret. */
+const LENT_NAME = new RegExp(`^${PREFIX}[0-9a-f-]{36}$`);
 
 export class ContainerFiles {
   readonly #store: SecretStore;
@@ -46,7 +48,7 @@ export class ContainerFiles {
 
   async #removeUnused(): Promise<void> {
     for (const name of await this.#store.names()) {
-      if (name.startsWith(PREFIX) && !this.#inUse.has(name)) await this.#store.remove(name);
+      if (LENT_NAME.test(name) && !this.#inUse.has(name)) await this.#store.remove(name);
     }
   }
 }

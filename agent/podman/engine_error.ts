@@ -61,7 +61,7 @@ export function refusalOf(what: string, status: number, text: string): FleetErro
     return engineError("E_ENGINE_NO_IMAGE", message);
   }
   if (/no such secret/i.test(text)) return engineError("E_ENGINE_NO_SECRET", message);
-  if (/\bl?stat \/dev\/\S{1,512}: no such file/i.test(text)) return engineError("E_ENGINE_NO_HARDWARE", message);
+  if (/\bstatfs \/dev\/\S{1,512}: no such file/i.test(text)) return engineError("E_ENGINE_NO_HARDWARE", message);
   if (/no such container|no container with name or id/i.test(text)) {
     return engineError("E_ENGINE_NO_CONTAINER", message);
   }

@@ -71,7 +71,6 @@ export function specGenerator(
     ...networkOf(spec),
     ...mountsOf(spec),
     ...processOf(spec),
-    ...devicesOf(spec),
     ...limitsOf(spec),
     ...healthOf(spec),
     ...secretsOf(spec, files),
@@ -100,13 +99,21 @@ function networkOf({ extraHosts, hostname, network, networkMode, sysctls }: Cont
 
 const MIB = 1_048_576;
 
-function mountsOf({ readOnlyRoot, shmSizeMiB, tmpfs = [], volumes }: ContainerSpec): Record<string, unknown> {
+function mountsOf(spec: ContainerSpec): Record<string, unknown> {
+  const { devices = [], readOnlyRoot, shmSizeMiB, tmpfs = [], volumes } = spec;
   const mounts = [
     ...volumes.filter(({ type }) => type === "bind").map((volume) => ({
       type: "bind",
       source: volume.source,
       destination: volume.target,
       options: ["rbind", ...mountOptions(volume)],
+    })),
+    // Podman's own `devices` would follow a link and list a folder only now, and nodes get other numbers at a boot.
+    ...devices.map(({ source, target = source }) => ({
+      type: "bind",
+      source,
+      destination: target,
+      options: ["rbind", "rw", "nosuid", "noexec"],
     })),
     ...tmpfs.map(({ mode, sizeMiB, target }) => ({
       type: "tmpfs",
@@ -117,6 +124,8 @@ function mountsOf({ readOnlyRoot, shmSizeMiB, tmpfs = [], volumes }: ContainerSp
   ];
   return defined({
     mounts: mounts.length === 0 ? undefined : mounts,
+    // Hardware is granted to a group of Podman's user, which the container's user would otherwise lose.
+    annotations: devices.length === 0 ? undefined : { "run.oci.keep_original_groups": "1" },
     shm_size: shmSizeMiB && shmSizeMiB * MIB,
     read_only_filesystem: readOnlyRoot,
     // Podman 5 would add a writable /tmp and /run, and Podman 4 would not.
@@ -135,15 +144,6 @@ function processOf(spec: ContainerSpec): Record<string, unknown> {
     create_working_dir: workingDir === undefined ? undefined : true,
     stop_signal: stopSignal && STOP_SIGNALS[stopSignal],
   });
-}
-
-function devicesOf({ devices }: ContainerSpec): Record<string, unknown> {
-  if (devices === undefined) return {};
-  return {
-    devices: devices.map(({ source, target = source }) => ({ path: `${source}:${target}` })),
-    // Hardware is granted to a group of Podman's user, which the container's user would otherwise lose.
-    annotations: { "run.oci.keep_original_groups": "1" },
-  };
 }
 
 function limitsOf({ cpuPercent, memoryMiB }: ContainerSpec): Record<string, unknown> {

@@ -99,9 +99,16 @@ Deno.test({
     try {
       const engine = new PodmanEngine(service.socket);
       await engine.secretStore.create("key", new TextEncoder().encode("s3cr3t\n"));
-      const content = containerContent({ ...SETTINGS_PROBE, image: service.image });
+      await engine.secretStore.create("fleet-file-server", new Uint8Array(1));
+      // A link such as those in /dev/serial/by-id may lead to another node after a boot.
+      const link = `${service.directory}/by-id`;
+      await Deno.symlink("/dev/null", link);
+      const devices = [{ source: link, target: "/dev/radio" }];
+      const content = containerContent({ ...SETTINGS_PROBE, image: service.image, devices });
       const id = await engine.create({ ...content, name: "app" });
-      assertEquals(await engine.secretStore.names(), ["key"]);
+      assertEquals((await engine.secretStore.names()).sort(), ["fleet-file-server", "key"]);
+      await Deno.remove(link);
+      await Deno.symlink("/dev/zero", link);
       const { stderr, stdout } = await service.podman("start", "--attach", id);
       assertEquals(stdout.trim().split("\n"), SETTINGS_PROBE_OUTPUT, stderr);
     } finally {

@@ -71,6 +71,8 @@ const grants: Scenario = {
     await desired.write([entry("/dev/i2c-9", 2)]);
     await untilReported(bus, ["web-1 2 failed HardwareMissing"], DEVICE_ID);
 
+    // The stick gets another number at this boot.
+    await device.write("/etc/tmpfiles.d/stand-ins.conf", STAND_INS.replace("../../ttyUSB0", "../../ttyUSB1"));
     await device.sh(`systemctl disable ${AGENT}`);
     await device.shutDown("reboot");
     await device.boot();
