@@ -7,6 +7,7 @@
 import { decodeError } from "./codec.ts";
 import { firstRepeated } from "./container_formats.ts";
 import type { ContainerSettings } from "./container_settings.ts";
+import { ENVIRONMENT_MAX } from "./limits.ts";
 import type { Rule } from "./schema.ts";
 
 /** What the checks read of a container. */
@@ -53,6 +54,24 @@ export function checkContainer(container: Container, path: string): void {
   const claims = claimsOf(container);
   const repeated = claims[firstRepeated(claims.map(({ place }) => place)) ?? -1];
   if (repeated !== undefined) throw refuse(repeated.member, repeated.problem);
+  // A device fills in its values and saves the result as a container, which it must be able to read again.
+  const variables = Object.keys({ ...container.env, ...container.deviceEnv }).length;
+  if (variables > ENVIRONMENT_MAX) {
+    throw refuse("deviceEnv", `makes ${variables} variables with env, at most ${ENVIRONMENT_MAX}`);
+  }
+  for (const [index, { env, name, target }] of (container.secrets ?? []).entries()) {
+    const at = defaultSecretTarget(name);
+    // Volumes there were accepted before, and stored workloads must stay readable.
+    const isTaken = claims.some(({ member, place }) => place === at && !member.startsWith("volumes"));
+    if ((env ?? target) === undefined && isTaken) {
+      throw refuse(`secrets[${index}]`, `is mounted at ${at}, the target of another mount`);
+    }
+  }
+}
+
+/** Where Podman mounts a secret that has neither `env` nor `target`. */
+export function defaultSecretTarget(name: string): string {
+  return `/run/secrets/${name}`;
 }
 
 /** What no two members of a container may share: paths, variables and names. */

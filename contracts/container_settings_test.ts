@@ -30,6 +30,14 @@ pure("podmanV0 names the field and the problem of a bad setting", () => {
     ],
     [{ volumes, tmpfs: [{ target: "/data" }] }, "tmpfs[0].target: is the target of another mount too"],
     [{ env: { A: "" }, deviceEnv: { A: { from: "id" } } }, "deviceEnv.A: is set by env too"],
+    [
+      { env: Object.fromEntries(files(128).map((_, index) => [`A${index}`, ""])), deviceEnv: { B: { from: "id" } } },
+      "deviceEnv: makes 129 variables with env, at most 128",
+    ],
+    [
+      { secrets: [{ name: "a" }], files: [{ target: "/run/secrets/a", content: "" }] },
+      "secrets[0]: is mounted at /run/secrets/a, the target of another mount",
+    ],
     [{ capabilities: { add: ["ALL"] } }, "capabilities.add[0]: is ALL, which would make the container privileged"],
     [{ ulimits: [{ name: "nofile", soft: 2, hard: 1 }] }, "ulimits[0].soft: is 2, at most hard: 1"],
     [{ secrets: [{ name: "a", env: "A", target: "/a" }] }, "secrets[0]: has both env and target"],

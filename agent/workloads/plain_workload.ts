@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { defaultSecretTarget } from "../../contracts/container_conflicts.ts";
 import type { WorkloadSupport } from "../../contracts/device.ts";
 import { whyUnfit } from "../../contracts/device_fitness.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
@@ -60,7 +61,7 @@ function plainSecret(secret: UsedSecret, deviceId: string, { secrets }: DeviceVa
   if (version === undefined) return secret;
   const name = secret.name.slice(0, NAME_KEPT_CHARS) + markOf(deviceId) + version;
   return secret.env === undefined
-    ? { name, target: secret.target ?? `/run/secrets/${secret.name}` }
+    ? { name, target: secret.target ?? defaultSecretTarget(secret.name) }
     : { ...secret, name };
 }
 
