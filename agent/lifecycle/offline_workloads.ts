@@ -1,8 +1,9 @@
 /**
  * Runs the workload loop while an agent that has just started cannot reach NATS. Without a desired state the loop only
  * sees through what the device has begun: it ends an interrupted switch, takes back a recent change that keeps crashing,
- * starts containers in their order after a boot, and restarts those that started without a name server. Any of these may
- * be the very reason why the network is down. A candidate that the updater has yet to commit does none of it: rolling it back must leave the device as it was.
+ * starts the containers that wait for others or for hardware after a boot, and restarts those that started without a
+ * name server. Any of these may be the very reason why the network is down. A candidate that the updater has yet to
+ * commit does none of it: rolling it back must leave the device as it was.
  *
  * @module
  */

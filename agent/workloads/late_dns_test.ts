@@ -33,6 +33,20 @@ for (const hasNats of [true, false]) {
   );
 }
 
+storyTest("a container that fails to start after its restart is started later, also without NATS", async (world) => {
+  const { engine } = world;
+  engine.networking.deviceNameServers = [];
+  reboot(world);
+  engine.broken.set("web-1.db", "address already in use");
+  engine.networking.deviceNameServers = ["192.0.2.1"];
+  world.begin();
+  await world.clock.advance(5_000);
+  assertEquals(runs(world), []);
+  engine.broken.clear();
+  await world.clock.advance(2 * WORKLOAD_RESYNC_MS);
+  assertEquals(runs(world), ["db 2"]);
+}, [app("db", "2")]);
+
 storyTest("a job that is running is not restarted for a name server", async (world) => {
   world.engine.networking.deviceNameServers = [];
   await world.engine.stop(world.engine.named("web-1.job")?.id ?? "");

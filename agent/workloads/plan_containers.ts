@@ -17,7 +17,7 @@ import type { HeldState } from "./desired_state.ts";
 import type { DeploymentRecord, Workload } from "./kept_workloads.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
 import { type DamageFacts, onlyRemoves, type Own, planRemoval, planUpkeep, type SlotPlan } from "./plan_slots.ts";
-import { hasStartOrder, inStartOrder } from "./start_order.ts";
+import { inStartOrder } from "./start_order.ts";
 
 /** Why something is not as desired. */
 export interface Problem {
@@ -108,9 +108,13 @@ function planDeployment(
   return { deployment, slots: slots.filter(({ key, wanted }) => wanted !== undefined && !switched.has(key)) };
 }
 
-/** Without an entry, the device only sees through a change that it has begun, and starts what a boot leaves to it. */
+/**
+ * Without an entry, the device only sees through a change that it has begun, and starts what a boot leaves to it:
+ * containers that wait for others, and those whose hardware appears too late for Podman's only try.
+ */
 function isTendedWithoutEntry({ current, switching, watch }: DeploymentRecord): boolean {
-  return (switching ?? watch) !== undefined || hasStartOrder(current);
+  if ((switching ?? watch) !== undefined) return true;
+  return current?.containers.some(({ dependsOn = [], devices = [] }) => dependsOn.length + devices.length > 0) ?? false;
 }
 
 /** Removal needs proof: a complete snapshot without the deployment. */

@@ -14,11 +14,6 @@ import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 
 type Dependency = NonNullable<WorkloadContainer["dependsOn"]>[number];
 
-/** Whether a workload needs the agent to start after a boot. */
-export function hasStartOrder(workload: Workload | undefined): boolean {
-  return workload?.containers.some(({ dependsOn = [] }) => dependsOn.length > 0) ?? false;
-}
-
 /** Takes the start out of each slot whose dependencies are not met. Its other steps need not wait. */
 export function inStartOrder(slots: readonly SlotPlan[], workload: Workload, own: readonly Owned[]): SlotPlan[] {
   const known = [...own, ...presentIn(slots)];

@@ -1,6 +1,16 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { app, deploy, desire, publish, reboot, runs, until, view } from "../../testing/agent/workload_stories.ts";
+import {
+  app,
+  deploy,
+  desire,
+  publish,
+  reboot,
+  runs,
+  storyTest,
+  until,
+  view,
+} from "../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { LABELS } from "./container_labels.ts";
 
@@ -128,3 +138,10 @@ stackTest("containers that wait after a boot are pending, and a fix does not wai
   await deploy(world, stack("3", "2").map(({ healthCheck: _, dependsOn: __, ...one }) => one).toSpliced(2, 1));
   assertEquals(runs(world), ["api 2", "db 3", "web 2"]);
 });
+
+storyTest("the agent starts a container whose hardware appears after the boot, without NATS", async (world) => {
+  reboot(world);
+  world.engine.alter(runningId(world, "modem"), { phase: "created", state: "created" });
+  world.begin();
+  await assertRuns(world, ["modem 1"]);
+}, [app("modem", "1", undefined, { devices: [{ source: "/dev/ttyUSB0" }] })]);
