@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { FILE_MAX_CHARS } from "../../contracts/container_settings.ts";
 import { LABELS_MAX } from "../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import type { Schema } from "../../contracts/schema.ts";
@@ -198,6 +199,7 @@ export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
   ["AgentRelease", URL_PATH, ["https://h:25/a"]],
   ["FleetDeployment", `${APP}.volumes.0.source`, ["/run/podman"]],
   ["FleetDeployment", `${APP}.ports.0.hostIp`, ["127.0.0.1".padEnd(45, "a")]],
+  ["FleetDeployment", `${APP}.packedFiles`, ["undefined".padEnd(FILE_MAX_CHARS, "a")]],
 ];
 
 export const ONLY_SERVER_REFUSES: readonly Changes[] = [
