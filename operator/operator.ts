@@ -38,7 +38,7 @@ export interface OperatorOptions
   readonly admin?: BusAdmin;
   readonly buckets: { readonly specs: readonly BucketSpec[]; readonly fleetSize: number; readonly replicas: number };
   readonly bounds: LivenessBounds;
-  readonly isJoining?: DevicesContext["isJoining"];
+  readonly joins?: DevicesContext["joins"];
   /** How long to wait for a missing part of a task run, which may merely be late. Default {@link ORPHAN_SETTLE_MS}. */
   readonly taskSettleMs?: number;
   /** Given when the store needs it too. The operator keeps it measured. */
@@ -104,7 +104,7 @@ export class Operator {
       onPlacement,
       onPresence,
       isLost,
-      isJoining: options.isJoining,
+      joins: options.joins,
     });
     this.#deployments = new Deployments({ ...context, heartbeatIntervalMs: bounds.heartbeatIntervalMs }, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });

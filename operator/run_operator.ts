@@ -171,7 +171,7 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
     ...(observe === undefined ? { bus, store, admin } : observing({ bus, store }, observe, fleetSize)),
     buckets,
     time,
-    isJoining: joins && ((id) => joins.isJoining(id)),
+    joins,
     groups: groups.source === "bucket" ? new BucketGroupSource({ bus, fleetSize, log }) : deviceSpecGroups,
     bounds,
     statusWriteIntervalMs: bounds.statusWriteIntervalMs,

@@ -11,6 +11,7 @@
  */
 import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import { defined } from "../../contracts/defined.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded, deviceId } from "../../contracts/formats.ts";
@@ -36,6 +37,7 @@ import type { DeviceAccess, Releases } from "../releases/releases.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import type { Joins } from "./joins.ts";
 
 /** The operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {
@@ -47,8 +49,8 @@ export interface DevicesContext extends OperatorContext {
   readonly onPresence?: (id: string) => void;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
-  /** Whether a device has joined with a token, and is about to get its resource from that. */
-  readonly isJoining?: ((id: string) => Promise<boolean>) | undefined;
+  /** Knows who is about to get a resource from a join, and who is revoked. */
+  readonly joins?: Pick<Joins, "isJoining" | "retirementOf"> | undefined;
 }
 
 /** The group source's answer: names, or an error. */
@@ -216,19 +218,20 @@ export class Devices implements DeviceAccess {
   /** Creates the resource of a device that has published its info, even if somebody deleted that resource before. */
   async #create({ id, documents }: DeviceRecord): Promise<Device | null> {
     if (documents[BUCKETS.deviceInfo] === null) return null;
-    const { fleet, groups, isJoining, isLost, log, store } = this.#context;
+    const { fleet, groups, isLost, joins, log, store } = this.#context;
     if (isLost?.(id)) {
       // A new resource would have no groups, which would remove the device's containers.
       log.state(`lost ${id}`, "a device's resource is missing; apply or import it", { device: id }, "warn");
       return null;
     }
-    if (await isJoining?.(id)) return null;
+    if (await joins?.isJoining(id)) return null;
     // Only a device with groups gets an intent. This is how an operator that started after the loss learns of it.
     if (documents[BUCKETS.upgradeIntent] && groups === deviceSpecGroups && !fleet.isDeleted(id)) {
       fleet.lost.set(id, true);
     }
     // No groups: the device is visible, but gets nothing until a person authorizes it.
-    const written = await store.create("Device", { name: id, labels: {}, spec: { groups: [] } });
+    const spec = { groups: [], ...defined({ retired: joins?.retirementOf(id) }) };
+    const written = await store.create("Device", { name: id, labels: {}, spec });
     if (wasObserved(written)) return null;
     if (written.ok) log.info("device created", { device: id });
     const device = written.ok ? written.resource : await store.get("Device", id);

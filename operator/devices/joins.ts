@@ -4,6 +4,8 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
+import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { ALARM_NAMES_MAX, type AlarmOf } from "../../fleet/alarms.ts";
 import {
@@ -12,7 +14,9 @@ import {
   KEYS,
   needsApproval,
   type Records,
+  type RevocationRecord,
   REVOCATIONS,
+  type TokenRecord,
   TOKENS,
 } from "../../fleet/logins/records.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
@@ -41,8 +45,8 @@ export class Joins {
   readonly #joined = new Map<string, string>();
   /** All by their key in the bucket. */
   readonly #waiting = new Map<string, KeyRecord>();
-  readonly #unconfirmed = new Set<string>();
-  readonly #notEvicted = new Set<string>();
+  readonly #tokens = new Map<string, TokenRecord>();
+  readonly #revocations = new Map<string, RevocationRecord>();
   /** Of the last key that the watch has delivered. */
   #revision = 0;
 
@@ -66,19 +70,25 @@ export class Joins {
       onPut: (entry) => this.#onKey(entry),
       onDelete: (key) => this.#waiting.delete(key),
     }, informing);
-    const collect = <T>(name: string, records: Records<T>, into: Set<string>, belongs: (record: T) => boolean) =>
+    const collect = <T>(name: string, records: Records<T>, into: Map<string, T>) =>
       // Not their usual filter, by which `fleetctl token create` recognizes a callout's watch.
       new Informer(bucketSource(name, bucket, records.key(">")), {
-        cachedKeys: () => new Set(into),
+        cachedKeys: () => new Set(into.keys()),
         onPut: (entry) => {
           const stored = records.decode(entry);
-          if (stored !== null && belongs(stored.record)) into.add(entry.key);
+          if (stored !== null) into.set(entry.key, stored.record);
           else into.delete(entry.key);
         },
         onDelete: (key) => into.delete(key),
       }, informing);
-    this.#tokenInformer = collect("join tokens", TOKENS, this.#unconfirmed, (token) => token.unconfirmed === true);
-    this.#revocationInformer = collect("revocations", REVOCATIONS, this.#notEvicted, (one) => one.eviction !== "done");
+    this.#tokenInformer = collect("join tokens", TOKENS, this.#tokens);
+    this.#revocationInformer = collect("revocations", REVOCATIONS, this.#revocations);
+  }
+
+  /** The retirement that `fleetctl device revoke` has given the device, if it is revoked. */
+  retirementOf(id: string): DeviceSpec["retired"] {
+    const record = this.#revocations.get(REVOCATIONS.key(id));
+    return record && defined({ at: record.revokedAt, revokedAt: record.revokedAt, reason: record.reason });
   }
 
   /**
@@ -107,15 +117,17 @@ export class Joins {
 
   /** What needs a person, if anything does. */
   alarm(): AlarmOf["joins"] | undefined {
-    if (this.#waiting.size + this.#unconfirmed.size + this.#notEvicted.size === 0) return undefined;
+    const unconfirmedTokens = [...this.#tokens.values()].filter((token) => token.unconfirmed).length;
+    const notEvicted = [...this.#revocations].filter(([, { eviction }]) => eviction !== "done");
+    if (this.#waiting.size + unconfirmedTokens + notEvicted.length === 0) return undefined;
     const named = (ids: string[]) => ({ count: ids.length, names: ids.sort().slice(0, ALARM_NAMES_MAX) });
     const inState = (state: KeyRecord["state"]) =>
       named([...this.#waiting.values()].filter((record) => record.state === state).map(({ deviceId }) => deviceId));
     return {
       waiting: inState("waiting"),
       returning: inState("returning"),
-      unconfirmedTokens: this.#unconfirmed.size,
-      notEvicted: named([...this.#notEvicted].map((key) => REVOCATIONS.nameOf(key))),
+      unconfirmedTokens,
+      notEvicted: named(notEvicted.map(([key]) => REVOCATIONS.nameOf(key))),
     };
   }
 

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { KEYS } from "../../fleet/logins/records.ts";
+import { KEYS, REVOCATIONS } from "../../fleet/logins/records.ts";
 import { createToken } from "../../fleet/logins/tokens.ts";
 import { aborted } from "../../lib/async.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
@@ -63,6 +63,16 @@ Deno.test("a device counts as joining even if the watch has not delivered its ke
   await join(ID);
   assertEquals(await waitUntil("an answer", () => joins.isJoining(ID).catch(() => null)), true);
   assertEquals(await joins.isJoining(OTHER_ID), false);
+});
+
+Deno.test("a device has a retirement for as long as it is revoked", async () => {
+  const { bucket, start } = await openWorld();
+  await using joins = start();
+  const revocation = { revokedAt: new Date().toISOString(), reason: "stolen" };
+  await REVOCATIONS.write(bucket, ID, revocation);
+  assertEquals(await waitUntil("it", () => joins.retirementOf(ID)), { at: revocation.revokedAt, ...revocation });
+  await bucket.delete(REVOCATIONS.key(ID));
+  await waitUntil("its end", () => joins.retirementOf(ID) === undefined);
 });
 
 Deno.test("no device waits for a bucket that the server denies", async () => {
