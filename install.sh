@@ -382,7 +382,7 @@ read_join_file() {
   join_text=$(head -c 1048576 -- "$join_file" | tr -cd ' -~' | sed 's,\\/,/,g; s/\\u002[bB]/+/g')
   join_token=$(join_field token) fleet_id=$(join_field fleetId)
   [ -n "$join_token$fleet_id" ] ||
-    die "cannot use $join_file: it is not JSON, with straight quotes, as fleetctl token create writes it"
+    die "cannot use $join_file: it has no \"token\" in straight quotes; give the whole file that fleetctl token create wrote"
   matches "$join_text" '.*"schema" *: *1 *[,}].*' || die "cannot use $join_file: schema: must be 1; use a newer release"
   matches "$join_token" '[0-9a-f]{8}\.[0-9a-f]{64}' || die "cannot use $join_file: token: is missing or damaged"
   matches "$fleet_id" '[0-9a-f]{32}' || die "cannot use $join_file: fleetId: is missing or damaged"

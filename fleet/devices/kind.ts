@@ -165,7 +165,7 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
   return {
     data: { device: stored, ...reportsData(details) },
     blocks: [
-      { fields: [...identityFields(details), ...heartbeatFields(details), ...releaseFields(device)] },
+      { fields: [...identityFields(details), ...heartbeatFields(details), ...releaseFields(details)] },
       ...deviceSections(details),
       conditionsSection(device.status?.conditions, nowMs),
     ],
@@ -226,10 +226,10 @@ function heartbeatFields({ heartbeat, nowMs }: DeviceDetails): Field[] {
   ];
 }
 
-function releaseFields(device: Device): Field[] {
+function releaseFields({ device, nowMs }: DeviceDetails): Field[] {
   if (device.status === undefined) return [];
   const failures = device.status.failedIdentities.length;
-  const state = deviceState(device);
+  const state = leftAloneState(device, nowMs) ?? deviceState(device);
   return [
     ["Release", device.status.desiredRelease ?? "none"],
     ["State", toned(withDetail(state?.text ?? "-", deviceReason(device)), state?.tone)],

@@ -8,6 +8,7 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { describeUnreadable, getOrSalvage, isUnreadable } from "../../fleet/stores/unreadable.ts";
+import { shell } from "../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
 import { JSONPATH, jsonPrinter, yamlStream } from "../render/output.ts";
@@ -41,7 +42,7 @@ export async function describeCommand(options: Target & OutputOptions, context: 
   for (const [index, name] of names.entries()) {
     const description = await describe(kind, name, fleet);
     if (description === null) {
-      exitCode = await notFound(kind, name, context);
+      exitCode = await explainAbsence(kind, name, context);
       continue;
     }
     for (const text of description.notes ?? []) await note(terminal, text);
@@ -53,6 +54,16 @@ export async function describeCommand(options: Target & OutputOptions, context: 
   if (printJson && json !== undefined) await terminal.out(printJson(json));
   if (output === "yaml") await terminal.out(yamlStream(documents));
   return exitCode;
+}
+
+/** `fleetctl status` names devices that wait for approval, although they have no resource yet. */
+async function explainAbsence(kind: ResourceKind, name: string, context: CommandContext): Promise<ExitCode> {
+  const joins = kind === "Device" ? (await context.fleet.controlPlane(true)).found.joins : undefined;
+  if (![joins?.waiting, joins?.returning].some((devices) => devices?.names.includes(name))) {
+    return await notFound(kind, name, context);
+  }
+  await note(context.terminal, `device "${name}" waits for approval: ${shell`fleetctl device approve ${name}`}`);
+  return EXIT.notFound;
 }
 
 async function describe<K extends ResourceKind>(kind: K, name: string, fleet: FleetAccess) {

@@ -38,11 +38,10 @@ import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/
 import { changeFields } from "../changes/write.ts";
 import type { ConnectionSettings } from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { passwordDevices, readPlan } from "../nats/control_files.ts";
+import { ownFolder, passwordDevices } from "../nats/control_files.ts";
 import { activationStep, removePassword } from "../nats/device_passwords.ts";
-import { Folder } from "../nats/folder.ts";
+import type { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange } from "../nats/folder_change.ts";
-import { deviceUrls } from "../nats/plan.ts";
 import { renderTable } from "../render/table.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandRunner } from "../runner.ts";
@@ -172,18 +171,6 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   const tokenIds = new Set(names.flatMap(keysOf).map(({ record }) => record.tokenId));
   if (logins !== null) { for (const id of tokenIds) await offerTokenRevocation(logins, id, options, terminal); }
   return exitCode;
-}
-
-/** The control plane's folder, unless this machine has none or that of another fleet. */
-function ownFolder({ dir, isDirGiven }: RevokeOptions, { servers }: ConnectionSettings): Folder | undefined {
-  const folder = new Folder(dir);
-  try {
-    const urls = deviceUrls(readPlan(folder));
-    return isDirGiven || urls.some((url) => servers.includes(url)) ? folder : undefined;
-  } catch (error) {
-    if (isDirGiven || !isFleetError(error)) throw error;
-    return undefined;
-  }
 }
 
 function awaitEviction(logins: KvBucket, name: string, endMs: number, { signal, terminal }: Context) {

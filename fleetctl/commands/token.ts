@@ -30,9 +30,9 @@ import { inputError } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { checked, collect, outputOption, type OutputOptions, parseSelector, parseSpanSeconds } from "../arguments.ts";
 import { EXIT } from "../errors.ts";
-import { readPlan } from "../nats/control_files.ts";
+import { ownFolder, readPlan } from "../nats/control_files.ts";
 import { Folder } from "../nats/folder.ts";
-import { deviceUrls, serverUrls } from "../nats/plan.ts";
+import { deviceUrls } from "../nats/plan.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandRunner } from "../runner.ts";
@@ -62,6 +62,7 @@ interface CreateOptions {
   readonly requireApproval?: boolean;
   readonly deviceServer?: string[];
   readonly dir: string;
+  readonly isDirGiven: boolean;
   readonly out: string;
 }
 
@@ -109,10 +110,21 @@ export function addToken(root: Command, runner: CommandRunner): void {
     )
     .addOption(folderOption())
     .option("--out <file>", "the file to write, or - for standard output", "join.json")
-    .action((options) => runner.onServer((core) => createCommand(core, options, runner)));
+    .action((options) => {
+      const isDirGiven = create.getOptionValueSource("dir") === "cli";
+      return runner.onServer((core) => createCommand(core, { ...options, isDirGiven }, runner));
+    });
   add("list", "list the join tokens").addOption(outputOption(["table", "json"]))
     .action((options) => runner.onServer((core) => listCommand(core, options, runner)));
-  const checkedIds = (ids: string[]) => ids.map((id) => checked(token, () => tokenId(id, "token")));
+  const checkedIds = (ids: string[]) =>
+    ids.map((given) => {
+      const id = given.replace(/^token\//, "");
+      // Not repeated in the message, since it may be the whole secret.
+      if (!accepts(tokenId, id)) {
+        token.error("token: must be an id of 8 hexadecimal digits, as in 'fleetctl token list'");
+      }
+      return id;
+    });
   add("revoke", "let no further device join with a token").argument("<ids...>", "token ids").action(
     (given: string[]) => {
       const ids = checkedIds(given);
@@ -154,7 +166,9 @@ async function createCommand(core: BusCore, options: CreateOptions, { settings, 
   const { terminal } = world;
   if (out !== "-" && existsSync(out)) throw inputError(`--out: ${out} exists; delete it, or name another file`);
   const bucket = await loginsBucket(core);
-  const servers = options.deviceServer ?? serversForDevices(core.options.servers, options.dir);
+  // Only the control plane's folder knows further addresses.
+  const folder = ownFolder(options, core.options);
+  const servers = options.deviceServer ?? (folder ? deviceUrls(readPlan(folder)) : core.options.servers);
   const ca = settings?.caFile &&
     certificatesIn(writtenText(await world.readInput(settings.caFile, JOIN_FILE_MAX_BYTES / 2)));
   const nowMs = Date.now();
@@ -185,7 +199,7 @@ async function createCommand(core: BusCore, options: CreateOptions, { settings, 
   if (groups.length === 0) await note(terminal, "warning: without --group, nothing will target its devices");
   if (servers.every((url) => /\/\/(?:localhost|127\.[\d.]+|\[::1\])(?:[:/]|$)/.test(url))) {
     await note(terminal, `warning: only this machine reaches ${servers[0]}; --device-server names another address`);
-  }
+  } else await note(terminal, `devices will connect to ${servers.join(", ")}; --device-server names other addresses`);
   if (out !== "-") {
     await terminal.err(`Copy ${out} to a device, and run as root: ${shell`install.sh --join ${basename(out)}`}\n`);
   }
@@ -198,17 +212,6 @@ async function lacksCallout(core: BusCore): Promise<boolean> {
   const revocations = keySubject(BUCKETS.logins, REVOCATIONS.filter);
   return Array.isArray(consumers) &&
     !consumers.some((each) => each.push_bound && each.config.filter_subject === revocations);
-}
-
-/** Only the control plane's folder knows further addresses, and only its own machine has that folder. */
-function serversForDevices(own: readonly string[], dir: string): readonly string[] {
-  try {
-    const plan = readPlan(new Folder(dir));
-    return serverUrls(plan).some((url) => own.includes(url)) ? deviceUrls(plan) : own;
-  } catch (error) {
-    if (!isFleetError(error)) throw error;
-    return own;
-  }
 }
 
 /** A file of CAs may hold a private key too, which must not reach devices. */

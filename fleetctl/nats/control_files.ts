@@ -6,14 +6,23 @@
  */
 import { randomBytes } from "node:crypto";
 import { accepts } from "../../contracts/codec.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
 import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/callout_settings.ts";
 import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/callout_keys.ts";
 import { viewerUser } from "../../lib/bus/read_only.ts";
 import { EVICTOR_USER, REGISTRY_USER, USERS } from "./accounts.ts";
 import { certificateProblem, certify, needsRenewal, newKey, validity } from "./certificates.ts";
-import type { Folder } from "./folder.ts";
-import { hasCallout, type Plan, plan as planDecoder, serverName, serverUrls, tokenSettingsOf } from "./plan.ts";
+import { Folder } from "./folder.ts";
+import {
+  deviceUrls,
+  hasCallout,
+  type Plan,
+  plan as planDecoder,
+  serverName,
+  serverUrls,
+  tokenSettingsOf,
+} from "./plan.ts";
 import { configText, serverConfig, type ServerSecrets, settingIn } from "./server_config.ts";
 
 export const PLAN_FILE = "plan.json";
@@ -33,6 +42,21 @@ export function readPlan(folder: Folder): Plan {
   const plan = folder.json(PLAN_FILE, planDecoder);
   if (plan !== null) return plan;
   throw folder.unusable("", `it has no ${PLAN_FILE}; run 'fleetctl nats init', or name its folder with --dir`);
+}
+
+/** The control plane's folder, unless this machine has none or that of another fleet. */
+export function ownFolder(
+  { dir, isDirGiven }: { readonly dir: string; readonly isDirGiven: boolean },
+  { servers }: { readonly servers: readonly string[] },
+): Folder | undefined {
+  const folder = new Folder(dir);
+  try {
+    const urls = deviceUrls(readPlan(folder));
+    return isDirGiven || urls.some((url) => servers.includes(url)) ? folder : undefined;
+  } catch (error) {
+    if (isDirGiven || !isFleetError(error)) throw error;
+    return undefined;
+  }
 }
 
 const newSecret = () => randomBytes(32).toString("hex");

@@ -50,6 +50,8 @@ Deno.test("with join tokens and no issuer", async (t) => {
     for (const option of ["--uses 0", "--expires 90", "--prefix A", "--group a*", "--label a", "--device-server x"]) {
       await fails(`${ctl} token create --out - ${option}`, 2, option.split(" ")[0] ?? "");
     }
+    await fails(`${ctl} token create --out - --dir ${plane.dir}/typo`, 2, "has no plan.json");
+    await fails(`${ctl} token revoke ${file.token}`, 2, "fleetctl token list");
     await fails(`--config ${plane.dir}/dashboard/fleetctl.json token list`, 6, "read-only login");
   });
 
@@ -96,6 +98,7 @@ Deno.test("with join tokens and no issuer", async (t) => {
               true
             ),
         );
+        await fails(`${ctl} describe device ${latest.id}`, 3, `fleetctl device approve ${latest.id}`);
         assertStringIncludes(await operator.get("/metrics"), 'waiting_devices{state="returning"} 2\n');
       }
       await succeeds(`${ctl} device approve ${ofLostToken.id} --group lab`);
@@ -109,7 +112,7 @@ Deno.test("with join tokens and no issuer", async (t) => {
   await t.step("a confirmed token needs no approval, and a revoked one admits nobody", async () => {
     assertEquals(await succeeds(`${ctl} token confirm --all`), `token/${early.tokenId} confirmed\n`);
     await new JoiningDevice(plane, file).join();
-    await fails(`${ctl} token revoke ${early.tokenId} 00000000`, 3, "revoked", "not found");
+    await fails(`${ctl} token revoke token/${early.tokenId} 00000000`, 3, "revoked", "not found");
     assertEquals(await new JoiningDevice(plane, file).ask(), { state: "refused", reason: "TokenRevoked" });
   });
 
