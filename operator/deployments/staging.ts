@@ -265,11 +265,18 @@ export class Staging {
     });
   }
 
+  /** A canary may turn out to have its values already, as after a restore. It must not look withdrawn for that. */
+  #targetOf(deployment: StagedDeployment, view: WorkloadView): Target | undefined {
+    const isChosen = () =>
+      this.rollouts.of(deployment.resource)?.members.some(({ id }) => id === view.device.metadata.name);
+    return isBystander(deployment, view) && !isChosen() ? undefined : deploymentTarget(deployment, view);
+  }
+
   #target(name: string, id: string): Target | undefined {
     const known = this.#cache.named(name);
     const { device, groups } = this.#context.fleet.device(id) ?? {};
     if (!known || !device || !groups || !isPlaced(known, device, groups)) return undefined;
-    return targetOf(this.staged(known), this.#view(known, device, groups));
+    return this.#targetOf(this.staged(known), this.#view(known, device, groups));
   }
 
   async #readTarget(name: string, id: string): Promise<Target | undefined> {
@@ -293,12 +300,8 @@ export class Staging {
       heartbeatAtMs: heartbeat?.receivedAtMs,
       info: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value,
     });
-    return targetOf(this.staged(known), view);
+    return this.#targetOf(this.staged(known), view);
   }
-}
-
-function targetOf(deployment: StagedDeployment, view: WorkloadView): Target | undefined {
-  return isBystander(deployment, view) ? undefined : deploymentTarget(deployment, view);
 }
 
 function isPlaced({ spec }: KnownDeployment, { metadata }: Device, groups: readonly string[]): boolean {

@@ -23,6 +23,17 @@ export const BUILDS = [
 ] as const;
 export type Build = (typeof BUILDS)[number];
 
+/** What a device is. */
+export interface Traits {
+  readonly build: Build;
+  /** An agent of an earlier release reports neither its binary nor restarts, and never takes a container back. */
+  readonly isOld: boolean;
+  /** How long a download and a switch take. */
+  readonly installS: number;
+  /** Every change fails on it, through no fault of the change. */
+  readonly isBroken?: boolean;
+}
+
 export interface Flaw {
   /** It cannot be downloaded, exits before it is ready, keeps crashing, or takes the device off the network. */
   readonly symptom: "unavailable" | "neverStarts" | "crashes" | "silences";

@@ -14,7 +14,7 @@ import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { statusOf } from "../../../testing/samples/agent_samples.ts";
 import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
-import { binaryOf, type Build, contentIn, type Flaw, harms, type Kind, versionOf } from "./changes.ts";
+import { binaryOf, contentIn, type Flaw, harms, type Kind, type Traits, versionOf } from "./changes.ts";
 
 /** A current agent takes a container back after this many restarts. */
 const ROLL_BACK_AFTER_RESTARTS = 3;
@@ -40,16 +40,6 @@ export interface Surroundings {
   onStart(start: Start): void;
   /** The value that `device-secrets` holds for a device. */
   secret(deviceId: string, version: string): string | undefined;
-}
-
-export interface Traits {
-  readonly build: Build;
-  /** An agent of an earlier release reports neither its binary nor restarts, and never takes a container back. */
-  readonly isOld: boolean;
-  /** How long a download and a switch take. */
-  readonly installS: number;
-  /** Every change fails on it, through no fault of the change. */
-  readonly isBroken?: boolean;
 }
 
 /** An agent or a container. */

@@ -18,9 +18,9 @@ import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
-import { type Flaw, type Kind, RESOURCES } from "./changes.ts";
+import { type Flaw, type Kind, RESOURCES, type Traits } from "./changes.ts";
 import { type OperatorFaults, startOperator } from "./faulty_operator.ts";
-import { Machine, type Start, type Surroundings, type Traits } from "./machine.ts";
+import { Machine, type Start, type Surroundings } from "./machine.ts";
 
 /** Devices act this often. */
 export const TICK_S = 5;
