@@ -9,8 +9,8 @@ import type { AgentCommand } from "../../updater/services/agent_command.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { Device, type DeviceKind, type DeviceRun, type LabDeviceOptions } from "./device.ts";
 import { CONTAINER_STORAGE, imagePath, type LabSystem } from "./lab_image.ts";
-import { CONNECT_DEVICE, GATEWAY } from "./lab_network.ts";
-import { makeRunFolder, removeRunFolder } from "./run_folder.ts";
+import { applyRules, CONNECT_DEVICE, connectAsNeighbour, GATEWAY } from "./lab_network.ts";
+import { endingWithUs, makeRunFolder, removeRunFolder } from "./run_folder.ts";
 
 const BOOT_TIMEOUT_MS = 90_000;
 const POWEROFF_TIMEOUT_MS = 120_000;
@@ -29,6 +29,11 @@ const CUT_DISK = `open(my $root, "<", $ARGV[0]) or die "Cannot cut: $!\\n";
 ((stat $root)[0] >> 8 & 0xfff) == 7 && (stat $root)[1] == 2 or die "Cannot cut: the disk is not mounted\\n";
 my $flags = pack("L", 2); # Perl writes to this argument, and dies if it is a constant.
 ioctl($root, 0x8004587d, $flags) or die "Cannot cut: $!\\n"`;
+
+const MOUNT_ROOT = `mount -o loop,noinit_itable "$directory/disk.img" "$directory/disk"
+mkdir -p "$directory/disk/upper" "$directory/disk/work"
+mkdir -p -m 1777 "$directory/disk/containers"
+mount -t overlay overlay -o "lowerdir=$image,upperdir=$directory/disk/upper,workdir=$directory/disk/work" "$directory/root"`;
 
 /*
  * The keeper of one device that is on. Each device has control groups of its own: two systems that manage the same ones
@@ -59,11 +64,7 @@ unshare --mount --propagation private \${connect:+--net} sh -euc '
   groups=$1; image=$2; directory=$3; connect=$4; shift 4
   for group in $groups; do echo $$ >"$group/cgroup.procs"; done
   sh -euc "$connect" sh $PPID "$directory/network"
-  mount -o loop,noinit_itable "$directory/disk.img" "$directory/disk"
-  mkdir -p "$directory/disk/upper" "$directory/disk/work"
-  mkdir -p -m 1777 "$directory/disk/containers"
-  mount -t overlay overlay -o "lowerdir=$image,upperdir=$directory/disk/upper,workdir=$directory/disk/work" \\
-    "$directory/root"
+  ${MOUNT_ROOT}
   exec systemd-nspawn --directory="$directory/root" "$@"
 ' sh "$groups" "$image" "$directory" "$connect" "$@" &
 child=$!
@@ -77,24 +78,43 @@ for try in $(seq 100); do
 done
 exit 0`;
 
+/** What only a container can be given. */
+export interface ContainerOptions extends LabDeviceOptions {
+  /** A device that is off, whose disk it gets a copy of. Default an empty disk */
+  readonly copyOf?: LabDevice;
+  /** A device that is on, whose site it shares under this address. Default a site of its own */
+  readonly neighbour?: { readonly of: LabDevice; readonly address: string };
+  /** Arguments of `iptables` for its own network, applied before each boot. Default none */
+  readonly firewall?: readonly string[];
+}
+
 /** A booted, or switched off, device. */
 export class LabDevice extends Device {
   override readonly system: LabSystem;
   override readonly directory: string;
   readonly #binds: Record<string, string>;
   readonly #sharesNetwork: boolean;
+  readonly #neighbour: ContainerOptions["neighbour"];
+  readonly #firewall: readonly string[];
   #keeper: Deno.ChildProcess | null = null;
   #ended: Promise<unknown> = Promise.resolve();
+  /** The process that holds its site's network namespace. */
+  #nspawn = 0;
   #init = 0;
   /** Control group of its systemd. */
   #controlGroup = "";
 
-  private constructor({ system, binds, sharesNetwork = false }: LabDeviceOptions, directory: string) {
+  private constructor(
+    { system, binds, sharesNetwork = false, neighbour, firewall = [] }: ContainerOptions,
+    directory: string,
+  ) {
     super();
     this.system = system;
     this.directory = directory;
     this.#binds = { ...binds };
     this.#sharesNetwork = sharesNetwork;
+    this.#neighbour = neighbour;
+    this.#firewall = firewall;
   }
 
   /**
@@ -102,15 +122,16 @@ export class LabDevice extends Device {
    *
    * @param options System, shared files
    */
-  static async create(options: LabDeviceOptions): Promise<LabDevice> {
+  static async create(options: ContainerOptions): Promise<LabDevice> {
     const directory = await makeRunFolder();
     for (const name of ["disk", "root"]) await Deno.mkdir(`${directory}/${name}`, { mode: 0o755 });
     const disk = `${directory}/disk.img`;
     await Deno.writeFile(disk, new Uint8Array());
     await Deno.truncate(disk, DISK_BYTES);
-    const { success, stderr } = await new Deno.Command("mkfs.ext4", {
-      args: ["-q", "-m", "0", "-e", "remount-ro", disk],
-    }).output();
+    const command = options.copyOf === undefined
+      ? new Deno.Command("mkfs.ext4", { args: ["-q", "-m", "0", "-e", "remount-ro", disk] })
+      : new Deno.Command("cp", { args: ["--sparse=always", `${options.copyOf.directory}/disk.img`, disk] });
+    const { success, stderr } = await command.output();
     if (!success) throw new Error(`Cannot make the device's disk: ${new TextDecoder().decode(stderr)}`);
     return new LabDevice(options, directory);
   }
@@ -125,6 +146,26 @@ export class LabDevice extends Device {
 
   /** Its folders are the host's own. */
   override async refresh(): Promise<void> {}
+
+  /** Runs a script on this machine, with the file system of the device, which must be off, mounted at `$root`. */
+  async withRootMounted(script: string): Promise<void> {
+    const mounted = `image=$1; directory=$2; root=$2/root\n${MOUNT_ROOT}\n${script}\numount "$root" "$directory/disk"`;
+    const { program, args } = endingWithUs(["sh", "-euc", mounted, "sh", imagePath(this.system), this.directory]);
+    const { success, stderr } = await new Deno.Command(program, { args, stdin: "null" }).output();
+    if (!success) throw new Error(`Cannot run on the device's disk: ${script}\n${new TextDecoder().decode(stderr)}`);
+  }
+
+  /** The words that make a program of this machine run in the device's network. */
+  get inNetwork(): readonly string[] {
+    return ["nsenter", "--target", `${this.#init}`, "--net"];
+  }
+
+  #connectScript(): string {
+    if (this.#sharesNetwork) return "";
+    const neighbour = this.#neighbour;
+    const connect = neighbour ? connectAsNeighbour(neighbour.of.#nspawn, neighbour.address) : CONNECT_DEVICE;
+    return connect + applyRules(this.#firewall);
+  }
 
   override async boot(): Promise<void> {
     const args = [
@@ -145,7 +186,7 @@ export class LabDevice extends Device {
     const words = ["--pdeathsig", "HUP", "sh", "-c", KEEPER, "sh"];
     const log = await Deno.open(`${this.directory}/console.log`, { create: true, append: true });
     const child = new Deno.Command("setpriv", {
-      args: [...words, imagePath(this.system), this.directory, this.#sharesNetwork ? "" : CONNECT_DEVICE, ...args],
+      args: [...words, imagePath(this.system), this.directory, this.#connectScript(), ...args],
       env: {
         SYSTEMD_NSPAWN_UNIFIED_HIERARCHY: "1",
         // Podman sets network parameters for its containers.
@@ -166,7 +207,8 @@ export class LabDevice extends Device {
     });
     await waitUntil("the device to boot", async () => {
       if (this.#keeper === null) throw new Error(`Cannot boot the device: see ${this.directory}/console.log`);
-      this.#init = await firstChild(await firstChild(child.pid));
+      this.#nspawn = await firstChild(child.pid);
+      this.#init = await firstChild(this.#nspawn);
       this.#controlGroup = await controlGroup(this.#init);
       // Not before it has left the group above, which must have no process once it has groups below.
       if (!this.#controlGroup.endsWith("/init.scope")) return false;

@@ -10,6 +10,7 @@ import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { Architecture, BinaryForm } from "../../contracts/formats.ts";
 import { encodeBlockIndex } from "../../lib/fetch/block_index.ts";
+import { createClientThrough } from "../../lib/http/proxy.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { askUpdater } from "../../testing/fleet/ask_updater.ts";
@@ -275,6 +276,12 @@ export class LabFleet implements AsyncDisposable {
     }
     host.answer(`${path}.blocks`, { kind: "file", bytes: await encodeBlockIndex([bytes], sha256) });
     return { url: host.answer(path, { kind: "file", bytes, etag: '"1"' }), sha256, sizeBytes: bytes.byteLength };
+  }
+
+  /** The bytes of a published agent. */
+  async download(url: string): Promise<Uint8Array<ArrayBuffer>> {
+    using client = createClientThrough(undefined, { caCerts: [await Deno.readTextFile(this.fleet.artifactCaFile)] });
+    return await (await fetch(url.replace(this.kind.hostAddress, "127.0.0.1"), { client })).bytes();
   }
 
   /** Writes an intent for a published agent. */

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { assert } from "@std/assert";
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import type { Architecture, BinaryForm } from "../../contracts/formats.ts";
@@ -63,4 +64,11 @@ export async function makeLabRelease(directory: string, options: LabReleaseOptio
     Array.from(digests, ([path, sum]) => `${sum}  ${path}\n`).join(""),
   );
   return digests.get(agent) ?? "";
+}
+
+/** Runs the real build, for a release that also has the control plane and a runtime. */
+export async function buildRelease(out: string): Promise<void> {
+  const args = ["run", "-qA", `${REPOSITORY}build/main.ts`, "--out", out, "--format=script", "--runtime"];
+  const { success, stderr } = await new Deno.Command(Deno.execPath(), { args: [...args, Deno.execPath()] }).output();
+  assert(success, new TextDecoder().decode(stderr));
 }

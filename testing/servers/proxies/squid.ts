@@ -16,6 +16,8 @@ export interface SquidOptions {
   /** The names that it can resolve, with their addresses. */
   readonly hosts?: Readonly<Record<string, string>>;
   readonly login?: { readonly user: string; readonly password: string };
+  /** Another network to run in: the command that enters it, and the address to listen on. Default this loopback. */
+  readonly network?: { readonly enter: readonly string[]; readonly address: string };
 }
 
 export interface Squid extends AsyncDisposable {
@@ -55,7 +57,7 @@ function configOf({ httpPorts = [], login, tunnelPorts }: SquidOptions, director
 }
 
 export async function startSquid(options: SquidOptions): Promise<Squid> {
-  const { hosts = {}, login, program } = options;
+  const { hosts = {}, login, program, network: { enter, address } = { enter: [], address: "127.0.0.1" } } = options;
   await using stack = new AsyncDisposableStack();
   const directory = await Deno.makeTempDir({ prefix: "squid-" });
   stack.defer(() => Deno.remove(directory, { recursive: true }));
@@ -72,17 +74,17 @@ export async function startSquid(options: SquidOptions): Promise<Squid> {
     await write("passwords", `${login.user}:${new TextDecoder().decode(hash.stdout)}`);
   }
   const port = freePort();
-  await write("squid.conf", `${configOf(options, directory, `127.0.0.1:${port}`)}\n`);
+  await write("squid.conf", `${configOf(options, directory, `${address}:${port}`)}\n`);
   // The name keeps its shared memory apart from that of other instances.
   const child = stack.use(
-    startChild({ command: [program, "-N", "-d1", "-n", `test${port}`, "-f", `${directory}/squid.conf`] }),
+    startChild({ command: [...enter, program, "-N", "-d1", "-n", `test${port}`, "-f", `${directory}/squid.conf`] }),
   );
   await child.printed(/Accepting HTTP Socket connections/);
   const owned = stack.move();
   const credentials = login === undefined ? "" : `${login.user}:${encodeURIComponent(login.password)}@`;
   return {
     port,
-    url: `http://${credentials}127.0.0.1:${port}`,
+    url: `http://${credentials}${address}:${port}`,
     requests: async () => (await Deno.readTextFile(`${directory}/access.log`)).split("\n").filter(Boolean),
     [Symbol.asyncDispose]: () => owned.disposeAsync(),
   };

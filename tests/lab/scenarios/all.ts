@@ -16,6 +16,7 @@ import { GRANTS } from "./grants.ts";
 import { INSTALLATION } from "./installation.ts";
 import { INTERRUPTIONS } from "./interruptions.ts";
 import { NOT_READY } from "./not_ready.ts";
+import { ONE_IMAGE } from "./one_image.ts";
 import { PODMAN } from "./podman.ts";
 import { PODMAN_ENGINE } from "./podman_engine.ts";
 import { POWER_CUTS } from "./power_cuts.ts";
@@ -41,6 +42,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...INSTALLATION,
   PRODUCTION_GUIDE,
   BEHIND_A_PROXY,
+  ONE_IMAGE,
   ...INTERRUPTIONS,
   ...FAULTS,
   ...CLOCKS,

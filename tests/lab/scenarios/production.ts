@@ -4,56 +4,23 @@
  *
  * @module
  */
-import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { fileURLToPath } from "node:url";
 import { freePort } from "../../../testing/free_port.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Device } from "../device.ts";
 import type { LabFleet } from "../lab_fleet.ts";
+import { buildRelease } from "../lab_release.ts";
+import { copy, shows, type } from "../root_shell.ts";
 import type { Scenario } from "../scenario.ts";
 
 const REPOSITORY = fileURLToPath(new URL("../../..", import.meta.url));
 const HOST = "nats.example.com";
 const INSTALL = "~/release/install.sh --control-plane";
 const PIDS = "systemctl show -p MainPID --value fleet-nats fleet-callout fleet-operator | xargs";
-
-async function buildRelease(out: string): Promise<void> {
-  const args = [
-    "run",
-    "-qA",
-    `${REPOSITORY}build/main.ts`,
-    "--out",
-    out,
-    "--format=script",
-    "--runtime",
-    Deno.execPath(),
-  ];
-  const { success, stderr } = await new Deno.Command(Deno.execPath(), { args }).output();
-  assert(success, new TextDecoder().decode(stderr));
-}
-
-/** Root's shell on a machine. Exported variables last, as in a terminal. */
-function type(machine: Device, commands: string): Promise<string> {
-  return machine.sh(`export HOME=/root; cd; [ ! -f .exports ] || . ./.exports\n${commands}\nexport -p >~/.exports`);
-}
-
-async function copy(folder: string, from: Device, to: Device): Promise<void> {
-  const archive = await type(from, `tar -c ${folder} | base64`);
-  assertEquals((await to.exec(["sh", "-c", "base64 -d | tar -C /root -x"], archive)).code, 0);
-}
-
-function shows(machine: Device, commands: string, pattern: RegExp): Promise<unknown> {
-  return waitUntil(
-    `${pattern} from ${commands}`,
-    async () => pattern.test(await type(machine, commands)),
-    120_000,
-    2_000,
-  );
-}
 
 /** Sets up what the page lists as needed, except for `nats-server`, which waits in /mnt. */
 async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {

@@ -4,7 +4,6 @@
  * @module
  */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { createClientThrough } from "../../../lib/http/proxy.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority, type ServerCertificate } from "../../../testing/servers/https/test_authority.ts";
@@ -35,11 +34,6 @@ async function offerWebSocket(
   return await websocketPortOf(server);
 }
 
-async function download({ fleet, kind }: LabFleet, url: string): Promise<Uint8Array> {
-  using client = createClientThrough(undefined, { caCerts: [await Deno.readTextFile(fleet.artifactCaFile)] });
-  return await (await fetch(url.replace(kind.hostAddress, "127.0.0.1"), { client })).bytes();
-}
-
 export const BEHIND_A_PROXY: Scenario = {
   name: "behind-a-proxy",
   title: "install.sh --proxy takes agent, self-test, updater, apt and Podman through Squid, and hides its password",
@@ -53,7 +47,7 @@ export const BEHIND_A_PROXY: Scenario = {
     const host = stack.use(startArtifactHost({ certificate, urlHost: HOST }));
     const registry = stack.adopt(new ImageRegistry(HOST), (registry) => registry.close());
     const agent = await lab.publish({ version: "2.0.0" });
-    const url = host.answer("/agent", { kind: "file", bytes: await download(lab, agent.url) });
+    const url = host.answer("/agent", { kind: "file", bytes: await lab.download(agent.url) });
     const registryPort = Number(registry.host.split(":")[1]);
     const squid = stack.use(
       await startSquid({
