@@ -69,7 +69,7 @@ export function specGenerator(
     log_configuration: log,
     ...defined({ entrypoint: spec.entrypoint, command: spec.command, user: spec.user }),
     ...networkOf(spec),
-    ...mountsOf(spec),
+    ...mountsOf(withSecretsFolder(spec, files)),
     ...processOf(spec),
     ...limitsOf(spec),
     ...healthOf(spec),
@@ -98,6 +98,16 @@ function networkOf({ extraHosts, hostname, network, networkMode, sysctls }: Cont
 }
 
 const MIB = 1_048_576;
+
+const SECRETS_FOLDER = { target: "/run/secrets", sizeMiB: 1, mode: "0755" };
+
+/** Podman's own folder for secrets is read-only if the root is, and runc then cannot mount a file in it. */
+function withSecretsFolder(spec: ContainerSpec, files: readonly MountedSecret[]): ContainerSpec {
+  const { readOnlyRoot, secrets = [], tmpfs = [], volumes } = spec;
+  const isTaken = [...volumes, ...tmpfs].some(({ target }) => join(target, ".") === SECRETS_FOLDER.target);
+  if (!readOnlyRoot || secrets.length + files.length === 0 || isTaken) return spec;
+  return { ...spec, tmpfs: [...tmpfs, SECRETS_FOLDER] };
+}
 
 function mountsOf(spec: ContainerSpec): Record<string, unknown> {
   const { devices = [], readOnlyRoot, shmSizeMiB, tmpfs = [], volumes } = spec;

@@ -11,6 +11,7 @@ const PROBES = [
   ["cat app.conf", "größe = 1"],
   ["cat /data/conf/packed", "inside a volume"],
   ["cat /etc/app/key", "s3cr3t"],
+  ["cat /run/secrets/key", "s3cr3t"],
   ["busybox od -An -tx1 private", " 00 01 ff"],
   ["busybox stat -c '%a %u %g' private", "600 1000 1000"],
   ["busybox wc -w <empty", "0"],
@@ -34,7 +35,7 @@ export const SETTINGS_PROBE: WorkloadContainer = {
   restartPolicy: "no",
   user: "1000:1000",
   volumes: [{ type: "named", source: "probe", target: "/data" }],
-  secrets: [{ name: "key", target: "/etc/app/key" }],
+  secrets: [{ name: "key", target: "/etc/app/key" }, { name: "key" }],
   files: [
     { target: "/etc/app/app.conf", content: "größe = 1\n" },
     { target: "/etc/app/private", base64: "AAH/", mode: "0600", uid: 1_000, gid: 1_000 },
