@@ -81,8 +81,8 @@ export function collect(value: string, previous: readonly string[] = []): string
 }
 
 export function parseTimeout(command: Command, value: string): number {
-  const seconds = Number(value);
-  if (/^\d+$/.test(value) && seconds >= 1 && seconds <= COMMAND_TIMEOUT_MAX_S) return seconds;
+  const seconds = parseSpanSeconds(value) ?? 0;
+  if (seconds >= 1 && seconds <= COMMAND_TIMEOUT_MAX_S) return seconds;
   const expected = `Expected whole seconds from 1 to ${COMMAND_TIMEOUT_MAX_S}.`;
   command.error(`option '--timeout <seconds>' argument '${value}' is invalid. ${expected}`);
 }
@@ -168,8 +168,10 @@ export function kindOf(command: Command, text: string): ResourceKind {
   command.error(`unknown kind ${JSON.stringify(word)}: use ${kindsText("plural")}${hint}`);
 }
 
-/** A name that no resource could have is a usage error rather than "not found". */
-export function checkedName(command: Command, kind: ResourceKind, name: string): string {
+/** Also takes `KIND/NAME`, as commands print it. A name that no resource could have is a usage error, not "not found". */
+export function checkedName(command: Command, kind: ResourceKind, given: string): string {
+  const [, prefix = "", rest = ""] = /^([^/]*)\/(.*)$/.exec(given) ?? [];
+  const name = findKind(prefix) === kind ? rest : given;
   return checked(command, () => KINDS[kind].name(name, JSON.stringify(name)));
 }
 

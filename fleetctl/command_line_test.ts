@@ -87,6 +87,14 @@ Deno.test("fleetctl takes a timeout up to its limit", async () => {
   for (const seconds of [1, 2, 3_599, 3_600]) {
     assertEquals((await connectionOf(`--timeout ${seconds} get devices`))?.timeoutSeconds, seconds);
   }
+  assertEquals((await connectionOf("--timeout 1m5s get devices"))?.timeoutSeconds, 65);
+});
+
+Deno.test("fleetctl takes a name with its kind, as commands print it, but not with another kind", async () => {
+  for (const line of ["release undo agentrelease/a", "deployment history fleetdeployment/a", "logs device/a"]) {
+    assert(await connectionOf(line), line);
+  }
+  assertStringIncludes(await usageOf("release undo device/a"), '"device/a"');
 });
 
 Deno.test("fleetctl explains an invalid command line, and suggests a correction", async () => {

@@ -42,7 +42,7 @@ interface ApproveOptions extends OutputOptions {
 }
 
 export function addApprove(device: Command, runner: CommandRunner): void {
-  const deviceName = (name: string) => checkedName(device, "Device", name.replace(/^device\//, ""));
+  const deviceName = (name: string) => checkedName(device, "Device", name);
   const command = device.command("approve").description("let in devices that wait for approval, or list them")
     .argument("[names...]", "device names")
     .option("--all", "every device that waits")

@@ -72,7 +72,7 @@ const REINSTATE: DeviceChange = {
 };
 
 export function addDeviceHolds(device: Command, runner: CommandRunner): void {
-  const deviceName = (name: string) => checkedName(device, "Device", name.replace(/^device\//, ""));
+  const deviceName = (name: string) => checkedName(device, "Device", name);
   const add = <Options>(name: string, help: string, change: (options: Options, nowMs: number) => DeviceChange) =>
     device.command(name).argument("<names...>", "device names").addHelpText("after", help)
       .action((names: string[], options: Options & ChangeOptions) =>

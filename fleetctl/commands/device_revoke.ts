@@ -80,7 +80,7 @@ interface Context {
 
 export function addRevoke(device: Command, runner: CommandRunner): void {
   const deviceNames = (names: string[]) => [
-    ...new Set(names.map((name) => checkedName(device, "Device", name.replace(/^device\//, "")))),
+    ...new Set(names.map((name) => checkedName(device, "Device", name))),
   ];
   const revoke = device.command("revoke");
   addChangeOptions(revoke).description("disconnect devices and keep them out, or list those that are")
