@@ -323,7 +323,7 @@ export class Rollouts<R extends Resource> {
       if (hold.id !== before?.hold?.id) {
         log.warn(`${noun} held`, { [noun]: name, reason: hold.reason, detail: hold.message });
       }
-    } else if (openedAt !== before?.openedAt) log.info(`${noun} open to all targets`, { [noun]: name, rule });
+    } else if (openedAt !== before?.openedAt) log.info(`${noun} goes on past its canaries`, { [noun]: name, rule });
     // Observe mode carries on as if it had written the record, to show the attempts that would follow.
     this.#cache(name, { record, revision: result.ok ? result.revision : revision });
     return true;
