@@ -69,7 +69,9 @@ export class LastWords {
     const log = await container.read(SAVED_LINES_MAX, 0);
     const newest = new NewestLines(SAVED_LINES_MAX, SAVED_MAX_BYTES);
     for (const line of log?.lines ?? []) newest.add(line);
-    const origin = `generation ${owner.generation}, which exited with code ${exitCode} and was removed at ` +
+    // Podman resets the code at each restart, so a container that crashed in a loop may show 0.
+    const exit = exitCode === 0 ? "" : `exited with code ${exitCode} and `;
+    const origin = `generation ${owner.generation}, which ${exit}was removed at ` +
       new Date(clock.nowMs()).toISOString() + (log === null ? "; it logged to the device's journal" : "");
     await this.#write({ deployment: owner.deployment, name: owner.container }, { origin, lines: newest.lines });
   }

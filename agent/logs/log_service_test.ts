@@ -128,6 +128,14 @@ Deno.test("LastWords keeps the last container of each name that has run, for 64 
   assertEquals([await lastWords.read(APP), (await fileSystem.list("/words")).length], [null, 64]);
 });
 
+Deno.test("LastWords claims no clean exit, since a restart resets the code", async () => {
+  const { add, ask, lastWords } = device();
+  add("web.app", ["fatal"], { exitCode: 0 });
+  await lastWords.save("web.app");
+  const { origin } = await ask({ container: APP, previous: true });
+  assert(origin?.startsWith("generation 2, which was removed at"), origin);
+});
+
 Deno.test("LastWords only warns if it cannot save", async () => {
   const { add, ask, lastWords } = device();
   add("web.app", [], { read: () => Promise.reject(engineError("E_ENGINE_UNREACHABLE", "gone")) });
