@@ -9,7 +9,7 @@ import type { PodmanV0, WorkloadContainer } from "./podman_workload.ts";
 
 /** Why a device cannot run a workload until someone changes the device. */
 export interface Unfitness {
-  readonly reason: "PodmanDisabled" | "UnknownWorkload" | "NotGranted" | "PackageMissing";
+  readonly reason: "PodmanDisabled" | "UnknownWorkload" | "NotGranted" | "PackageMissing" | "LabelMissing";
   readonly error: string;
 }
 
@@ -27,6 +27,21 @@ export function whyUnfit(support: WorkloadSupport | undefined, workload: PodmanV
   const { missingPackages = [] } = support;
   if (missingPackages.length > 0 && workload.containers.some(({ networkMode }) => networkMode === "deployment")) {
     return { reason: "PackageMissing", error: `its network needs apt-get install ${missingPackages.join(" ")}` };
+  }
+  return undefined;
+}
+
+/** Undefined if the labels, or defaults, give each variable in `deviceEnv` a value. */
+export function missingLabel(
+  labels: Readonly<Record<string, string>> = {},
+  { containers }: PodmanV0,
+): Unfitness | undefined {
+  for (const { deviceEnv = {}, name } of containers) {
+    for (const [variable, { default: fallback, label }] of Object.entries(deviceEnv)) {
+      if (label === undefined || fallback !== undefined || Object.hasOwn(labels, label)) continue;
+      const error = `${name}: the device has no label ${label}, and ${variable} has no default`;
+      return { reason: "LabelMissing", error };
+    }
   }
   return undefined;
 }

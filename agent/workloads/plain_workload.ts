@@ -8,7 +8,7 @@
  */
 import { defaultSecretTarget } from "../../contracts/container_conflicts.ts";
 import type { WorkloadSupport } from "../../contracts/device.ts";
-import { whyUnfit } from "../../contracts/device_fitness.ts";
+import { missingLabel, whyUnfit } from "../../contracts/device_fitness.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
@@ -32,19 +32,14 @@ function plainWorkload(
   support: WorkloadSupport | undefined,
 ): HeldEntry["workload"] {
   if (workload.kind !== "containers") return workload;
-  const unfit = whyUnfit(support, { containers: [...workload.containers] });
+  const podmanV0 = { containers: [...workload.containers] };
+  const unfit = whyUnfit(support, podmanV0) ?? missingLabel(values.labels, podmanV0);
   if (unfit !== undefined) return { kind: "unusable", reason: unfit.reason, error: bounded(unfit.error) };
   const containers: WorkloadContainer[] = [];
   for (const { deviceEnv = {}, ...container } of workload.containers) {
-    const variables: [string, string][] = [];
-    for (const [variable, { default: fallback, from, label = "" }] of Object.entries(deviceEnv)) {
-      const value = from === "id" ? deviceId : own(values.labels, label) ?? fallback;
-      if (value === undefined) {
-        const error = `${container.name}: the device has no label ${label}, and ${variable} has no default`;
-        return { kind: "unusable", reason: "LabelMissing", error };
-      }
-      variables.push([variable, value]);
-    }
+    const variables = Object.entries(deviceEnv).map(([variable, { default: fallback = "", from, label = "" }]) =>
+      [variable, from === "id" ? deviceId : own(values.labels, label) ?? fallback] as const
+    );
     containers.push({
       ...container,
       ...variables.length > 0 && { env: { ...container.env, ...Object.fromEntries(variables) } },

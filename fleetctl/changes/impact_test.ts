@@ -215,6 +215,19 @@ Deno.test("previewApply() counts no change where Podman is disabled or the agent
   );
 });
 
+Deno.test("previewApply() names the devices that lack a label which a container reads", () => {
+  const web = workload("web");
+  const deviceEnv = { SITE: { from: "label", label: "site" } } as const;
+  const containers = web.spec.podmanV0.containers.map((app) => ({ ...app, deviceEnv }));
+  const devices = [device("bare", ["edge"], { workloads: { enabled: true, schema: 4 } })];
+  const state = { devices, releases: [], deployments: [] };
+  const { impact } = preview([{ ...web, spec: { ...web.spec, podmanV0: { containers } } }], state);
+  assertEquals(impact.workloadsChanged, 0);
+  assertEquals(impact.deployments[0]?.unfit?.map(({ devices, reason }) => [reason, devices]), [["LabelMissing", [
+    "bare",
+  ]]]);
+});
+
 Deno.test("previewApply() says which deployments a device would get, change and lose", () => {
   const deployments = ["web", "db"].map((name) => ({ ...deployment({ name }), spec: workload(name).spec }));
   const state = { devices: [device("d1", ["edge"]), device("d2", ["core"])], releases: [], deployments };

@@ -5,7 +5,7 @@
  */
 import { sameContainers } from "../../contracts/container_content.ts";
 import { defined } from "../../contracts/defined.ts";
-import { type Unfitness, whyUnfit } from "../../contracts/device_fitness.ts";
+import { missingLabel, type Unfitness, whyUnfit } from "../../contracts/device_fitness.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { DESIRED_ENTRY_SCHEMA, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
@@ -126,5 +126,6 @@ export function obstacle(
   deployment: string,
 ): Unfitness | undefined {
   const support = device.status?.workloads ?? { enabled: true, schema: DESIRED_ENTRY_SCHEMA };
-  return whyUnfit(support, will.deployments.get(deployment)?.spec.podmanV0 ?? { containers: [] });
+  const workload = will.deployments.get(deployment)?.spec.podmanV0 ?? { containers: [] };
+  return whyUnfit(support, workload) ?? missingLabel(device.metadata.labels, workload);
 }
