@@ -66,6 +66,12 @@ export function knownProblems(decoder: Decoder<unknown>, value: unknown, path: s
   const whole = problemOf(decoder, value, path);
   // The decoder stops at the first problem, so descend into the parts to find the rest.
   if (whole.length === 0) return [];
+  const structure = structureOf(decoder);
+  // Other tools have short forms, such as `devices: [/dev/ttyUSB0]`.
+  if (structure?.kind === "object" && typeof value === "string" && path !== "") {
+    const names = Object.entries(structure.members).filter(([, member]) => !isOptional(member)).map(([name]) => name);
+    if (names.length > 0) return [decodeError(path, `must be an object with ${names.join(", ")}, not a string`)];
+  }
   const parts = partProblems(decoder, value, path);
   return parts.length > 0 ? parts : whole;
 }

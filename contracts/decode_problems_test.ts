@@ -49,6 +49,7 @@ Deno.test("decodeProblems() accepts null where the decoder does, and refuses it 
   assertEquals(messages(nullable(object({ a: flag })), null), []);
   assertEquals(messages(object({ a: flag }), null), ["document: must be an object, not null"]);
   assertEquals(messages(object({ a: flag }), [1]), ["document: must be an object, not a list"]);
+  assertEquals(messages(object({ a: object({ b: flag }) }), { a: "b" }), ["a: must be an object with b, not a string"]);
 });
 
 const paths = (...args: Parameters<typeof unknownMembers>) => unknownMembers(...args).map(({ path }) => path);

@@ -148,6 +148,9 @@ function withKindHint(problem: ManifestProblem, value: unknown): ManifestProblem
     const nearest = nearestName(kind, RESOURCE_KINDS);
     return nearest === undefined ? problem : { ...problem, hint: `did you mean ${nearest}?` };
   }
+  if (apiVersion === undefined && "services" in value) {
+    return { ...problem, hint: "convert a Compose file first, with 'fleetctl deployment from-compose'" };
+  }
   if (apiVersion !== API_VERSION) return { ...problem, hint: `write apiVersion: ${API_VERSION}` };
   return problem;
 }

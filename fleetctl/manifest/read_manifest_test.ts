@@ -191,6 +191,7 @@ Deno.test("readManifest() suggests the right kind and version", () => {
     problemsOf(DEVICE.replace("Device", "Pod"))[0]?.message,
     'kind: is "Pod", must be one of Device, AgentRelease, FleetDeployment, TaskRun, TaskSchedule',
   );
+  assertEquals(problemsOf("services: {}")[0]?.hint?.includes("from-compose"), true);
   assertEquals(problemsOf("just text")[0]?.message, "document: must be an object, not a string");
 });
 
