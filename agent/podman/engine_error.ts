@@ -60,7 +60,10 @@ export function refusalOf(what: string, status: number, text: string): FleetErro
   if (/no such image|image not known/i.test(text) || occursBefore(text, /unable to find /i, "image")) {
     return engineError("E_ENGINE_NO_IMAGE", message);
   }
-  if (/no such secret/i.test(text)) return engineError("E_ENGINE_NO_SECRET", message);
+  if (/no such secret/i.test(text)) {
+    const name = /name or id "([\w.-]{1,64})"/.exec(text)?.[1];
+    return engineError("E_ENGINE_NO_SECRET", name ? `Cannot ${what}: the device has no secret ${name}` : message);
+  }
   if (/\bstatfs \/dev\/\S{1,512}: no such file/i.test(text)) return engineError("E_ENGINE_NO_HARDWARE", message);
   if (/no such container|no container with name or id/i.test(text)) {
     return engineError("E_ENGINE_NO_CONTAINER", message);

@@ -43,6 +43,7 @@ function settingsOf(container: WorkloadContainer): Field[] {
     ["Extra hosts", each(container.extraHosts, ({ address, name }) => `${name}=${address}`)],
     ["Waits for", each(container.dependsOn, ({ condition = "started", name }) => `${name} (${condition})`)],
     ["Files", filesText(container)],
+    ["Secrets", each(container.secrets, ({ env, name, target = env }) => target ? `${name} as ${target}` : name)],
     ["Hardware", each(container.devices, ({ source, target }) => target ? `${source} as ${target}` : source)],
     [
       "From the device",

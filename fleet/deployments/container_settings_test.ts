@@ -13,6 +13,7 @@ Deno.test("a description shows a container's settings, and of its files only nam
       ["Extra hosts", "device=host-gateway, plc=192.0.2.7"],
       ["Waits for", "metrics (started)"],
       ["Files", "/etc/broker/acl (8 B), /etc/broker/broker.conf (14 B), /etc/broker/.key (4 B)"],
+      ["Secrets", "password as /etc/broker/password"],
       ["Hardware", "/dev/serial/by-id/usb-Radio_1.0-if00 as /dev/ttyACM0, /dev/bus/usb"],
       ["From the device", "SITE=label example.com/site"],
       ["Capabilities", "-ALL, +NET_ADMIN"],

@@ -208,7 +208,7 @@ Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix"
       "find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml",
       false,
     ],
-    ["SecretMissing", "deliver it: fleetctl secret set --help", true],
+    ["SecretMissing", "see whether it is set under another name or for another group: fleetctl secret list", true],
     ["StartFailed", "on the device, as the agent's user: podman ps --all; podman logs NAME", true],
   ];
   for (const [reason, step, triesAgain] of cases) {

@@ -40,7 +40,8 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
   SecretMissing: {
     steps: [
-      "deliver it: fleetctl secret set --help",
+      "see whether it is set under another name or for another group: fleetctl secret list",
+      "deliver it: fleetctl secret set NAME --group GROUP",
       "or on the device, as the agent's user: podman secret create NAME FILE",
     ],
     retries: true,
