@@ -26,7 +26,8 @@ const TAIL_DEFAULT = 100;
 const FOLLOW_PAUSE_MS = 1_000;
 
 const HELP = `
-The device must be online. 'fleetctl describe device NAME' lists its containers.
+The device must be online. 'fleetctl describe device NAME' lists its deployments, and
+'fleetctl describe deployment NAME' their containers.
 
 Examples:
   fleetctl logs device-1                        the agent's recent lines
