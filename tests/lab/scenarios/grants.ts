@@ -40,7 +40,8 @@ function entry(source: string, generation: number) {
 }
 
 async function assertServed({ device }: LabFleet): Promise<void> {
-  const served = async () => (await device.exec(["curl", "-sf", "-m", "5", "http://127.0.0.1/seen"])).stdout.trim();
+  const served = async () =>
+    (await device.exec(["curl", "-sf", "-m", "5", "http://127.0.0.1/seen"])).stdout.trim() || undefined;
   assertEquals(await waitUntil("an answer on port 80", served, 120_000, 250), "3 s3cret s3cret");
 }
 
