@@ -209,6 +209,7 @@ Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix"
       false,
     ],
     ["SecretMissing", "see whether it is set under another name or for another group: fleetctl secret list", true],
+    ["ContainerFailed", "on the device, as the agent's user: podman ps --all; podman logs NAME", false],
     ["StartFailed", "on the device, as the agent's user: podman ps --all; podman logs NAME", true],
   ];
   for (const [reason, step, triesAgain] of cases) {

@@ -23,7 +23,7 @@ const INSPECT_CONTAINERS: WorkloadHelp = {
 const AGENT_CONFIG = managedPaths().agentConfig;
 const NOT_A_TARGET = "or change the deployment so that it does not target this device";
 
-/** Reasons for which inspecting the containers would not help. */
+/** Any other reason gets `INSPECT_CONTAINERS`. */
 const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   PodmanDisabled: {
     steps: [
@@ -37,6 +37,8 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   LabelMissing: { steps: ["give the device that label, or the variable a default"] },
   UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
   InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
+  // A job that has failed is not run again.
+  ContainerFailed: { steps: INSPECT_CONTAINERS.steps },
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
   SecretMissing: {
     steps: [

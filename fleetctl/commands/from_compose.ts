@@ -55,6 +55,7 @@ function collectPair(text: string, previous?: ReadonlyMap<string, string>): Map<
 /** @throws {FleetError} `E_MANIFEST`, after printing the findings */
 async function fromComposeCommand(options: ConvertOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
   const { findings, manifest } = await convertCompose(options);
+  findings.sort((one, other) => one.place.localeCompare(other.place, "en", { numeric: true }));
   const { waive = [] } = options;
   const isWaived = (finding: Finding) =>
     finding.kind === "loss" && waiversOf(finding).some((key) => waive.includes(key));

@@ -11,7 +11,7 @@ import { WORKLOAD_MAX_BYTES } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { type ContainerFile, packFiles } from "../../lib/packed_files.ts";
 import { decodeManifest } from "../manifest/decode_manifest.ts";
-import { environmentOf } from "./environment.ts";
+import { environmentOf, type SecretOptions } from "./environment.ts";
 import type { Field } from "./field.ts";
 import type { Finding } from "./findings.ts";
 import { mountedBy, mountsOf } from "./mounts.ts";
@@ -21,11 +21,8 @@ import { type ProjectOptions, readProject } from "./project.ts";
 import { truth } from "./units.ts";
 import { reportUnread } from "./unsupported.ts";
 
-export interface ConvertOptions extends ProjectOptions {
+export interface ConvertOptions extends ProjectOptions, SecretOptions {
   readonly name: string;
-  readonly group: readonly string[];
-  /** The secrets that replace variables, by `VARIABLE` or `SERVICE.VARIABLE`. */
-  readonly secret?: ReadonlyMap<string, string>;
   readonly waive?: readonly string[];
 }
 
@@ -47,7 +44,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     containers.push({
       name: containerNameOf(service.key),
       ...programOf(service),
-      ...await environmentOf(service, root, options.secret ?? new Map()),
+      ...await environmentOf(service, root, options),
       ...networkOf(service, services),
       dependsOn: dependenciesOf(service, services, root),
       ...lifecycleOf(service),

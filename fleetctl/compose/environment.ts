@@ -19,8 +19,17 @@ export function holdsPassword(text: string): boolean {
   return SECRET_TEXT_REGEXP.test(text);
 }
 
-/** @param delivered The secrets that replace variables, by `VARIABLE` or `SERVICE.VARIABLE` */
-export async function environmentOf(service: Field, root: Field, delivered: ReadonlyMap<string, string>) {
+export interface SecretOptions {
+  readonly group: readonly string[];
+  /** The secrets that replace variables, by `VARIABLE` or `SERVICE.VARIABLE`. */
+  readonly secret?: ReadonlyMap<string, string>;
+}
+
+function setCommand(name: string, groups: readonly string[]): string {
+  return shell`fleetctl secret set ${name} --group ${groups.length === 1 ? groups.join() : "GROUP"}`;
+}
+
+export async function environmentOf(service: Field, root: Field, { group, secret: delivered }: SecretOptions) {
   const variables = new Map<string, { field: Field; value: () => string | undefined }>();
   const fromFiles = new Map<string, string>();
   for (const field of service.get("env_file").items()) {
@@ -35,10 +44,10 @@ export async function environmentOf(service: Field, root: Field, delivered: Read
 
   const env = new Map<string, string>();
   const secrets: { name: string; env?: string }[] = service.get("secrets").items().map((item) =>
-    mountedSecret(item, root.get("secrets"))
+    mountedSecret(item, root.get("secrets"), group)
   );
   for (const [name, { field, value }] of variables) {
-    const secret = delivered.get(`${service.key}.${name}`) ?? delivered.get(name);
+    const secret = delivered?.get(`${service.key}.${name}`) ?? delivered?.get(name);
     if (secret !== undefined) secrets.push({ name: secret, env: name });
     const text = secret === undefined ? value() : undefined;
     if (text === undefined) continue;
@@ -47,7 +56,7 @@ export async function environmentOf(service: Field, root: Field, delivered: Read
       const suggested = name.toLowerCase().replaceAll(/[_.]+/g, "-");
       field.note(
         `${name} looks like a password, and manifests are not secret; ` +
-          `run '${shell`fleetctl secret set ${suggested} --group GROUP`}' and pass --secret ${name}=${suggested}`,
+          `run '${setCommand(suggested, group)}' and pass --secret ${name}=${suggested}`,
       );
     }
   }
@@ -78,15 +87,13 @@ function parseRaw(text: string): Map<string, string> {
   return new Map([...text.matchAll(/^[ \t]*([^\s#=]+)=(.*)/gm)].map(([, name = "", value = ""]) => [name, value]));
 }
 
-function mountedSecret(item: Field, declared: Field) {
+function mountedSecret(item: Field, declared: Field, groups: readonly string[]) {
   const source = (item.isMapping ? item.get("source") : item).text() ?? "";
   // The value is never read here, wherever Compose would find it.
   const declaration = declared.get(source).settle();
   if (!declaration.isSet) item.error(`names ${JSON.stringify(source)}, which is not under the top-level secrets`);
   const name = declaration.get("name").text() ?? source;
-  item.note(
-    `the value stays out of the manifest; deliver it with '${shell`fleetctl secret set ${name} --group GROUP`}'`,
-  );
+  item.note(`the value stays out of the manifest; deliver it with '${setCommand(name, groups)}'`);
   const target = resolve("/run/secrets", (item.isMapping ? item.get("target").text() : undefined) ?? source);
   return { name, target: target === `/run/secrets/${name}` ? undefined : target };
 }
