@@ -39,11 +39,12 @@ export function yamlText(value: unknown): string {
   const document = new Document(value, { compat: "yaml-1.1", aliasDuplicateObjects: false });
   visit(document, {
     Scalar: (_, node) => {
+      if (typeof node.value !== "string") return;
       // The escapes that withControlsEscaped() writes below are valid only in double quotes.
-      if (typeof node.value === "string" && withControlsEscaped(node.value) !== node.value) {
-        node.type = Scalar.QUOTE_DOUBLE;
-      }
+      const hasControls = node.value.split("\n").some((line) => withControlsEscaped(line) !== line);
+      // The library would write a block that loses the spaces of a blank text.
+      if (hasControls || node.value.trim() === "") node.type = Scalar.QUOTE_DOUBLE;
     },
   });
-  return document.toString({ lineWidth: 0 }).split("\n").map(withControlsEscaped).join("\n");
+  return document.toString({ lineWidth: 0, doubleQuotedMinMultiLineLength: Infinity }).split("\n").map(withControlsEscaped).join("\n");
 }

@@ -12,6 +12,7 @@ Deno.test("yamlText() round-trips in YAML 1.1 and 1.2", () => {
     nothing: {},
     text: "a: b # c",
     lines: "a\nb",
+    blank: " \n",
     list: [{ x: 1, y: true }, { x: 2 }],
     long: "word ".repeat(60),
   };
@@ -19,6 +20,10 @@ Deno.test("yamlText() round-trips in YAML 1.1 and 1.2", () => {
   assertEquals(parse(text), value);
   assertEquals(parse(text, { version: "1.1" }), value);
   assertEquals(text.includes('flag: "yes"'), true);
+});
+
+Deno.test("yamlText() prints a file line by line, as it was written", () => {
+  assertEquals(yamlText({ content: 'if a\n  echo "b"\n' }), 'content: |\n  if a\n    echo "b"\n');
 });
 
 Deno.test("yamlText() escapes control characters without changing the value", () => {
