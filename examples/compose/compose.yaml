@@ -1,31 +1,41 @@
-# A broker, a reader of a serial meter, and a status page. docs/guides/compose.md converts it.
+# A broker, a reader of a serial meter, and a page with the last reading. docs/guides/compose.md converts it.
 services:
   broker:
-    image: eclipse-mosquitto:2
+    image: ${REGISTRY:-docker.io/library}/eclipse-mosquitto:2
     restart: unless-stopped
+    command: sh /mosquitto/config/start.sh
     volumes:
-      - ./mosquitto.conf:/mosquitto/config/mosquitto.conf:ro
-      - messages:/mosquitto/data
+      - ./broker:/mosquitto/config
+    secrets: [mqtt-login]
+    ports:
+      - 1883:1883
     healthcheck:
-      test: mosquitto_pub -t health -n
-      interval: 10s
+      test: mosquitto_pub -L "mqtt://$$(cat /run/secrets/mqtt-login)@localhost/health" -n
+      interval: 5s
 
   meter:
-    image: registry.example/site/meter:${METER_VERSION:-1.4}
+    image: ${REGISTRY:-docker.io/library}/eclipse-mosquitto:2
     restart: unless-stopped
+    command: sh /meter.sh
     depends_on:
       broker: { condition: service_healthy }
     devices:
       - /dev/ttyUSB0
     environment:
-      BROKER_URL: mqtt://broker:1883
-      UPLOAD_TOKEN: only-for-development
+      MQTT_LOGIN: meter:only-for-development
+    volumes:
+      - ./meter.sh:/meter.sh:ro
+      - ./www:/www
 
   page:
-    image: nginx:1.28
+    image: ${REGISTRY:-docker.io/library}/nginx:1
     restart: unless-stopped
     ports:
       - 80:80
+    volumes:
+      - ./nginx.conf:/etc/nginx/nginx.conf:ro
+      - ./www:/www:ro
 
-volumes:
-  messages:
+secrets:
+  mqtt-login: # USER:PASSWORD
+    file: ./mqtt-login

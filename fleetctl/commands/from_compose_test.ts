@@ -42,18 +42,24 @@ async function converted(compose: string, files: Files = {}, flags = "") {
 }
 
 Deno.test("from-compose converts the example as the guide does", async () => {
-  const { containers, err } = await convertFile("examples/compose/compose.yaml --secret UPLOAD_TOKEN=meter-token");
-  assertEquals(containers[1], {
+  const { containers: [broker, meter], err } = await convertFile(
+    "examples/compose/compose.yaml --secret MQTT_LOGIN=mqtt-login",
+  );
+  const { files, ...settings } = meter ?? {};
+  assertEquals(settings, {
     name: "meter",
-    image: "registry.example/site/meter:1.4",
-    env: { BROKER_URL: "mqtt://broker:1883" },
-    secrets: [{ name: "meter-token", env: "UPLOAD_TOKEN" }],
+    image: "docker.io/library/eclipse-mosquitto:2",
+    command: ["sh", "/meter.sh"],
+    secrets: [{ name: "mqtt-login", env: "MQTT_LOGIN" }],
     networkMode: "deployment",
     dependsOn: [{ name: "broker", condition: "healthy" }],
+    volumes: [{ type: "named", source: "shop_folder_www", target: "/www" }],
     devices: [{ source: "/dev/ttyUSB0" }],
   });
-  assertEquals(containers[0]?.healthCheck?.command, ["/bin/sh", "-c", "mosquitto_pub -t health -n"]);
-  assertStringIncludes(err, "compose.yaml:19: note: services.meter.devices[0]: root must grant it");
+  assertEquals(files?.map(({ target }) => target), ["/meter.sh", "/www/index.html"]);
+  assertEquals(broker?.secrets, [{ name: "mqtt-login" }]);
+  assertStringIncludes(broker?.healthCheck?.command[2] ?? "", "mqtt://$(cat /run/secrets/mqtt-login)@");
+  assertStringIncludes(err, "compose.yaml:23: note: services.meter.devices[0]: root must grant it");
   assertStringIncludes(err, "--lowest-port 80");
 });
 
@@ -187,6 +193,14 @@ Deno.test("from-compose lets one service read the folder that another writes", a
     web(`volumes: ["./out:/in:ro"]`, `  job: {image: a, volumes: ["./out:/out"]}`),
   );
   assertEquals([first, ...others].map(({ volumes }) => volumes?.[0]?.source), ["shop_folder_out", "shop_folder_out"]);
+});
+
+Deno.test("from-compose carries no file into a read-only volume, where runc could not mount it", async () => {
+  const compose = web(`volumes: ["./out:/in:ro"]`, `  job: {image: a, volumes: ["./out:/out"]}`);
+  assertEquals((await converted(compose)).first.volumes?.[0]?.readOnly, true);
+  const { err, first } = await converted(compose, { "out/index": "a" });
+  assertEquals([first.files?.[0]?.target, first.volumes?.[0]?.readOnly], ["/in/index", undefined]);
+  assertStringIncludes(err, "shop_folder_out; this service can write there too");
 });
 
 Deno.test("from-compose only notes an override file that was not named, and a pasted space in a comment", async () => {

@@ -191,9 +191,11 @@ async function localMount(mount: Mount, { deployment, mounts, root }: MountConte
     files.length === 0
       ? `${shown} becomes the volume ${name}, which starts with what the image has there`
       : `the files of ${shown} travel in the manifest, so changes to them do not last; ` +
-        `new files are kept in the volume ${name}; add :ro if there will be none`,
+        `new files are kept in the volume ${name}; ` +
+        (mount.readOnly ? "this service can write there too" : "add :ro if there will be none"),
   );
-  return { files, ...volume(mount, "named", name) };
+  // runc cannot create the mount points of files in a read-only volume.
+  return { files, ...volume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name) };
 }
 
 function checked(field: Field, files: ContainerFile[]): ContainerFile[] {
