@@ -46,5 +46,7 @@ export function yamlText(value: unknown): string {
       if (hasControls || node.value.trim() === "") node.type = Scalar.QUOTE_DOUBLE;
     },
   });
-  return document.toString({ lineWidth: 0, doubleQuotedMinMultiLineLength: Infinity }).split("\n").map(withControlsEscaped).join("\n");
+  return document.toString({ lineWidth: 0, doubleQuotedMinMultiLineLength: Infinity }).split("\n").map(
+    withControlsEscaped,
+  ).join("\n");
 }

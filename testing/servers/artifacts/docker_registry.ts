@@ -1,5 +1,5 @@
 /**
- * Debian's `docker-registry` with TLS, open to everybody or behind tokens.
+ * Debian's `docker-registry` with TLS, open to everybody, or behind tokens or a password.
  *
  * @module
  */
@@ -19,6 +19,8 @@ export interface DockerRegistryOptions {
     readonly issuer: string;
     readonly caCert: string;
   };
+  /** Instead of tokens, who may log in: `USER:BCRYPT_HASH`. */
+  readonly htpasswd?: string;
 }
 
 /**
@@ -27,11 +29,12 @@ export interface DockerRegistryOptions {
  * @param options Program, directory, certificate, tokens
  */
 export async function startDockerRegistry(options: DockerRegistryOptions): Promise<ServerProcess> {
-  const { program, directory, certificate, tokens } = options;
+  const { program, directory, certificate, tokens, htpasswd } = options;
   await Deno.mkdir(directory, { recursive: true });
   await Deno.writeTextFile(`${directory}/cert.pem`, certificate.cert);
   await Deno.writeTextFile(`${directory}/key.pem`, certificate.key, { mode: 0o600 });
   if (tokens !== undefined) await Deno.writeTextFile(`${directory}/tokens.pem`, tokens.caCert);
+  if (htpasswd !== undefined) await Deno.writeTextFile(`${directory}/htpasswd`, htpasswd);
   // JSON is YAML.
   const config = {
     version: "0.1",
@@ -43,6 +46,7 @@ export async function startDockerRegistry(options: DockerRegistryOptions): Promi
       secret: "of this test",
       tls: { certificate: `${directory}/cert.pem`, key: `${directory}/key.pem` },
     },
+    ...(htpasswd === undefined ? {} : { auth: { htpasswd: { realm: "images", path: `${directory}/htpasswd` } } }),
     ...(tokens === undefined ? {} : {
       auth: {
         token: {

@@ -8,6 +8,7 @@ import { AGES } from "./ages.ts";
 import { CANARIES } from "./canaries.ts";
 import { CANDIDATES } from "./candidates.ts";
 import { CLOCKS } from "./clock.ts";
+import { COMPOSE_STACK } from "./compose_stack.ts";
 import { FAULTS } from "./faults.ts";
 import { FIGURES } from "./figures.ts";
 import { FORMS } from "./forms.ts";
@@ -56,6 +57,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOAD_STORAGE,
   ...GRANTS,
   ...STACKS,
+  COMPOSE_STACK,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,
   ...UPDATER_PACKAGES,
