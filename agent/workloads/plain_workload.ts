@@ -10,9 +10,10 @@ import { defaultSecretTarget } from "../../contracts/container_conflicts.ts";
 import type { WorkloadSupport } from "../../contracts/device.ts";
 import { missingLabel, whyUnfit } from "../../contracts/device_fitness.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
+import { entrySchemaOf } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import type { DeviceValues } from "../../contracts/secrets.ts";
+import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
 
 /** How much of a secret's own name fits: Podman 4 allows 64 characters. The version alone makes a name unique. */
@@ -33,7 +34,10 @@ function plainWorkload(
 ): HeldEntry["workload"] {
   if (workload.kind !== "containers") return workload;
   const podmanV0 = { containers: [...workload.containers] };
-  const unfit = whyUnfit(support, podmanV0) ?? missingLabel(values.labels, podmanV0);
+  // Earlier agents left ports to Podman, whose helpers root may have given the right. What worked there must go on working.
+  const isEarlier = entrySchemaOf(podmanV0) < VALUES_ENTRY_SCHEMA;
+  const unfit = whyUnfit(support && isEarlier ? { ...support, lowestPort: 1 } : support, podmanV0) ??
+    missingLabel(values.labels, podmanV0);
   if (unfit !== undefined) return { kind: "unusable", reason: unfit.reason, error: bounded(unfit.error) };
   const containers: WorkloadContainer[] = [];
   for (const { deviceEnv = {}, ...container } of workload.containers) {

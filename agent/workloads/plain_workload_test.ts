@@ -40,3 +40,9 @@ Deno.test("plainState() mounts a delivered secret under its own name, and leaves
 Deno.test("plainState() makes a workload unusable on a device that cannot run it", () => {
   assertEquals(plain({ devices: [{ source: "/dev/ttyS0" }] }, {}, { enabled: true, schema: 4 }), "NotGranted");
 });
+
+Deno.test("plainState() leaves a low port to Podman in a workload that earlier agents ran", () => {
+  const [ports, support] = [[{ hostPort: 80, containerPort: 80 }], { enabled: true, schema: 4, lowestPort: 1_024 }];
+  assertEquals(plain({ ports }, {}, support), containerOf("app", { ports }));
+  assertEquals(plain({ ports, networkMode: "deployment" }, {}, support), "NotGranted");
+});
