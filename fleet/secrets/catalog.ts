@@ -67,6 +67,12 @@ export class SecretCatalog {
     return this.#byVersion.get(version);
   }
 
+  /** Whether a version belongs to a group that the device is not in. */
+  isForeign(version: string, { groups }: Recipient): boolean {
+    const group = this.#byVersion.get(version)?.group;
+    return group !== undefined && !groups.includes(group);
+  }
+
   /** The records of a secret for all groups. */
   ofGroups(name: string): Iterable<KnownSecret> {
     return this.#named.get(`secret ${name}`)?.groups.values() ?? [];

@@ -2,7 +2,7 @@
  * The labels, secrets and logins that a workload gets on one device.
  *
  * A device keeps the version that it has of a secret that is not set any more. Taking it away would break a container
- * that works, and a lost bucket looks the same.
+ * that works, and a lost bucket looks the same. It does not keep that of a group which it has left.
  *
  * @module
  */
@@ -91,9 +91,10 @@ export function latestValues(workload: PodmanV0, source: ValueSource, held?: Hel
   );
 }
 
-function keptVersion(name: string, { catalog }: ValueSource, held: Held | undefined): string | undefined {
+function keptVersion(name: string, source: ValueSource, held: Held | undefined): string | undefined {
   const version = memberOf(held?.values?.secrets, name);
-  return catalog.ofVersion(version ?? "")?.undone === version ? undefined : version;
+  if (version === undefined || source.catalog.isForeign(version, source)) return undefined;
+  return source.catalog.ofVersion(version)?.undone === version ? undefined : version;
 }
 
 /**

@@ -33,7 +33,7 @@ import type { Assignment } from "../../fleet/deployments/staging.ts";
 import type { Turn } from "../../fleet/deployments/turn.ts";
 import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import { refsFor } from "../../fleet/secrets/catalog.ts";
+import { type Recipient, refsFor } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
@@ -108,7 +108,7 @@ export class DesiredStateReconciler {
       const isStored = !hasChanged || await this.#writeEntries(id, subject, plan);
       if (isStored) await this.#writeGeneration(id, hasChanged, plan);
       if (subject === null) await this.#deleteReports(id);
-      if (isStored && this.#context.secrets.concerns(id)) await this.#syncSecrets(id, hasChanged);
+      if (isStored && this.#context.secrets.concerns(id)) await this.#syncSecrets(id, subject, hasChanged);
       return null;
     } catch (error) {
       if (error === LOST_RACE) return LOST_RACE_PAUSE_MS;
@@ -141,8 +141,9 @@ export class DesiredStateReconciler {
     const device = fleet.device(id)?.device ?? null;
     if (!await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
     if (!await this.#deploymentsMatchStore(plan)) throw LOST_RACE;
-    if (!await this.#secretsMatchBucket(id, subject?.groups ?? [], plan)) throw LOST_RACE;
-    if (secrets.concerns(id)) await secrets.deliver(id, plan.puts.map(({ entry }) => entry), this.#documentsOf(id));
+    const recipient = { id, groups: subject?.groups ?? [] };
+    if (!await this.#secretsMatchBucket(recipient, plan)) throw LOST_RACE;
+    if (secrets.concerns(id)) await secrets.deliver(recipient, plan.puts.map(({ entry }) => entry), this.#documentsOf(id));
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
     const { generation } = this.#cache.held(id);
@@ -176,32 +177,34 @@ export class DesiredStateReconciler {
   }
 
   /** A lagging watch must not take a device back to the value before. */
-  async #secretsMatchBucket(id: string, groups: readonly string[], { puts }: DesiredPlan): Promise<boolean> {
+  async #secretsMatchBucket(device: Recipient, { puts }: DesiredPlan): Promise<boolean> {
     const refs = puts.flatMap(({ deployment, entry: { logins, podmanV0, values } }) => {
-      const held = this.#cache.held(id).entries.get(deployment.uid)?.content?.document;
+      const held = this.#cache.held(device.id).entries.get(deployment.uid)?.content?.document;
       const secrets = sameJson(values?.secrets, held?.values?.secrets) ? [] : namedBy(podmanV0).secrets;
       const registries = sameJson(logins, held?.logins) ? [] : namedBy(podmanV0).registries;
       return [
-        ...secrets.flatMap((name) => refsFor("secret", name, { id, groups })),
-        ...registries.flatMap((name) => refsFor("login", name, { id, groups })),
+        ...secrets.flatMap((name) => refsFor("secret", name, device)),
+        ...registries.flatMap((name) => refsFor("login", name, device)),
       ];
     });
     return await this.#context.secrets.matchBucket(refs);
   }
 
   /**
-   * Restores lost values, and deletes those that no entry names.
+   * Restores lost values, and deletes those that the device does not need any more.
    *
    * @param hasChanged Whether this reconcile has written entries, which shows that its cache is current
    */
-  async #syncSecrets(id: string, hasChanged: boolean): Promise<void> {
-    const { bucket, secrets } = this.#context;
+  async #syncSecrets(id: string, subject: PlacementSubject | null, hasChanged: boolean): Promise<void> {
+    const { bucket, fleet, secrets } = this.#context;
+    const [device, recipient] = [fleet.device(id)?.device ?? null, { id, groups: subject?.groups ?? [] }];
     const [{ entries, generation }, documents] = [this.#cache.held(id), this.#documentsOf(id)];
-    await secrets.deliver(id, documents);
-    const unneeded = secrets.unneeded(id, documents);
+    await secrets.deliver(recipient, documents);
+    const unneeded = secrets.unneeded(recipient, documents);
     // An entry that is lost or unreadable may name any of them.
     const isAnyUnknown = documents.length < entries.size || (generation === null && this.#cache.reports(id).size > 0);
     if (unneeded.size === 0 || isAnyUnknown) return;
+    if (!hasChanged && !await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
     const stored = hasChanged ? [] : await snapshotMap(await bucket(BUCKETS.desiredState), desiredStateFilter(id));
     for (const [key, { revision }] of stored) {
       if (this.#cache.desiredRevision(...splitKey(key)) !== revision) throw LOST_RACE;

@@ -10,7 +10,7 @@ import { decodeBytes, decodeError } from "../../contracts/codec.ts";
 import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
 import { deviceSecretKey, SECRET_SCHEMA } from "../../contracts/secrets.ts";
 import { secretKey, type SecretRef, type StoredSecret, storedSecret } from "../../contracts/stored_secret.ts";
-import { SecretCatalog, withoutValues } from "../../fleet/secrets/catalog.ts";
+import { type Recipient, SecretCatalog, withoutValues } from "../../fleet/secrets/catalog.ts";
 import { versionsOf } from "../../fleet/secrets/device_values.ts";
 import { pause } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
@@ -78,9 +78,10 @@ export class Secrets {
    *
    * @param stored The device's present entries. Any other value may just have been withdrawn, whatever the cache says
    */
-  async deliver(id: string, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
-    const present = versionsIn(stored).intersection(this.#delivered.get(id) ?? new Set());
-    for (const version of versionsIn(entries).difference(present)) {
+  async deliver(device: Recipient, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
+    const { id } = device;
+    const present = this.#needed(device, stored).intersection(this.#delivered.get(id) ?? new Set());
+    for (const version of this.#needed(device, entries).difference(present)) {
       const secret = this.catalog.ofVersion(version);
       const entry = secret && await this.#recent.get(secretKey(secret));
       const found = entry && readRecord(entry).value?.versions.find((one) => one.version === version);
@@ -92,9 +93,9 @@ export class Secrets {
     }
   }
 
-  /** The device's values that these entries do not name. */
-  unneeded(id: string, entries: readonly DesiredDeployment[]): ReadonlySet<string> {
-    return this.#delivered.get(id)?.difference(versionsIn(entries)) ?? new Set();
+  /** The device's values that these entries give it no right to. */
+  unneeded(device: Recipient, entries: readonly DesiredDeployment[]): ReadonlySet<string> {
+    return this.#delivered.get(device.id)?.difference(this.#needed(device, entries)) ?? new Set();
   }
 
   async withdraw(id: string, versions: Iterable<string>): Promise<void> {
@@ -107,6 +108,11 @@ export class Secrets {
   /** Whether {@link deliver} or {@link withdraw} could have anything to do. */
   concerns(id: string): boolean {
     return !this.catalog.isEmpty || this.#delivered.has(id);
+  }
+
+  /** An entry changes only in its turn, but a device that leaves a group loses access to the group's values at once. */
+  #needed(device: Recipient, entries: readonly DesiredDeployment[]): Set<string> {
+    return new Set(entries.flatMap(versionsOf).filter((version) => !this.catalog.isForeign(version, device)));
   }
 
   get #isAvailable(): boolean {
@@ -162,8 +168,4 @@ function readRecord({ key, value }: BusEntry): Decoding<StoredSecret> {
     if (secretKey(secret) !== key) throw decodeError("name", "is not the one of the key");
     return secret;
   });
-}
-
-function versionsIn(entries: readonly DesiredDeployment[]): Set<string> {
-  return new Set(entries.flatMap(versionsOf));
 }

@@ -249,3 +249,19 @@ containerTest("an older agent and a device on hold keep what they run until they
   await world.run(5);
   assertEquals(world.pastOf("old"), "a a+one");
 });
+
+containerTest("a device that leaves a group loses that group's secret, although its deployment stays", async (world) => {
+  await world.addMany(2, NEW_AGENT);
+  for (const id of ["d0", "d1"]) await world.edit(id, {}, ["edge", "alpha"]);
+  await set(world, "alpha", "--group alpha");
+  await world.deploy(workload("a"));
+  await world.operator();
+  await settled(world);
+  await world.deploy({ paused: true });
+  await world.edit("d0", {}, ["edge"]);
+  await world.run(3);
+  assertEquals([await delivered(world), world.pasts], [["d1"], { "a+alpha": 2 }]);
+  await world.deploy({ paused: false });
+  await settled(world);
+  assertEquals([await delivered(world), world.pasts], [["d1"], { "a+alpha a": 1, "a+alpha": 1 }]);
+});
