@@ -116,6 +116,13 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return this.#turns.has(name);
   }
 
+  /** Whether the device's last plan found nothing to do in a round, and rounds from `since` on pass it by too. */
+  isBystander(id: string, uid: string, since: number): boolean {
+    const record = this.#devices.get(id);
+    const [turn, entry] = [record?.turns.get(uid), record?.entries.get(uid)?.content];
+    return turn !== undefined && partIn(turn, entry) === "bystander" && (entry?.round ?? 0) < since;
+  }
+
   /** Scans the whole fleet. */
   *contributions(uid: string): Generator<readonly [id: string, Contribution], void, undefined> {
     for (const [id, record] of this.#devices) {

@@ -78,9 +78,9 @@ export class Staging {
   readonly #good: GoodWorkloadStore;
 
   constructor(context: StagingContext, cache: DeploymentCache) {
-    const { enqueue, enqueueDevice, fleet, heartbeatIntervalMs, onRound, store } = this.#context = context;
+    const { enqueue, enqueueDevice, heartbeatIntervalMs, onRound, store } = this.#context = context;
     this.#cache = cache;
-    const reach = (name: string) => fleet.devicesIn(cache.named(name)?.spec.allowedGroups ?? []);
+    const reach = (name: string) => this.#reach(name);
     this.rollouts = new Rollouts<FleetDeployment>(context, {
       bucket: BUCKETS.releaseRollout,
       keyPrefix: DEPLOYMENT_ROLLOUT_PREFIX,
@@ -170,6 +170,15 @@ export class Staging {
     const isCurrent = isSameSpec(resource, await this.#context.store.get("FleetDeployment", name)) &&
       await this.rollouts.matchesBucket(name, true) && deployment.round === this.staged(known).round;
     return isCurrent && await this.#good.write(name, good, round) ? retryMs : LOST_RACE_PAUSE_MS;
+  }
+
+  /** Leaves out those that a round passes by, so that one device's value does not have the whole fleet planned again. */
+  #reach(name: string): Iterable<string> {
+    const known = this.#cache.named(name);
+    if (known === undefined) return [];
+    const [deployment, all] = [this.staged(known), this.#context.fleet.devicesIn(known.spec.allowedGroups)];
+    if (!isOnlyValues(deployment)) return all;
+    return all.values().filter((id) => !this.#cache.isBystander(id, known.uid, deployment.round.since));
   }
 
   /** @returns false if this operator lags behind, or another was first */

@@ -3,6 +3,7 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { DesiredStateReconciler } from "../../../operator/deployments/desired_state_reconciler.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { type ContainerFleet, containerTest } from "./container_fleet.ts";
@@ -264,4 +265,20 @@ containerTest("a device that leaves a group loses that group's secret, although 
   await world.deploy({ paused: false });
   await settled(world);
   assertEquals([await delivered(world), world.pasts], [["d1"], { "a+alpha a": 1, "a+alpha": 1 }]);
+});
+
+containerTest("one device's label has no other device planned again", async (world) => {
+  await running(world, 3);
+  await world.edit("d0", { site: "north" });
+  await settled(world);
+  const planned = new Set<string>();
+  const { reconcile } = DesiredStateReconciler.prototype;
+  using _ = { [Symbol.dispose]: () => void Object.assign(DesiredStateReconciler.prototype, { reconcile }) };
+  DesiredStateReconciler.prototype.reconcile = function (id) {
+    planned.add(id);
+    return reconcile.call(this, id);
+  };
+  await world.edit("d0", { site: "south" });
+  await settled(world);
+  assertEquals([world.pastOf("d0"), [...planned]], ["a+one a+one+north a+one+south", ["d0"]]);
 });
