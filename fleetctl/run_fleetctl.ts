@@ -167,10 +167,10 @@ function addConnectionOptions(root: Command): void {
     .option("-n, --namespace <name>", "use Kubernetes, in this namespace")
     .option("--config <file>", "read connection settings from this JSON file")
     .option("--timeout <seconds>", "how long to wait for the server (default: 15)")
-    // Parsed late, because `wait` gives the option a meaning of its own.
+    // Parsed late, because `wait` and `--wait` give the option a meaning of their own.
     .hook("preAction", (_, command) => {
       const { timeout } = root.opts();
-      if (timeout !== undefined && command.name() !== "wait") {
+      if (timeout !== undefined && command.name() !== "wait" && !command.opts().wait) {
         root.setOptionValue("timeout", parseTimeout(root, timeout));
       }
     })

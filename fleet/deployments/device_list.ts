@@ -10,6 +10,9 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { DEPLOYMENT_TARGET_STATES, entryState } from "./deployment_counts.ts";
 import type { Column } from "../display/blocks.ts";
 import { type DeploymentOnDevice, reportedValue } from "../fleet_access.ts";
+import { sameJson } from "../same_json.ts";
+import { SecretCatalog } from "../secrets/catalog.ts";
+import { latestValues, sourceOf } from "../secrets/device_values.ts";
 import { deploymentPhaseCell, deploymentStatusColumns } from "./kind.ts";
 import { deploymentChange } from "./rollout.ts";
 
@@ -28,13 +31,17 @@ export function isPlacedOn({ spec }: FleetDeployment, device: Device): boolean {
     place(spec, { groups: device.spec.groups, labels: device.metadata.labels ?? {} }).placed;
 }
 
-/** @param devices All devices, because one that waits for its first workload has no entry */
+/**
+ * @param devices All devices, because one that waits for its first workload has no entry
+ * @param catalog Without it, a device that waits for a secret is taken to have it
+ */
 export function targetsOfDeployment(
   deployment: FleetDeployment,
   found: readonly DeploymentOnDevice[],
   devices: ReadonlyMap<string, Device>,
+  catalog = new SecretCatalog(),
 ) {
-  const { metadata, status } = deployment;
+  const { metadata, spec, status } = deployment;
   const byId = new Map(found.map((one) => [one.deviceId, one]));
   const waiting = new Set(
     status?.waiting
@@ -52,7 +59,10 @@ export function targetsOfDeployment(
   return [...ids].sort().map((deviceId) => {
     const target: DeploymentOnDevice = byId.get(deviceId) ?? { ...absent, deviceId };
     const desiredGeneration = reportedValue(target.desired)?.generation ?? null;
-    return { ...target, desiredGeneration, state: targetState(deployment, target) };
+    const [device, held] = [devices.get(deviceId), target.entry?.document];
+    const waitsForValues = device !== undefined && waiting.has(deviceId) &&
+      !sameJson(latestValues(spec.podmanV0, sourceOf(device, catalog), held), held?.values);
+    return { ...target, desiredGeneration, state: waitsForValues ? "pending" : targetState(deployment, target) };
   });
 }
 

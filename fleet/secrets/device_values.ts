@@ -7,10 +7,11 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { type DeviceValues, registryOf, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
+import { grantedGroups } from "../devices/holds.ts";
 import type { KnownSecret, Recipient, SecretCatalog } from "./catalog.ts";
 
 /** Where a device's values come from. */
@@ -18,6 +19,14 @@ export interface ValueSource extends Recipient {
   readonly catalog: SecretCatalog;
   readonly labels: Readonly<Record<string, string>>;
   readonly status: Pick<DeviceStatus, "agentVersion" | "workloads"> | undefined;
+}
+
+/** Goes by the groups in the device's spec. */
+export function sourceOf(
+  { metadata: { labels = {}, name: id }, spec, status }: Device,
+  catalog: SecretCatalog,
+): ValueSource {
+  return { id, groups: grantedGroups({ spec }), labels, status, catalog };
 }
 
 type Named = Readonly<Record<"secrets" | "labels" | "registries", readonly string[]>>;

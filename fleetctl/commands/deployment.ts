@@ -4,13 +4,17 @@
  * @module
  */
 import type { Command } from "commander";
+import { isFleetError } from "../../contracts/errors.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   DEPLOYMENT_PHASE_NAMES,
   deploymentDeviceColumns,
   targetsOfDeployment,
 } from "../../fleet/deployments/device_list.ts";
-import { reportedValue } from "../../fleet/fleet_access.ts";
+import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { SecretCatalog } from "../../fleet/secrets/catalog.ts";
+import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { addDevicesCommand, type DevicesOptions } from "../arguments.ts";
 import { byName } from "../changes/plan.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -63,7 +67,7 @@ export async function deploymentDevicesCommand(options: DevicesOptions, context:
     await note(terminal, `cannot list the deployment's devices: ${problem}`);
     return EXIT.error;
   }
-  const targets = targetsOfDeployment(deployment, found, devices)
+  const targets = targetsOfDeployment(deployment, found, devices, await awaitedSecrets(deployment, fleet))
     .map((target) => ({ ...target, device: devices.get(target.deviceId) }))
     .filter(({ device, state }) => isSelected(device, selector) && (phase === "targets" || phase === state));
   return await printTargets(targets, options, context, {
@@ -73,4 +77,15 @@ export async function deploymentDevicesCommand(options: DevicesOptions, context:
     ),
     columns: deploymentDeviceColumns,
   });
+}
+
+/** Undefined if no device can be waiting for a secret, or this login may not read them. */
+async function awaitedSecrets({ spec, status }: FleetDeployment, { secrets }: FleetAccess) {
+  if (!status?.waiting || namedBy(spec.podmanV0).secrets.length === 0) return undefined;
+  try {
+    return new SecretCatalog(await secrets.list());
+  } catch (error) {
+    if (!isFleetError(error, "E_STATE") && !isFleetError(error, "E_BUS_AUTH")) throw error;
+    return undefined;
+  }
 }

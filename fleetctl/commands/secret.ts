@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import { type Command, Option } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { deviceId, groupName } from "../../contracts/formats.ts";
 import { registryHost, registryUser, SECRET_VERSION_CHARS, secretName } from "../../contracts/secrets.ts";
 import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/stored_secret.ts";
@@ -24,7 +25,8 @@ import { renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { readValue, type ValueOptions } from "../secrets/read_value.ts";
-import { previewOf, readUses, usersOf } from "../secrets/usage.ts";
+import { type Preview, previewOf, readUses, usersOf } from "../secrets/usage.ts";
+import { takeTimeout, waitCommand } from "./wait.ts";
 
 const HELP = `
 Examples:
@@ -36,9 +38,10 @@ const SET_HELP = `
 The value comes from --from-file, from standard input, or from a prompt on a terminal.
 A device gets its own value if it has one, or else that of its first group in ASCII order.
 A new secret rolls out like any other change of a deployment. A new login restarts nothing.
+With --wait, --timeout and the exit codes are those of 'fleetctl wait'.
 
 Examples:
-  fleetctl secret set db-password --group edge
+  fleetctl secret set db-password --group edge --wait --timeout 1h
   fleetctl secret set tls-key --device device-1 --from-file device-1.key
   fleetctl secret set --registry registry.example --username robot --group edge`;
 
@@ -64,8 +67,12 @@ Examples:
   fleetctl secret list
   fleetctl secret list -o json  also name the devices that have an earlier value`;
 
-type Flags = ChangeOptions & ValueOptions & Pick<SecretRef, "group" | "device"> & { readonly registry?: string };
-type Change = ChangeOptions & { readonly ref: SecretRef };
+type Flags = Omit<Change, "ref"> & ValueOptions & Pick<SecretRef, "group" | "device"> & { readonly registry?: string };
+type Change = ChangeOptions & {
+  readonly ref: SecretRef;
+  readonly wait?: boolean;
+  readonly timeoutS?: number | undefined;
+};
 
 export function addSecret(root: Command, runner: CommandRunner): void {
   const secret = root.command("secret").description("set, list or delete secrets and registry logins")
@@ -78,29 +85,32 @@ export function addSecret(root: Command, runner: CommandRunner): void {
         .addOption(new Option("--group <group>", "for the devices in this group").conflicts("device"))
         .option("--device <id>", "for this device"),
     ).addHelpText("after", help);
-  changing("set", "set a secret or a registry login for a group or a device", SET_HELP)
+  const waitOption = () =>
+    new Option("--wait", "wait until the deployments that use the secret are ready with this value").conflicts(
+      "registry",
+    );
+  const changeOf = (command: Command, flags: Flags): Change => (
+    { ...flags, ref: refOf(command, flags), timeoutS: flags.wait ? takeTimeout(root) : undefined }
+  );
+  changing("set", "set a secret or a registry login for a group or a device", SET_HELP).addOption(waitOption())
     .option("--username <name>", "the user of a registry login, whose password is the value")
     .option("--from-file <file>", "read the value from this file")
     .option("--exact", "keep a byte order mark, and the line break after a single line")
     .action(async (_name, flags: Flags, command: Command) => {
-      const ref = refOf(command, flags);
-      if ((ref.type === "login") !== (flags.username !== undefined)) {
+      const change = changeOf(command, flags);
+      if ((change.ref.type === "login") !== (flags.username !== undefined)) {
         command.error("a registry login needs both --registry and --username");
       }
       const value = await runner.interruptible(() => readValue(flags, runner.world));
-      await runner.connected(setCommand, { ...flags, ref, value });
+      await runner.connected(setCommand, { ...change, value });
     });
   secret.command("list").description("list secrets and logins, and how many devices have an earlier value")
     .addOption(outputOption(["table", "json"])).addHelpText("after", LIST_HELP)
     .action((options: OutputOptions) => runner.connected(listCommand, options));
-  changing("undo", "go back to the last good value", UNDO_HELP).action((_name, flags: Flags, command: Command) =>
-    runner.connected(undoCommand, { ...flags, ref: refOf(command, flags) })
-  );
-  changing("delete", "delete a secret or a registry login", DELETE_HELP).action((
-    _name,
-    flags: Flags,
-    command: Command,
-  ) => runner.connected(deleteCommand, { ...flags, ref: refOf(command, flags) }));
+  changing("undo", "go back to the last good value", UNDO_HELP).addOption(waitOption())
+    .action((_name, flags: Flags, command: Command) => runner.connected(undoCommand, changeOf(command, flags)));
+  changing("delete", "delete a secret or a registry login", DELETE_HELP)
+    .action((_name, flags: Flags, command: Command) => runner.connected(deleteCommand, changeOf(command, flags)));
 }
 
 function refOf(command: Command, { device, group, registry, username }: Flags): SecretRef {
@@ -126,38 +136,40 @@ function stampOf({ author, fleet }: CommandContext) {
   return defined({ setAt: new Date(fleet.nowMs()).toISOString(), author });
 }
 
-async function setCommand(options: Change & { readonly value: SecretValue }, context: CommandContext) {
+async function setCommand(
+  options: Change & { readonly value: SecretValue },
+  context: CommandContext,
+  signal: AbortSignal,
+) {
   const [{ ref, value }, { fleet, terminal }] = [options, context];
   const { replace, secret } = await fleet.secrets.open(ref);
   const version = randomBytes(SECRET_VERSION_CHARS / 2).toString("hex");
   const next = withValue(secret, { version, value, ...stampOf(context) }, await fleet.secrets.goodVersions());
   if (next === secret) {
     await terminal.out(`${secretText(ref)} unchanged\n`);
-    return EXIT.ok;
+    if (!options.wait || options.dryRun) return EXIT.ok;
+    // A pipeline that runs again must not pass on the typo that failed it.
+    const { using } = (await readPreview(secret, context)).deployments;
+    return await untilReady(using, new Map(), options, context, signal);
   }
   if (ref.device !== undefined && await fleet.store.get("Device", ref.device) === null) {
     await note(terminal, `warning: there is no device ${ref.device} yet`);
   }
-  return await review("set", next, replace, options, context);
+  return await review("set", next, replace, options, context, signal);
 }
 
-async function undoCommand(options: Change, context: CommandContext): Promise<ExitCode> {
+async function undoCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
   const { secrets } = context.fleet;
   const { replace, secret } = await secrets.open(options.ref);
   if (secret.versions.length === 0) return await notSet(options.ref, context);
-  return await review(
-    "undo",
-    undone(secret, await secrets.goodVersions(), stampOf(context)),
-    replace,
-    options,
-    context,
-  );
+  const next = undone(secret, await secrets.goodVersions(), stampOf(context));
+  return await review("undo", next, replace, options, context, signal);
 }
 
-async function deleteCommand(options: Change, context: CommandContext): Promise<ExitCode> {
+async function deleteCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
   const { replace, secret } = await context.fleet.secrets.open(options.ref);
   if (secret.versions.length === 0) return await notSet(options.ref, context);
-  return await review("delete", { ...secret, versions: [] }, replace, options, context);
+  return await review("delete", { ...secret, versions: [] }, replace, options, context, signal);
 }
 
 async function notSet(ref: SecretRef, { terminal }: CommandContext): Promise<ExitCode> {
@@ -172,16 +184,16 @@ async function review(
   verb: keyof typeof DONE,
   next: StoredSecret,
   write: (next: StoredSecret) => Promise<void>,
-  { dryRun, ref, yes }: Change,
-  { fleet, terminal }: CommandContext,
+  options: Change,
+  context: CommandContext,
+  signal: AbortSignal,
 ): Promise<ExitCode> {
+  const [{ dryRun, ref, wait, yes }, { fleet, terminal }] = [options, context];
   const action = `${verb} ${secretText(ref)}`;
-  if (dryRun || (!yes && (terminal.canAsk || verb === "delete"))) {
-    const { lines, touchesDevices } = await withProgress(
-      terminal,
-      "reading the fleet",
-      async () => previewOf(withoutValues(next), await fleet.secrets.list(), await readUses(fleet, ref.device)),
-    );
+  const isShown = dryRun || (!yes && (terminal.canAsk || verb === "delete"));
+  const preview = isShown || wait ? await readPreview(next, context) : undefined;
+  if (isShown && preview !== undefined) {
+    const { lines, touchesDevices } = preview;
     if (dryRun) {
       await terminal.out(
         `${action} (dry run)\n${indentedLines(lines.length > 0 ? lines : ["no device would change"])}`,
@@ -194,9 +206,56 @@ async function review(
     }
     if (touchesDevices) await confirmChange(`${action}?`, lines, terminal);
   }
+  const awaited = wait ? preview?.deployments : undefined;
+  const marks = new Map<string, string>();
+  for (const name of awaited?.restarting ?? []) {
+    marks.set(name, markOf((await fleet.store.get("FleetDeployment", name))?.status, ref));
+  }
   await write(next);
   await terminal.out(`${secretText(ref)} ${DONE[verb]}\n`);
-  return EXIT.ok;
+  return awaited === undefined ? EXIT.ok : await untilReady(awaited.using, marks, options, context, signal);
+}
+
+function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
+  return withProgress(
+    terminal,
+    "reading the fleet",
+    async () => previewOf(withoutValues(next), await fleet.secrets.list(), await readUses(fleet, next.device)),
+  );
+}
+
+/** Changes once the operator has seen a new value: a group's starts the rollout over, and a device's may only join it. */
+function markOf(status: FleetDeploymentStatus | undefined, { device }: SecretRef): string {
+  return [status?.rollout?.startedAt, ...device === undefined ? [] : [status?.ready, status?.waiting]].join();
+}
+
+/** @param marks Of the statuses from before the change, by deployment. Each is removed once its status has moved on */
+async function untilReady(
+  names: ReadonlySet<string>,
+  marks: Map<string, string>,
+  { ref, timeoutS }: Change,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
+  if (names.size === 0) {
+    await note(context.terminal, "no device uses this value yet, so there is nothing to wait for");
+    return EXIT.ok;
+  }
+  return await waitCommand(
+    {
+      kind: "FleetDeployment",
+      names: [...names],
+    selector: {},
+      for: [{ kind: "condition", type: "Ready", status: "True" }],
+      timeoutS,
+      isCurrent: ({ kind, metadata: { name }, status }) => {
+        if (kind === "FleetDeployment" && markOf(status, ref) !== marks.get(name)) marks.delete(name);
+        return !marks.has(name);
+      },
+    },
+    context,
+    signal,
+  );
 }
 
 async function listCommand({ output }: OutputOptions, { fleet, terminal }: CommandContext): Promise<ExitCode> {

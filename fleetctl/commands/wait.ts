@@ -52,6 +52,8 @@ interface WaitFlags extends Selection {
 
 interface WaitOptions extends Target, WaitFlags {
   readonly timeoutS: number | undefined;
+  /** Whether the status reflects a change that raises no generation. Default true */
+  readonly isCurrent?: (resource: Resource) => boolean;
 }
 
 export function addWait(root: Command, runner: CommandRunner): void {
@@ -74,7 +76,7 @@ export function addWait(root: Command, runner: CommandRunner): void {
 }
 
 /** `--timeout` belongs to the root command. Here it means what it does in kubectl, so the connection gets its default. */
-function takeTimeout(root: Command): number | undefined {
+export function takeTimeout(root: Command): number | undefined {
   const text: string | undefined = root.getOptionValue("timeout");
   if (text === undefined) return undefined;
   root.setOptionValue("timeout", undefined);
@@ -91,7 +93,11 @@ function wants(flags: WaitFlags, kind: Goal["kind"]): boolean {
   return flags.for.some((goal) => goal.kind === kind);
 }
 
-async function waitCommand(options: WaitOptions, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
+export async function waitCommand(
+  options: WaitOptions,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
   const { kind, timeoutS } = options;
   const known: readonly string[] = CONDITIONS_OF_KIND[kind];
   for (const goal of options.for) {
@@ -173,7 +179,7 @@ class Waiter {
 
   async #judge(names: readonly string[]): Promise<ExitCode | undefined> {
     const { terminal } = this.#context;
-    const { kind, for: goals, timeoutS } = this.#options;
+    const { kind, for: goals, isCurrent, timeoutS } = this.#options;
     const mustExist = !wants(this.#options, "create") && !wants(this.#options, "delete");
     if (names.length === 0 && wants(this.#options, "create")) return undefined;
     if (names.length === 0 && mustExist) {
@@ -183,7 +189,9 @@ class Waiter {
     for (const name of names) {
       const { resource, text } = this.#open.get(name) ?? {};
       if (resource === undefined && mustExist) return await notFound(kind, name, this.#context);
-      const verdicts = goals.map((goal) => judgeGoal(goal, resource));
+      const verdicts: Verdict[] = resource !== undefined && isCurrent?.(resource) === false
+        ? [{ state: "waiting", text: "the operator has not processed this change yet" }]
+        : goals.map((goal) => judgeGoal(goal, resource));
       const unmet = verdicts.find(({ state }) => state === "blocked") ?? verdicts.find(({ state }) => state !== "met");
       if (unmet === undefined) {
         this.#open.delete(name);

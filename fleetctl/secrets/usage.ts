@@ -9,11 +9,10 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { SecretRef } from "../../contracts/stored_secret.ts";
 import { entryState } from "../../fleet/deployments/deployment_counts.ts";
-import { grantedGroups } from "../../fleet/devices/holds.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { type KnownSecret, SecretCatalog } from "../../fleet/secrets/catalog.ts";
-import { latestValues, memberOf, namedBy, takesSecrets } from "../../fleet/secrets/device_values.ts";
+import { latestValues, memberOf, namedBy, sourceOf, takesSecrets } from "../../fleet/secrets/device_values.ts";
 import { byName } from "../changes/plan.ts";
 
 /** One deployment on one device. */
@@ -39,10 +38,6 @@ export async function readUses(fleet: FleetAccess, deviceId?: string): Promise<U
   const uses: Use[][] = [];
   for (const scope of scopes) uses.push((await fleet.deployments(scope)).found.flatMap(useOf));
   return uses.flat();
-}
-
-function sourceOf({ metadata: { labels = {}, name: id }, spec, status }: Device, catalog: SecretCatalog) {
-  return { id, groups: grantedGroups({ spec }), labels, status, catalog };
 }
 
 function namesIn({ document: { podmanV0 } }: DeviceEntry, type: SecretRef["type"]): readonly string[] {
@@ -78,8 +73,8 @@ export function usersOf(secrets: readonly KnownSecret[], uses: readonly Use[]): 
   return users;
 }
 
-/** What becomes of a deployment on a device that the changed record is set for. */
-type Effect = "restarts" | "pulls" | "loses" | "keeps" | "overridden" | "tooOld";
+/** What becomes of a deployment that names the changed record, on a device that it is set for. */
+type Effect = "restarts" | "pulls" | "loses" | "keeps" | "overridden" | "tooOld" | "none";
 
 function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretCatalog): Effect | undefined {
   const { name, type } = changed;
@@ -89,9 +84,9 @@ function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretC
   const [[due], held] = [catalog.candidates(type, name, source), versionIn(entry, changed)];
   if (changed.versions.length > 0 && due !== changed) return "overridden";
   if (!takesSecrets(source)) return due && device.status?.agentVersion !== undefined ? "tooOld" : undefined;
-  if (type === "login") return due?.versions[0]?.version === held ? undefined : due ? "pulls" : "loses";
+  if (type === "login") return due?.versions[0]?.version === held ? "none" : due ? "pulls" : "loses";
   const next = memberOf(latestValues(entry.document.podmanV0, source, entry.document)?.secrets, name);
-  return next !== held ? "restarts" : due === undefined && held !== undefined ? "keeps" : undefined;
+  return next !== held ? "restarts" : due === undefined && held !== undefined ? "keeps" : "none";
 }
 
 export interface Preview {
@@ -99,6 +94,8 @@ export interface Preview {
   readonly lines: readonly string[];
   /** Whether any device would restart, lose or go on using something. */
   readonly touchesDevices: boolean;
+  /** The names of the deployments that use it, and of those among them that would restart containers. */
+  readonly deployments: Readonly<Record<"using" | "restarting", ReadonlySet<string>>>;
 }
 
 /** @param secrets As they are before the change */
@@ -110,7 +107,7 @@ export function previewOf(changed: KnownSecret, secrets: readonly KnownSecret[],
   });
   const alike = Map.groupBy(affected, ({ document, effect }) => `${document.name} ${effect}`);
   const lines = alike.values().flatMap(([first, ...others]) => {
-    if (first === undefined) return [];
+    if (first === undefined || first.effect === "none") return [];
     const devices = counted(others.length + 1, "device");
     const containers = first.document.podmanV0.containers
       .filter(({ secrets }) => secrets?.some(({ name }) => name === changed.name)).map(({ name }) => name);
@@ -124,6 +121,11 @@ export function previewOf(changed: KnownSecret, secrets: readonly KnownSecret[],
     }[first.effect];
     return [`deployment/${first.document.name} ${text}`];
   });
-  const touchesDevices = affected.some(({ effect }) => effect !== "overridden" && effect !== "tooOld");
-  return { lines: [...lines].sort(), touchesDevices };
+  const having = (...effects: Effect[]) =>
+    new Set(affected.filter(({ effect }) => effects.includes(effect)).map(({ document }) => document.name));
+  return {
+    lines: [...lines].sort(),
+    touchesDevices: having("restarts", "pulls", "loses", "keeps").size > 0,
+    deployments: { using: having("restarts", "none"), restarting: having("restarts") },
+  };
 }

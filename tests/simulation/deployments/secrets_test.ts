@@ -251,20 +251,39 @@ containerTest("an older agent and a device on hold keep what they run until they
   assertEquals(world.pastOf("old"), "a a+one");
 });
 
-containerTest("a device that leaves a group loses that group's secret, although its deployment stays", async (world) => {
-  await world.addMany(2, NEW_AGENT);
-  for (const id of ["d0", "d1"]) await world.edit(id, {}, ["edge", "alpha"]);
-  await set(world, "alpha", "--group alpha");
-  await world.deploy(workload("a"));
-  await world.operator();
-  await settled(world);
-  await world.deploy({ paused: true });
-  await world.edit("d0", {}, ["edge"]);
-  await world.run(3);
-  assertEquals([await delivered(world), world.pasts], [["d1"], { "a+alpha": 2 }]);
-  await world.deploy({ paused: false });
-  await settled(world);
-  assertEquals([await delivered(world), world.pasts], [["d1"], { "a+alpha a": 1, "a+alpha": 1 }]);
+containerTest(
+  "a device that leaves a group loses that group's secret, although its deployment stays",
+  async (world) => {
+    await world.addMany(2, NEW_AGENT);
+    for (const id of ["d0", "d1"]) await world.edit(id, {}, ["edge", "alpha"]);
+    await set(world, "alpha", "--group alpha");
+    await world.deploy(workload("a"));
+    await world.operator();
+    await settled(world);
+    await world.deploy({ paused: true });
+    await world.edit("d0", {}, ["edge"]);
+    await world.run(3);
+    assertEquals([await delivered(world), world.pasts], [["d1"], { "a+alpha": 2 }]);
+    await world.deploy({ paused: false });
+    await settled(world);
+    assertEquals([await delivered(world), world.pasts], [["d1"], { "a+alpha a": 1, "a+alpha": 1 }]);
+  },
+);
+
+containerTest("secret set --wait fails on a typo, also the second time, and passes on the fix", async (world) => {
+  await running(world, 2, ["c0"]);
+  const waited = async (line: string, value?: string) => {
+    let text: string | undefined;
+    const command = fleetctl(world, `secret ${line} --wait --timeout 1m`, value).then((printed) => text = printed);
+    while (text === undefined) await world.run(1);
+    return await command;
+  };
+  for (const _ of [1, 2]) assertStringIncludes(await waited("set key --group edge", "typo"), "web needs attention");
+  assertStringIncludes(await fleetctl(world, "deployment devices web --phase pending"), "d1");
+  assertStringIncludes(await waited("undo key --group edge"), "web condition met");
+  assertStringIncludes(await waited("set key --device d1", "own"), "web condition met");
+  assertEquals(world.pasts, { "a+one a+typo a+one": 1, "a+one": 1, "a+one a+own": 1 });
+  assertStringIncludes(await waited("set unused --group edge", "x"), "nothing to wait for");
 });
 
 containerTest("one device's label has no other device planned again", async (world) => {
