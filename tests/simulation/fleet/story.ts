@@ -259,8 +259,10 @@ export class Story implements AsyncDisposable {
   async #steer(kind: Kind, verb: "undo" | "retry" | "proceed"): Promise<void> {
     const line = `${kind} ${verb} ${RESOURCES[kind].name}`;
     const preview = await this.world.command(`${line} --dry-run`);
+    // A soak that goes on may end at any moment, and let the next devices start.
+    const isSoaking = verb === "proceed" && (await this.world.resource(kind))?.status?.rollout?.soaking !== undefined;
     // A dry run reads no secrets, so it cannot know who waits for one.
-    const isQuiet = this.world.machines.values().every((machine) =>
+    const isQuiet = !isSoaking && this.world.machines.values().every((machine) =>
       machine.isOnline && !machine.isBusyWith(kind) &&
       (kind === "release" || machine.secret === undefined || !this.#referee.lacksSecret(machine))
     );
