@@ -75,7 +75,8 @@ export function deploymentIndexEntry(
   const hasEnded = isIn && entryState(entry.generation, report, entry.values) !== "pending";
   const hasStarted = isIn && hasAnswered(entry, report);
   // A device that needs no place stays out of the line for one, which each step would have to search past it.
-  const waits = isOnline && isQueued ? "queued" : !needsPlace ? undefined : isOnline ? "ready" : "offline";
+  const placeLine = isOnline ? (isUnfit ? "unfit" : "ready") : needsPlace ? "offline" : undefined;
+  const waits = isOnline && isQueued ? "queued" : hasRunBefore ? undefined : placeLine;
   return {
     rollout: name,
     cohort,

@@ -33,7 +33,7 @@ export interface Target {
   readonly cohort: string;
   /** Whether it ran exactly this content well before this rollout. It then skips the canaries and the waves. */
   readonly hasRunBefore: boolean;
-  /** Whether it is known to refuse the change. It proves nothing, so it needs no place in a wave. */
+  /** Whether it is known to refuse the change. It proves nothing, so it gets a place in a wave only if nobody else wants one. */
   readonly isUnfit?: boolean;
   /** Whether it may have the change already, although the record of that was lost. */
   readonly goesFirst?: boolean;

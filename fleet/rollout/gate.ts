@@ -5,7 +5,7 @@
  */
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import type { Target } from "./canaries.ts";
-import { placesOf } from "./waves.ts";
+import { hasWorked, placesOf } from "./waves.ts";
 
 /** Why a rollout keeps a device from getting its attempt. */
 export type ClosedGate = "WaitingForCanaries" | "WaitingForWave" | "ReleaseHeld" | "Queued";
@@ -47,8 +47,12 @@ export function gateOf(
     // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
     if (!isTurnOf(record, deviceId)) return "WaitingForCanaries";
     if (stopsAttempts(record)) return "ReleaseHeld";
-    // It would start by itself once it is fit, so it must not be left holding a change that has worked nowhere.
-    if (isUnfit) return isOnTrial(record) && record.openedAt !== undefined ? "WaitingForWave" : "open";
+    // It starts by itself once it is fit, so only a few may be left holding a change that has worked nowhere.
+    if (isUnfit) {
+      return record.openedAt === undefined || places.has(deviceId) || hasWorked(record.cohorts)
+        ? "open"
+        : "WaitingForWave";
+    }
     if (!isPastWaves(record, cohort) && !places.has(deviceId)) return "WaitingForWave";
   }
   return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";
@@ -57,12 +61,6 @@ export function gateOf(
 /** Whether the cohort's devices need no place any more. */
 export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean {
   return cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
-}
-
-/** Whether devices are trying the change, and none has passed yet. */
-export function isOnTrial({ cohorts = [] }: RolloutRecord): boolean {
-  return cohorts.some((cohort) => placesOf(cohort).length > 0) &&
-    cohorts.every(({ hasSoaked, succeeded, wave }) => wave === 1 && !hasSoaked && succeeded.length === 0);
 }
 
 export function isDecided({ hold, rule }: RolloutRecord): boolean {

@@ -5,6 +5,7 @@
  */
 import type { Results } from "./brake.ts";
 import { type Life, SurvivalIndex } from "./survival_index.ts";
+import type { WaitingLine } from "./waves.ts";
 
 /** A target of one rollout. */
 export interface IndexEntry {
@@ -12,9 +13,9 @@ export interface IndexEntry {
   readonly cohort: string;
   /**
    * `queued` waits for a slot, and `underWay` needs the one it has; both are online. `ready` waits for the canaries, a
-   * wave or the end of a hold, and so does `offline`.
+   * wave or the end of a hold, and so do `offline` and `unfit`.
    */
-  readonly line: "queued" | "underWay" | "ready" | "offline" | undefined;
+  readonly line: "queued" | "underWay" | WaitingLine | undefined;
   /** Whether it goes before the others that are `ready`. */
   readonly goesFirst?: boolean | undefined;
   /** The identity of the latest attempt that it has started, unless it had run that content well before. */
@@ -47,7 +48,7 @@ export class RolloutIndex {
     const own = `${rollout} ${cohort}`;
     this.#cohorts.add(cohort);
     if (life !== undefined) this.survival.set(rollout, id, life, isPresent);
-    if (line !== undefined) list(`${line === "ready" || line === "offline" ? own : rollout} ${line}`);
+    if (line !== undefined) list(`${line === "queued" || line === "underWay" ? rollout : own} ${line}`);
     if (line === "ready" && goesFirst) list(`${own} first`);
     if (taken !== undefined) list(`${own} taken ${taken}`);
     if (taken !== undefined) list(`/taken ${taken}`);
@@ -58,7 +59,7 @@ export class RolloutIndex {
 
   /** The cohorts in which a device waits for the change or has taken it. */
   cohorts(rollout: string, identities: readonly string[]): string[] {
-    const lists = ["ready", "offline", ...identities.map((identity) => `taken ${identity}`)];
+    const lists = ["ready", "offline", "unfit", ...identities.map((identity) => `taken ${identity}`)];
     return [...this.#cohorts].filter((cohort) => lists.some((name) => this.#lists.has(`${rollout} ${cohort} ${name}`)));
   }
 
@@ -68,7 +69,7 @@ export class RolloutIndex {
   }
 
   /** Longest waiting first. */
-  waiting(rollout: string, cohort: string, line: "first" | "ready" | "offline"): Iterable<string> {
+  waiting(rollout: string, cohort: string, line: "first" | WaitingLine): Iterable<string> {
     return this.#ids(`${rollout} ${cohort} ${line}`);
   }
 

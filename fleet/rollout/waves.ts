@@ -22,8 +22,9 @@ const UNLUCKY_ONE_IN = 2;
 /** How long an online device may take before its wave stops counting on it, in ms: longer than a slow download. */
 const LATE_AFTER_MS = 3_600_000;
 
-/** Devices that have taken the change, that wait and could start now, or that wait and are offline. */
-export type WaveLine = "taken" | "ready" | "offline";
+/** Devices that have taken the change, or that wait: able to start now, offline, or online but unable to run it. */
+export type WaveLine = "taken" | WaitingLine;
+export type WaitingLine = "ready" | "offline" | "unfit";
 
 export interface WaveFacts {
   readonly nowMs: number;
@@ -56,14 +57,25 @@ export function placesOf({ offered, started, succeeded }: Cohort): string[] {
   return [...succeeded, ...started, ...offered];
 }
 
+/** Whether any device has passed with the change. One that has no waves counts as having worked. */
+export function hasWorked(cohorts: readonly Cohort[] | undefined): boolean {
+  return cohorts?.some(({ hasSoaked, succeeded, wave }) => wave > 1 || hasSoaked || succeeded.length > 0) ?? true;
+}
+
+/** While nobody else takes a change, devices that cannot run it get the first wave's places, and report the cause. */
+function isLeftToUnfit(cohorts: readonly Cohort[], { target }: WaveFacts): boolean {
+  return !hasWorked(cohorts) && cohorts.flatMap(placesOf).every((id) => target(id)?.isUnfit);
+}
+
 /** Records which devices have started and succeeded since the last step. */
 export function followWaves(known: readonly Cohort[], facts: WaveFacts): Cohort[] {
   const added = [...new Set(facts.cohorts)].filter((name) => !known.some((cohort) => cohort.name === name));
   const all = [...known, ...added.sort().map(newCohort)].slice(0, COHORTS_MAX);
-  return all.map((cohort) => cohort.size === undefined ? cohort : follow(cohort, facts));
+  const keepsUnfit = isLeftToUnfit(all, facts);
+  return all.map((cohort) => cohort.size === undefined ? cohort : follow(cohort, facts, keepsUnfit));
 }
 
-function follow(cohort: Cohort, facts: WaveFacts): Cohort {
+function follow(cohort: Cohort, facts: WaveFacts, keepsUnfit: boolean): Cohort {
   const listed = new Set(placesOf(cohort));
   // After a lost record or a restore, only the devices know that they have taken the change.
   const unlisted = Iterator.from(facts.inLine(cohort.name, "taken"))
@@ -74,6 +86,7 @@ function follow(cohort: Cohort, facts: WaveFacts): Cohort {
   const verdicts = [...taken].filter((id) => !facts.target(id)?.isUnfit).map((id) => judge(cohort, id, facts));
   const keepsOffer = (id: string) => {
     const target = facts.target(id);
+    if (target?.isUnfit) return keepsUnfit;
     return facts.uncounted.has(id) || (belongs(cohort, target) && target.stage !== "incapable" && facts.isItsTurn(id));
   };
   const unfinished = verdicts.filter(({ state }) => state !== "succeeded").map(({ place }) => place);
@@ -86,13 +99,14 @@ function follow(cohort: Cohort, facts: WaveFacts): Cohort {
   };
 }
 
-function belongs({ name }: Cohort, target: Target | undefined): target is Target {
-  return target?.cohort === name && !target.hasRunBefore && !target.isUnfit;
+function belongs({ name }: Cohort, target: Target | undefined, isUnfit = false): target is Target {
+  return target?.cohort === name && !target.hasRunBefore && (target.isUnfit ?? false) === isUnfit;
 }
 
 /** A device that defers its attempt may have announced it, but has changed nothing. */
 function hasStarted(target: Target | undefined): boolean {
-  const { deferral, stage } = target ?? {};
+  const { deferral, isUnfit, stage } = target ?? {};
+  if (isUnfit) return false;
   return stage === "done" || stage === "failed" || (stage === "underWay" && deferral === undefined);
 }
 
@@ -172,6 +186,7 @@ export function advanceWaves(before: readonly Cohort[], facts: WaveFacts): Cohor
   for (const line of ["ready", "offline"] as const) {
     for (const { name } of before) admit(cohorts, name, line, facts);
   }
+  if (isLeftToUnfit(cohorts, facts)) { for (const { name } of before) admit(cohorts, name, "unfit", facts); }
   return cohorts;
 }
 
@@ -191,11 +206,11 @@ function widened(cohort: Cohort): Cohort {
 }
 
 /** Changes `cohorts`. A device that can start takes the place of one that cannot, if there is no other. */
-function admit(cohorts: Cohort[], name: string, line: "ready" | "offline", facts: WaveFacts): void {
+function admit(cohorts: Cohort[], name: string, line: WaitingLine, facts: WaveFacts): void {
   const cohort = cohorts.find((known) => known.name === name);
   if (cohort?.size === undefined) return;
   const room = roomIn(cohort, cohorts);
-  const idle = line === "offline" ? [] : sharing(cohort, cohorts).flatMap(({ offered }) => offered)
+  const idle = line !== "ready" ? [] : sharing(cohort, cohorts).flatMap(({ offered }) => offered)
     .filter((id) => !facts.uncounted.has(id) && isIdle(facts.target(id), facts));
   const admitted = [...waiting(cohort, line, facts).take(Math.max(0, room + idle.length))];
   if (admitted.length === 0) return;
@@ -208,17 +223,18 @@ function admit(cohorts: Cohort[], name: string, line: "ready" | "offline", facts
 
 function isIdle(target: Target | undefined, { deferralMs, nowMs }: WaveFacts): boolean {
   if (target === undefined || !target.isOnline || target.isOnHold || target.stage === "waiting") return true;
+  if (target.isUnfit) return true;
   return target.deferral !== undefined && nowMs - target.deferral.sinceMs >= deferralMs;
 }
 
-function* waiting(cohort: Cohort, line: "ready" | "offline", facts: WaveFacts): Generator<string> {
+function* waiting(cohort: Cohort, line: WaitingLine, facts: WaveFacts): Generator<string> {
   const seen = new Set(placesOf(cohort));
   for (const id of facts.inLine(cohort.name, line)) {
     if (seen.has(id)) continue;
     seen.add(id);
     const target = facts.target(id);
-    if (!belongs(cohort, target) || target.stage !== "due" || target.isOnHold) continue;
-    if (target.isOnline === (line === "ready")) yield id;
+    if (!belongs(cohort, target, line === "unfit") || target.stage !== "due" || target.isOnHold) continue;
+    if (target.isOnline === (line !== "offline")) yield id;
   }
 }
 

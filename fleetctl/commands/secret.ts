@@ -245,7 +245,7 @@ async function untilReady(
     {
       kind: "FleetDeployment",
       names: [...names],
-    selector: {},
+      selector: {},
       for: [{ kind: "condition", type: "Ready", status: "True" }],
       timeoutS,
       isCurrent: ({ kind, metadata: { name }, status }) => {

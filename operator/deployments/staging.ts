@@ -231,7 +231,7 @@ export class Staging {
     const summary = rolloutSummary(record);
     // A device that was offline may be counted as ready a step before the record begins its soak.
     const { cohorts = [] } = record;
-    const isUntried = cohorts.some((cohort) => placesOf(cohort).length > 0) &&
+    const isUntried = cohorts.some((cohort) => placesOf(cohort).some((id) => !this.#target(known.name, id)?.isUnfit)) &&
       cohorts.every(({ excused, hasSoaked, succeeded, wave }) =>
         wave === 1 && !hasSoaked && !excused && succeeded.length === 0
       );

@@ -17,7 +17,7 @@ import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { defaultSoakMs, isCanary, type Target } from "../../fleet/rollout/canaries.ts";
-import { isDecided, isOnTrial, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
+import { isDecided, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
 import {
   type Change,
   currentRollout,
@@ -30,7 +30,7 @@ import {
 import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { type Deaths, deathsOf } from "../../fleet/rollout/history.ts";
 import { isDyingHold } from "../../fleet/rollout/survival.ts";
-import { dependsOnTime } from "../../fleet/rollout/waves.ts";
+import { dependsOnTime, hasWorked } from "../../fleet/rollout/waves.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
@@ -355,7 +355,7 @@ export class Rollouts<R extends Resource> {
       before?.hold?.id === after.hold?.id ? [] : listedIn(after).places,
       [...before?.members ?? [], ...after.members].map(({ id }) => id),
       before && stageOf(before) === stageOf(after) ? [] : this.#kind.reach(name),
-      before && isOnTrial(before) !== isOnTrial(after) ? this.#kind.unfit?.(name) ?? [] : [],
+      before && hasWorked(before.cohorts) !== hasWorked(after.cohorts) ? this.#kind.unfit?.(name) ?? [] : [],
     ];
     for (const ids of affected) for (const id of ids) this.#kind.enqueueDevice(id);
     return stored;

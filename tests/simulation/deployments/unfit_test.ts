@@ -45,3 +45,18 @@ test("a device that cannot run a change does not get it while it has worked nowh
   await world.run(5);
   assertEquals(world.pasts, { "a": 1, "flaky a": 3 });
 });
+
+test("a change that no device can run reaches one wave, so that the others do not all start it later", async (world) => {
+  await world.addMany(24);
+  disablePodman(world, () => true);
+  await world.operator();
+  await world.run(2);
+  await world.deploy({ ...image("flaky"), soakSeconds: 0 });
+  await world.run(5);
+  assertEquals([world.pasts, (await world.deployment()).status?.failed], [{ "": 14, "flaky": 10 }, 10]);
+  disablePodman(world, () => false);
+  await world.untilCondition("Stalled Held");
+  assertEquals(world.pasts, { "": 14, "flaky": 10 });
+  await world.deploy(image("a"));
+  await world.untilCondition("Ready AllReady");
+});

@@ -262,10 +262,11 @@ export class Story implements AsyncDisposable {
     // A soak that goes on may end at any moment, and let the next devices start.
     const isSoaking = verb === "proceed" && (await this.world.resource(kind))?.status?.rollout?.soaking !== undefined;
     // A dry run reads no secrets, so it cannot know who waits for one.
-    const isQuiet = !isSoaking && this.world.machines.values().every((machine) =>
-      machine.isOnline && !machine.isBusyWith(kind) &&
-      (kind === "release" || machine.secret === undefined || !this.#referee.lacksSecret(machine))
-    );
+    const isQuiet = !isSoaking &&
+      this.world.machines.values().every((machine) =>
+        machine.isOnline && !machine.isBusyWith(kind) &&
+        (kind === "release" || machine.secret === undefined || !this.#referee.lacksSecret(machine))
+      );
     const [sinceMs, orders] = [this.world.nowMs(), this.#referee.orders(kind)];
     await this.#command(line);
     if (!isQuiet) return;
