@@ -20,6 +20,7 @@ import {
   interimValues,
   latestLogins,
   latestValues,
+  memberOf,
   namedBy,
   type ValueSource,
 } from "../secrets/device_values.ts";
@@ -69,9 +70,11 @@ export function unstagedChange(
   // After a restore, only its report tells that it runs the workload with other values.
   const hasLostOthers = entry === undefined && (report?.generation ?? 0) >= workloadGeneration &&
     report?.values !== valuesDigest(latest);
-  const isCovered = ({ group }: ValueChange) =>
-    round !== undefined &&
-    (round.isGood ? group !== undefined && !hasLostOthers : !hasHadTurn);
+  // A round also lists the versions of groups without targets, so it vouches for none to a device that changes groups.
+  const isLate = ({ group, name }: ValueChange) =>
+    group !== undefined &&
+    source.catalog.ofVersion(memberOf(entry?.document.values?.secrets, name) ?? "")?.group === group;
+  const isCovered = (one: ValueChange) => round !== undefined && (round.isGood ? isLate(one) : !hasHadTurn);
   // One that is away would begin a round whenever another has ended.
   const isThere = device.status?.liveness === "Online" && !isOnHold;
   const change = changes.find(isNew) ??

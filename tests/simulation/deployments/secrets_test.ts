@@ -301,3 +301,13 @@ containerTest("one device's label has no other device planned again", async (wor
   await settled(world);
   assertEquals([world.pastOf("d0"), [...planned]], ["a+one a+one+north a+one+south", ["d0"]]);
 });
+
+containerTest("a value that no device has tried reaches one wave of those that move to its group", async (world) => {
+  await running(world, 12);
+  await set(world, "typo", "--group alpha");
+  await set(world, "two");
+  await settled(world);
+  for (const { id } of world.devices) await world.edit(id, {}, ["edge", "alpha"]);
+  await world.run(5);
+  assertEquals(world.pasts, { "a+one a+two a+typo": 10, "a+one a+two": 2 });
+});
