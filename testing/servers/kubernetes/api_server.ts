@@ -16,6 +16,11 @@ const POLL_MS = 200;
 const LOG_TAIL_CHARS = 2_000;
 /** The most that etcd takes in one transaction. */
 const ETCD_BATCH = 128;
+/** The server prepares a schema, a cache and a watch for each kind that it serves, which is most of its start. */
+const UNUSED_APIS = [
+  ...["autoscaling/v1", "autoscaling/v2", "batch/v1", "certificates.k8s.io/v1", "flowcontrol.apiserver.k8s.io/v1"],
+  ...["resource.k8s.io/v1"],
+];
 
 /** Why no API server can be started here, or null. */
 export function missingApiServer(): string | null {
@@ -267,6 +272,8 @@ export class ApiServer {
         "listen-peer-urls": peer,
         "initial-advertise-peer-urls": peer,
         "initial-cluster": `default=${peer}`,
+        // Tests kill the process, never the machine.
+        "unsafe-no-fsync": true,
       }),
       new Daemon("kube-apiserver", {
         "etcd-servers": etcd,
@@ -283,6 +290,8 @@ export class ApiServer {
         "service-cluster-ip-range": "10.0.0.0/24",
         "authorization-mode": "RBAC",
         "disable-admission-plugins": "ServiceAccount",
+        "enable-priority-and-fairness": false,
+        "runtime-config": UNUSED_APIS.map((api) => `${api}=false`).join(),
       }),
     );
   }
