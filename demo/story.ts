@@ -22,7 +22,7 @@ import type { DemoFleet } from "./fleet/demo_fleet.ts";
 /** Longest wait for anything in the demo, in ms: several times what a busy machine needs. */
 const WAIT_TIMEOUT_MS = 60_000;
 /** Long enough to leave the CPU to the fleet. */
-const POLL_INTERVAL_MS = 50;
+const POLL_INTERVAL_MS = 200;
 
 /** Last lines of a log that are shown. */
 const LOG_LINES = 5;

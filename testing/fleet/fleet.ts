@@ -17,6 +17,7 @@ import { buildScript, type BuiltScript } from "../../build/script_form.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
 import { fleetAccountsConfig } from "../servers/nats/server_config.ts";
 import { openTestBus, type TestBus } from "../servers/nats/test_bus.ts";
+import { numberedTempDir } from "../temp_files.ts";
 import { waitUntil } from "../wait_until.ts";
 import { type ArtifactHost, startArtifactHost } from "../servers/https/artifact_host.ts";
 import { createTestAuthority } from "../servers/https/test_authority.ts";
@@ -30,7 +31,7 @@ export const FAST_AGENT = {
   natsReconnectMaxMs: 500,
   startupRetryMs: 100,
   updaterPollActiveMs: 100,
-  updaterPollIdleMs: 300,
+  updaterPollIdleMs: 1_000,
   intentRecheckMs: 300,
 } as const;
 
@@ -114,7 +115,7 @@ export class Fleet implements AsyncDisposable {
    * @param options What it is made of
    */
   static async start(options: FleetOptions): Promise<Fleet> {
-    const directory = options.directory ?? await Deno.makeTempDir({ prefix: "fleet-" });
+    const directory = options.directory ?? await numberedTempDir("test-fleet");
     const keep = options.directory !== undefined;
     const { address } = options;
     await using undo = new AsyncDisposableStack();
