@@ -36,7 +36,7 @@ const KILL_AFTER_MS = 10_000;
 /** Most shards at a time, which bounds memory. */
 const JOBS_MAX = 12;
 /** Many tests mostly wait for servers and timers. While this share of the processors is idle, another shard starts. */
-const IDLE_SHARE_MIN = 0.15;
+const IDLE_SHARE_MIN = 0.05;
 /** How long idleness is measured before each such start: long enough for the last shard to have begun its work. */
 const IDLE_SAMPLE_MS = 700;
 /** The shards fill every processor already, so the spare threads of nats-server and other Go programs only cost time. */

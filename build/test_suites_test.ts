@@ -69,7 +69,7 @@ Deno.test("selectSuites() picks by name and by kind, and passes the rest on", ()
 Deno.test("mayStartShard() fills idle processors, up to a cap, unless --jobs is given", () => {
   const twoCores = { processors: 2, jobs: undefined };
   assertEquals(mayStartShard({ ...twoCores, running: 2, idleShare: 0 }), true);
-  assertEquals(mayStartShard({ ...twoCores, running: 3, idleShare: 0.05 }), false);
+  assertEquals(mayStartShard({ ...twoCores, running: 3, idleShare: 0.02 }), false);
   assertEquals(mayStartShard({ ...twoCores, running: 3, idleShare: 0.5 }), true);
   assertEquals(mayStartShard({ ...twoCores, running: 8, idleShare: 1 }), false);
   assertEquals(mayStartShard({ ...twoCores, jobs: 1, running: 1, idleShare: 1 }), false);
