@@ -7,9 +7,12 @@ import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../contrac
 import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
 import type { Bus, BusAdmin } from "../../lib/bus/port.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { resolveConnection } from "../../fleetctl/connection/settings.ts";
+import { readInput } from "../../fleetctl/manifest/read_input.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
 import { type CommandLine, fromBundle } from "../builds/from_bundle.ts";
 import { type ProgramResult, tryProgram } from "../run_program.ts";
+import { fleetctl } from "./run_command.ts";
 
 const USER = "ops";
 const PASSWORD = "correct horse battery staple";
@@ -94,6 +97,15 @@ export class FleetctlOnNats {
       stdin: options.stdin ?? "",
     });
     return { ...result, durationMs: performance.now() - startMs };
+  }
+
+  /** Runs a command in the test's process, which saves the start of a program. No argument may contain a space. */
+  command(args: readonly string[], { stdin = "" }: Pick<FleetctlOptions, "stdin"> = {}): ReturnType<typeof fleetctl> {
+    return fleetctl(args.join(" "), {
+      resolveConnection: (flags) => resolveConnection(flags, (name) => this.connection[name]),
+      readInput: (file, maxBytes) =>
+        file === "-" ? Promise.resolve(new TextEncoder().encode(stdin)) : readInput(file, maxBytes),
+    });
   }
 
   /** Starts the program. */

@@ -17,6 +17,7 @@ import { type AgentBuild, buildAgent } from "../../testing/builds/agent_builds.t
 import { Fleet, type FleetOptions } from "../../testing/fleet/fleet.ts";
 import type { DeviceSetup } from "../../testing/fleet/fleet_device.ts";
 import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
+import { succeeds } from "../../testing/fleetctl/run_command.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 
@@ -41,16 +42,19 @@ export class MixedFleet implements AsyncDisposable {
   readonly operator: FleetOperator;
   readonly fleetctl: FleetctlProgram;
   readonly engines: ReadonlyMap<string, FakeEngine>;
+  readonly #hasOtherFleetctl: boolean;
   readonly #undo: AsyncDisposableStack;
 
   private constructor(
     parts: Pick<MixedFleet, "engines" | "fleet" | "fleetctl" | "operator">,
+    hasOtherFleetctl: boolean,
     undo: AsyncDisposableStack,
   ) {
     this.fleet = parts.fleet;
     this.operator = parts.operator;
     this.fleetctl = parts.fleetctl;
     this.engines = parts.engines;
+    this.#hasOtherFleetctl = hasOtherFleetctl;
     this.#undo = undo;
   }
 
@@ -98,12 +102,13 @@ export class MixedFleet implements AsyncDisposable {
     parts.operator.start();
     await until("the buckets", () => fleet.bus.bucket(BUCKETS.resources).catch(unlessTransient));
     await fleet.ready();
-    return new MixedFleet(parts, undo.move());
+    return new MixedFleet(parts, fleetctl !== undefined, undo.move());
   }
 
-  /** Runs `fleetctl`, which must succeed. @returns its standard output */
+  /** Runs `fleetctl`, which must succeed; today's runs in this process. @returns its standard output */
   async run(...args: string[]): Promise<string> {
-    return await runWell(this.fleetctl, args);
+    if (this.#hasOtherFleetctl) return await runWell(this.fleetctl, args);
+    return await succeeds(["--config", this.fleetctl.configFile, ...args].join(" "));
   }
 
   /** Applies documents. */

@@ -111,13 +111,13 @@ spec:
 
 fleetctlTest("applies a deployment, and says where containers would change", async (world) => {
   await fill(world);
-  const preview = await world.run(["apply", "-f", "-", "--dry-run"], { stdin: DEPLOYMENT });
+  const preview = await world.command(["apply", "-f", "-", "--dry-run"], { stdin: DEPLOYMENT });
   assertEquals([preview.code, preview.err], [0, ""]);
   await assertGolden("fleetctl/apply_deployment_dry_run.txt", preview.out);
-  const applied = await world.run(["apply", "-f", "-"], { stdin: DEPLOYMENT });
+  const applied = await world.command(["apply", "-f", "-"], { stdin: DEPLOYMENT });
   assertEquals([applied.code, applied.out], [0, "fleetdeployment/web created\n"]);
   const next = DEPLOYMENT.replace("app:1.4", "app:1.5").replace("site: hall", "site: lab");
-  const changed = await world.run(["apply", "-f", "-", "--dry-run"], { stdin: next + deviceFile("device-2") });
+  const changed = await world.command(["apply", "-f", "-", "--dry-run"], { stdin: next + deviceFile("device-2") });
   assertEquals([changed.code, changed.out.split("\n")], [0, [
     "fleetdeployment/web configured (dry run)",
     '  ~ spec.targetSelector.matchLabels.site: "hall" -> "lab"',
@@ -132,21 +132,21 @@ fleetctlTest("applies a deployment, and says where containers would change", asy
     "nothing was changed; applying this would change containers on 3 devices (based on Device.spec.groups)",
     "",
   ]]);
-  const wrong = await world.run(["apply", "-f", "-"], { stdin: DEPLOYMENT.replace("image:", "imgae:") });
+  const wrong = await world.command(["apply", "-f", "-"], { stdin: DEPLOYMENT.replace("image:", "imgae:") });
   assertEquals([wrong.code, wrong.err.split("\n")[0]], [
     7,
     "-:9: document 1 (FleetDeployment/web): spec.podmanV0.containers[0].imgae: is not a known field; did you mean image?",
   ]);
-  const deleted = await world.run(["delete", "deploy/web"]);
+  const deleted = await world.command(["delete", "deploy/web"]);
   assertEquals([deleted.code, deleted.out], [0, "fleetdeployment/web deleted\n"]);
 });
 
 fleetctlTest("prints JSON that decodes, and YAML and JSON that can be applied", async (world) => {
   await fill(world);
-  await world.run(["apply", "-f", "-"], { stdin: `${RELEASE}---\n${DEPLOYMENT}` });
+  await world.command(["apply", "-f", "-"], { stdin: `${RELEASE}---\n${DEPLOYMENT}` });
   const kinds = [["Device", "devices"], ["AgentRelease", "releases"], ["FleetDeployment", "deployments"]] as const;
   for (const [kind, plural] of kinds) {
-    const { out } = await world.run(["get", plural, "-o", "json"]);
+    const { out } = await world.command(["get", plural, "-o", "json"]);
     const list = JSON.parse(out);
     assertEquals(list.kind, `${kind}List`);
     for (const { spec, status } of list.items) {
@@ -154,13 +154,13 @@ fleetctlTest("prints JSON that decodes, and YAML and JSON that can be applied", 
       if (status !== undefined) assertEquals(KINDS[kind].status(status, "status"), status);
     }
     for (const format of ["json", "yaml"]) {
-      const text = (await world.run(["get", plural, "-o", format])).out;
-      const applied = await world.run(["apply", "-f", "-"], { stdin: text });
+      const text = (await world.command(["get", plural, "-o", format])).out;
+      const applied = await world.command(["apply", "-f", "-"], { stdin: text });
       assertEquals([applied.code, applied.err], [0, ""]);
       assert(applied.out.trim().split("\n").every((line) => line.endsWith(" unchanged")), applied.out);
     }
   }
-  const described = JSON.parse((await world.run(["describe", "device", "device-2", "-o", "json"])).out);
+  const described = JSON.parse((await world.command(["describe", "device", "device-2", "-o", "json"])).out);
   assertEquals([described.advice[0].code, described.heartbeat.state, described.upgradeStatus.state], [
     "RolledBack",
     "present",
@@ -171,11 +171,11 @@ fleetctlTest("prints JSON that decodes, and YAML and JSON that can be applied", 
 
 fleetctlTest("describes, deletes, pauses, resumes and retries", async (world) => {
   await fill(world);
-  await world.run(["apply", "-f", "-"], { stdin: RELEASE });
-  const described = await world.run(["describe", "device", "device-2"]);
+  await world.command(["apply", "-f", "-"], { stdin: RELEASE });
+  const described = await world.command(["describe", "device", "device-2"]);
   assertEquals([described.code, described.err], [0, ""]);
   assert(described.out.includes("What to do next:\n  RolledBack: The upgrade to 1.1.0 failed"), described.out);
-  const release = await world.run(["describe", "release", "agent-1-1"]);
+  const release = await world.command(["describe", "release", "agent-1-1"]);
   assert(release.out.includes("State:         New"), release.out);
   const steps: readonly (readonly [string[], string])[] = [
     [["release", "pause", "agent-1-1"], "agentrelease/agent-1-1 paused\n"],
@@ -188,12 +188,12 @@ fleetctlTest("describes, deletes, pauses, resumes and retries", async (world) =>
     [["delete", "agentrelease/agent-1-1"], "agentrelease/agent-1-1 deleted\n"],
   ];
   for (const [args, expected] of steps) {
-    const { code, out, err } = await world.run(args, { stdin: RELEASE });
+    const { code, out, err } = await world.command(args, { stdin: RELEASE });
     assertEquals([code, out], [0, expected], err);
   }
-  assertEquals((await world.run(["describe", "device", "device-1"])).code, 3);
-  assertEquals((await world.run(["delete", "device", "device-1"])).code, 3);
-  assertEquals((await world.run(["delete", "device", "device-1", "--ignore-not-found"])).code, 0);
+  assertEquals((await world.command(["describe", "device", "device-1"])).code, 3);
+  assertEquals((await world.command(["delete", "device", "device-1"])).code, 3);
+  assertEquals((await world.command(["delete", "device", "device-1", "--ignore-not-found"])).code, 0);
 });
 
 fleetctlTest("rejects invalid files with the position, and applies none of them", async (world) => {
@@ -211,7 +211,7 @@ fleetctlTest("rejects invalid files with the position, and applies none of them"
     ["spec:", "spec: {", "cannot be read as YAML"],
   ];
   for (const [from, to, message] of bad) {
-    const { code, out, err } = await world.run(["apply", "-f", "-"], {
+    const { code, out, err } = await world.command(["apply", "-f", "-"], {
       stdin: deviceFile("device-1") + "---\n" + RELEASE.replace(from, to),
     });
     assertEquals([code, out], [7, ""], err);
@@ -219,13 +219,13 @@ fleetctlTest("rejects invalid files with the position, and applies none of them"
     assert(err.endsWith("fleetctl: Cannot apply: 1 problem, nothing was applied\n"), err);
   }
   const big = await world.file("big.yaml", `#${"x".repeat(4 * 1_024 * 1_024)}\n`);
-  const { code, err } = await world.run(["apply", "-f", big]);
+  const { code, err } = await world.command(["apply", "-f", big]);
   assertEquals([code, err], [
     7,
     `${big}: file: has more than 4194304 bytes\nfleetctl: Cannot apply: 1 problem, nothing was applied\n`,
   ]);
-  assertEquals((await world.run(["apply", "-f", "/nowhere/x.yaml"])).code, 2);
-  assertEquals(JSON.parse((await world.run(["get", "devices", "-o", "json"])).out).items, []);
+  assertEquals((await world.command(["apply", "-f", "/nowhere/x.yaml"])).code, 2);
+  assertEquals(JSON.parse((await world.command(["get", "devices", "-o", "json"])).out).items, []);
 });
 
 fleetctlTest("resolves two concurrent applies to one of them", async (world) => {
@@ -246,9 +246,9 @@ fleetctlTest("resolves two concurrent applies to one of them", async (world) => 
 
 fleetctlTest("does not apply a document that was read before someone else's change", async (world) => {
   await fill(world);
-  const read = (await world.run(["get", "device", "device-4", "-o", "yaml"])).out;
-  await world.run(["apply", "-f", "-"], { stdin: deviceFile("device-4", "[other]") });
-  const late = await world.run(["apply", "-f", "-"], { stdin: read.replace("groups: []", "groups: [edge]") });
+  const read = (await world.command(["get", "device", "device-4", "-o", "yaml"])).out;
+  await world.command(["apply", "-f", "-"], { stdin: deviceFile("device-4", "[other]") });
+  const late = await world.command(["apply", "-f", "-"], { stdin: read.replace("groups: []", "groups: [edge]") });
   assertEquals([late.code, late.out], [4, ""]);
   assert(
     late.err.includes(

@@ -29,7 +29,7 @@ fleetctlTest("previews exactly what the operator then does, and lists the device
     for (const id of ids) await fleet.untilDevice(id, ({ desiredReason }) => desiredReason === "NoRelease");
 
     const preview = JSON.parse(
-      (await world.run(["apply", "-f", "-", "--dry-run", "-o", "json"], { stdin: RELEASE })).out,
+      (await world.command(["apply", "-f", "-", "--dry-run", "-o", "json"], { stdin: RELEASE })).out,
     );
     assertEquals(preview.impact.releases[0], {
       release: "agent-1-1",
@@ -42,7 +42,10 @@ fleetctlTest("previews exactly what the operator then does, and lists the device
       lost: 0,
       tied: 0,
     });
-    assertEquals((await world.run(["apply", "-f", "-"], { stdin: RELEASE })).out, "agentrelease/agent-1-1 created\n");
+    assertEquals(
+      (await world.command(["apply", "-f", "-"], { stdin: RELEASE })).out,
+      "agentrelease/agent-1-1 created\n",
+    );
     await fleet.untilRelease("agent-1-1", { targets: 6, current: 2, rolledBack: 1, quarantined: 1, ineligible: 2 });
     const attempts = [...fleet.devices.values()].flatMap(({ executed }) =>
       executed.length > 0 ? [executed.length] : []
@@ -50,7 +53,7 @@ fleetctlTest("previews exactly what the operator then does, and lists the device
     assertEquals(attempts, [1, 1, 1]);
 
     const behind = async (phase: string) => {
-      const { out } = await world.run(["release", "devices", "agent-1-1", "--phase", phase, "-o", "name"]);
+      const { out } = await world.command(["release", "devices", "agent-1-1", "--phase", phase, "-o", "name"]);
       return out.trim().split("\n").map((line) => line.replace("device/", ""));
     };
     assertEquals(await behind("targets"), ids);
@@ -59,18 +62,18 @@ fleetctlTest("previews exactly what the operator then does, and lists the device
     assertEquals(await behind("quarantined"), ["broken"]);
     assertEquals(await behind("ineligible"), ["arm", "old"]);
 
-    const release = (await world.run(["describe", "release", "agent-1-1"])).out;
+    const release = (await world.command(["describe", "release", "agent-1-1"])).out;
     assert(release.includes("State:         Stuck"), release);
     assert(/quarantined +1\n/.test(release) && release.includes("fleet-updater repair"), release);
-    const device = (await world.run(["describe", "device", "bad"])).out;
+    const device = (await world.command(["describe", "device", "bad"])).out;
     assert(device.includes("rolling-back") && device.includes("RolledBack: The upgrade to 1.1.0 failed"), device);
     assert(/Downloaded: +3.0 KiB/.test(release) && /Downloaded: +2.0 KiB/.test(device), release + device);
-    const broken = (await world.run(["describe", "device", "broken"])).out;
+    const broken = (await world.command(["describe", "device", "broken"])).out;
     assert(
       broken.includes("rollback-failed") && broken.includes("lift the quarantine: fleet-updater repair"),
       broken,
     );
-    const arm = (await world.run(["describe", "device", "arm"])).out;
+    const arm = (await world.command(["describe", "device", "arm"])).out;
     assert(arm.includes("NoArtifact: Release agent-1-1 has no artifact for aarch64, build type script"), arm);
   });
 });
@@ -81,19 +84,19 @@ fleetctlTest("retries only the devices that failed", async (world) => {
     const bad = fleet.device("bad", { outcome: () => good ? "complete" : "failed" });
     const fine = fleet.device("fine");
     for (const id of ["bad", "fine"]) await fleet.groups(id, ["edge"]);
-    await world.run(["apply", "-f", "-"], { stdin: RELEASE });
+    await world.command(["apply", "-f", "-"], { stdin: RELEASE });
     await fleet.untilRelease("agent-1-1", { targets: 2, current: 1, failed: 1 });
     good = true;
-    const retry = await world.run(["release", "retry", "agent-1-1"]);
+    const retry = await world.command(["release", "retry", "agent-1-1"]);
     assertEquals([retry.code, retry.out], [0, "agentrelease/agent-1-1 retried (revision 1 -> 2)\n"]);
     assert(retry.err.includes("1 device will try again"), retry.err);
     await fleet.untilRelease("agent-1-1", { targets: 2, current: 2, failed: 0 });
     assertEquals([bad.executed.length, fine.executed.length], [2, 1]);
     assertEquals(
-      (await world.run(["wait", "release/agent-1-1", "--for", "condition=Ready", "--timeout", "1m"])).code,
+      (await world.command(["wait", "release/agent-1-1", "--for", "condition=Ready", "--timeout", "1m"])).code,
       0,
     );
-    const table = (await world.run(["get", "releases"])).out;
+    const table = (await world.command(["get", "releases"])).out;
     assert(/agent-1-1 +1\.1\.0 +2 +0 +Complete +2\/2 +0 +- /.test(table), table);
     const status = await world.bus.bucket(BUCKETS.upgradeStatus);
     assert((await status.get("bad")) !== null);

@@ -25,7 +25,7 @@ fleetctlTest(
         await fleet.groups("other", ["core"]);
         for (const id of ["old", "other"]) await fleet.untilDevice(id, ({ liveness }) => liveness === "Online");
 
-        const preview = JSON.parse((await world.run([...RUN, "--dry-run", "-o", "json"])).out);
+        const preview = JSON.parse((await world.command([...RUN, "--dry-run", "-o", "json"])).out);
         const { canaries, devices, incapable, offline, targets, unauthorized } = preview;
         assertEquals([targets, canaries, offline, incapable, unauthorized], [3, 1, 0, 1, 1]);
         assertEquals(devices, ["c1", "d1", "d2"]);
@@ -46,10 +46,10 @@ fleetctlTest(
         );
         assert(unasked.out.startsWith("taskrun/from-a-file\n  Targets:     3 devices (c1, d1, d2)\n"), unasked.out);
         assertEquals(await fleet.store.list("TaskRun"), []);
-        const ran = await world.run([...RUN, "--yes"]);
+        const ran = await world.command([...RUN, "--yes"]);
         assertEquals(ran.code, 0, ran.err);
         assert(ran.out.endsWith("taskrun/upgrade created\n"), ran.out);
-        assertEquals((await world.run([...RUN, "--yes"])).code, 4);
+        assertEquals((await world.command([...RUN, "--yes"])).code, 4);
 
         const running = await tasks.until("upgrade", { phase: "Running", released: 3, targets, canaries, incapable });
         const { uid } = running.metadata;
@@ -58,7 +58,7 @@ fleetctlTest(
           return await statuses.get(`d1.${uid}`) !== null && await statuses.get(`d2.${uid}`) !== null;
         });
         const names = async (...more: string[]) => {
-          const listed = await world.run(["task", "devices", "upgrade", "-o", "name", ...more]);
+          const listed = await world.command(["task", "devices", "upgrade", "-o", "name", ...more]);
           return listed.out.trim().split("\n").map((line) => line.replace("device/", "")).join();
         };
         assertEquals(await names(), "c1,d1,d2");
@@ -67,15 +67,15 @@ fleetctlTest(
         await tasks.until("upgrade", { phase: "Failed", reason: "DevicesFailed" });
         assertEquals(await names("--phase", "failed", "--reason", "IndexRefreshFailed"), "d1");
         assertEquals(await names("--phase", "failed", "--reason", "DiskFull"), "");
-        const described = await world.run(["describe", "task", "upgrade"]);
+        const described = await world.command(["describe", "task", "upgrade"]);
         assert(described.out.includes("fleetctl task devices upgrade --phase failed"), described.out);
-        assert((await world.run(["task", "get"])).out.includes("DevicesFailed"));
+        assert((await world.command(["task", "get"])).out.includes("DevicesFailed"));
 
         const changed = { ...running, spec: { ...running.spec, deadlineSeconds: 60 } };
         const document = JSON.stringify({ ...changed, metadata: { name: "upgrade" } });
-        const applied = await world.run(["apply", "-f", "-"], { stdin: document });
+        const applied = await world.command(["apply", "-f", "-"], { stdin: document });
         assert(applied.code === 4 && applied.err.includes("cannot be changed once the run is created"), applied.err);
-        assertEquals((await world.run(["delete", "task", "upgrade"])).code, 0);
+        assertEquals((await world.command(["delete", "task", "upgrade"])).code, 0);
         assertEquals(await fleet.store.list("TaskRun"), []);
       } finally {
         await tasks.close();
