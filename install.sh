@@ -693,7 +693,7 @@ put_parent() {
   [ -d "$root$1" ] || [ "$dry" = yes ] || mkdir -p -- "$root$1"
 }
 
-temp_of() { printf '%s/%s.%s' "$(dirname -- "$root$1")" "$TEMP" "$(basename -- "$1")"; }
+temp_of() { printf '%s/%s.%s' "$root${1%/*}" "$TEMP" "${1##*/}"; }
 
 # publish PATH MODE OWNER:GROUP: renames the staged file into place.
 publish() {
@@ -702,7 +702,7 @@ publish() {
   chmod "$2" "$publish_temp"
   flush "$publish_temp"
   mv -f -T -- "$publish_temp" "$root$1"
-  flush "$(dirname -- "$root$1")"
+  flush "$root${1%/*}"
 }
 
 # put_file SOURCE PATH MODE OWNER:GROUP MARKS: installs a local file.
@@ -732,7 +732,7 @@ put_back() { [ ! -f "$(temp_of "$1").aside" ] || replace_with "$(temp_of "$1").a
 # replace_with FILE PATH. If both are links to one file, mv would fail.
 replace_with() {
   cmp -s -- "$1" "$root$2" || mv -f -T -- "$1" "$root$2"
-  flush "$(dirname -- "$root$2")"
+  flush "$root${2%/*}"
 }
 
 # put_release PATH-IN-RELEASE PATH MODE MARKS: verifies and installs a file from the release.
@@ -762,7 +762,7 @@ put_link() {
   rm -f -- "$(temp_of "$2")"
   ln -s -- "$1" "$(temp_of "$2")"
   mv -f -T -- "$(temp_of "$2")" "$root$2"
-  flush "$(dirname -- "$root$2")"
+  flush "$root${2%/*}"
 }
 
 remove() {
@@ -773,10 +773,12 @@ remove() {
 
 remove_leftovers() {
   [ "$dry" = no ] || return 0
+  set --
   for leftover_folder in "$LIBRARY" "$CONFIG" "$STATE" "$UNITS" /usr/local/bin /usr/local/sbin "${DEVICES_RULES%/*}" \
     "${PORTS_FILE%/*}" "${PROXY_APT%/*}" "${PROXY_APT_LOGIN%/*}" "${PROXY_PODMAN%/*}"; do
-    rm -rf -- "$root$leftover_folder/$TEMP".*
+    set -- "$@" "$root$leftover_folder/$TEMP".*
   done
+  rm -rf -- "$@"
 }
 
 # ---- Upgrades in progress ----
@@ -961,7 +963,7 @@ stage() {
   ! has_content "$1" "$staged" || return 0
   staged=$(temp_of "$2")
   if ! has_content "$1" "$staged"; then
-    check_space "$1" "$(dirname -- "$staged")"
+    check_space "$1" "${staged%/*}"
     fetch_verified "$1" "$staged"
   fi
   chmod 755 "$staged"
@@ -980,7 +982,7 @@ stage_deno() {
   ! cmp -s -- "$deno_file" "$staged" || return 0
   staged=$(temp_of "$DENO")
   cmp -s -- "$deno_file" "$staged" || {
-    check_space "$DENO" "$(dirname -- "$staged")"
+    check_space "$DENO" "${staged%/*}"
     cat -- "$deno_file" >"$staged"
   }
   chmod 755 "$staged"
