@@ -147,6 +147,7 @@ export class ProcessDevice {
         natsReconnectMaxMs: 200,
         natsWatchHeartbeatMs: 200,
         heartbeatIntervalMs: 200,
+        updaterPollIdleMs: 200,
         ...changes.bounds,
       },
     };

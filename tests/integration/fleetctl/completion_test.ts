@@ -3,7 +3,7 @@ import { assertEquals } from "@std/assert";
 import { missingProgram } from "../../../testing/find_program.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { FleetctlOnNats } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
-import { fromSource } from "../../../testing/builds/from_source.ts";
+import { fromBundle } from "../../../testing/builds/from_bundle.ts";
 
 const WAIT_MS = 60_000;
 
@@ -30,7 +30,7 @@ for (const [shell, { start, load }] of Object.entries(SHELLS)) {
     await (await world.store()).create("Device", { name: "kiosk-7", labels: { site: "lab" }, spec: { groups: [] } });
     await world.file("release.yaml", "");
     const log = await world.file("typed", "");
-    const real = [...fromSource("fleetctl")].map((word) => `'${word}'`).join(" ");
+    const real = (await fromBundle("fleetctl"))([]).map((word) => `'${word}'`).join(" ");
     const wrapper = `#!/bin/sh\ncase $1 in *complet*) exec ${real} "$@";; esac\necho "$*" >>'${log}'\n`;
     await Deno.chmod(await world.file("fleetctl", wrapper), 0o755);
     const ownFiles = {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { fromSource } from "../../../testing/builds/from_source.ts";
+import { fromBundle } from "../../../testing/builds/from_bundle.ts";
 import { startChild } from "../../../testing/child_process.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
@@ -8,6 +8,8 @@ import { withConfig } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DeploymentChurn, PATIENT } from "./deployment_churn.ts";
 import { DesiredHistory } from "./desired_history.ts";
+
+const fleetOperator = await fromBundle("fleet-operator");
 
 const IDS = Array.from({ length: 20 }, (_, index) => `d${index}`);
 
@@ -74,7 +76,7 @@ testOnNats("an operator that is killed repeatedly leaves no misleading state", a
   };
   await withConfig({ nats: { servers: [server.url] }, fleetSize: 1_000, bounds }, async (path) => {
     for (let life = 0; life < 6; life++) {
-      const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
+      const operator = startChild({ command: fleetOperator(["--config", path]) });
       await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
       for (let step = 0; step < 8; step++) await churn.step();
       // Somewhere among the writes of what has just changed, each of which takes a part of a millisecond.
@@ -82,7 +84,7 @@ testOnNats("an operator that is killed repeatedly leaves no misleading state", a
       await waitUntil("the moment", () => performance.now() >= untilMs);
       await operator.end("SIGKILL");
     }
-    const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
+    const operator = startChild({ command: fleetOperator(["--config", path]) });
     // The life before may have written everything; this one listens to no signal yet.
     await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
     await churn.settled();

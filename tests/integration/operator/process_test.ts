@@ -4,6 +4,7 @@ import { BUILD_VERSION } from "../../../contracts/build_info.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/operator_info.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { fromBundle } from "../../../testing/builds/from_bundle.ts";
 import { fromSource } from "../../../testing/builds/from_source.ts";
 import { startChild } from "../../../testing/child_process.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
@@ -11,6 +12,8 @@ import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { withConfig } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+
+const fleetOperator = await fromBundle("fleet-operator");
 
 const BOUNDS = { natsReconnectMinMs: 20, natsReconnectMaxMs: 100, statusWriteIntervalMs: 20 };
 
@@ -22,7 +25,7 @@ Deno.test("fleet-operator waits for NATS, creates the buckets, works, and exits 
   await server.kill9();
   try {
     await withConfig(configFor(server.url), async (path) => {
-      const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
+      const operator = startChild({ command: fleetOperator(["--config", path]) });
       await waitUntil("the log", () => operator.stderr.includes("cannot connect to NATS yet"));
       await server.restart();
       await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
@@ -44,7 +47,7 @@ Deno.test("fleet-operator waits for NATS, creates the buckets, works, and exits 
 
 Deno.test("fleet-operator exits with 0 on SIGTERM while it waits for NATS", async () => {
   await withConfig(configFor("nats://127.0.0.1:1"), async (path) => {
-    const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
+    const operator = startChild({ command: fleetOperator(["--config", path]) });
     await waitUntil("the log", () => operator.stderr.includes("cannot connect to NATS yet"));
     assertEquals(await operator.end("SIGTERM"), 0);
   });
@@ -63,7 +66,7 @@ Deno.test("fleet-operator --observe prints what it would write, and writes nothi
     await new ScriptedDevice(bus, "d2").publishInfo();
     const before = [await store.list("Device"), await store.list("AgentRelease")];
     await withConfig(configFor(server.url), async (path) => {
-      const operator = startChild({ command: fromSource("fleet-operator", ["--config", path, "--observe"]) });
+      const operator = startChild({ command: fleetOperator(["--config", path, "--observe"]) });
       const writes = () =>
         operator.stdout.split("\n").filter((line) => line !== "").map((line) => {
           const { write, name, attempt } = JSON.parse(line);
@@ -89,7 +92,7 @@ Deno.test("fleet-operator --observe prints what it would write, and writes nothi
 
 Deno.test("fleet-operator names every problem of its configuration and exits with 78", async () => {
   await withConfig({ nats: { servers: [] }, replicas: 2 }, async (path) => {
-    const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
+    const operator = startChild({ command: fleetOperator(["--config", path]) });
     assertEquals(await operator.end(), 78);
     for (const field of ["nats.servers", "replicas"]) assertStringIncludes(operator.stderr, field);
   });
@@ -102,7 +105,7 @@ Deno.test("fleet-operator does not start on a bucket that it cannot repair", asy
     const wrong = BUCKET_SPECS.map((spec) => ({ ...spec, storage: "memory" as const }));
     await bus.ensureBuckets(wrong, 10, 1);
     await withConfig(configFor(server.url), async (path) => {
-      const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
+      const operator = startChild({ command: fleetOperator(["--config", path]) });
       assert(await operator.end() !== 0);
       assertStringIncludes(operator.stderr, "E_BUS_BUCKET_CONFLICT");
     });
@@ -119,9 +122,9 @@ Deno.test("fleet-operator prints its version and help", async () => {
     "fleet-operator 0.0.0-unbuilt (source)\n",
     "",
   ]);
-  const help = startChild({ command: fromSource("fleet-operator", ["--help"]) });
+  const help = startChild({ command: fleetOperator(["--help"]) });
   assertEquals(await help.end(), 0);
   assertStringIncludes(help.stdout, "--observe");
-  const wrong = startChild({ command: fromSource("fleet-operator", ["--nope"]) });
+  const wrong = startChild({ command: fleetOperator(["--nope"]) });
   assertEquals([await wrong.end(), wrong.stdout], [64, ""]);
 });

@@ -16,7 +16,7 @@ import { podmanMissing, PodmanService } from "../../../testing/servers/podman/po
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
-const LONG = ["/bin/sh", "-c", "trap 'exit 0' TERM; while :; do sleep 0.1; done"];
+const LONG = ["/bin/sh", "-c", "trap 'exit 0' TERM; while :; do sleep 60 & wait; done"];
 
 interface Setting {
   readonly fixture: ProcessDevice;

@@ -12,7 +12,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
-const LOOP = "trap 'exit 0' TERM; while :; do sleep 0.1; done";
+const LOOP = "trap 'exit 0' TERM; while :; do sleep 60 & wait; done";
 
 function deploymentFile(image: string, greeting: string): string {
   return `apiVersion: fleet.nationtech.io/v1alpha1
