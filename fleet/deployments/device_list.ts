@@ -61,7 +61,7 @@ export function targetsOfDeployment(
     const desiredGeneration = reportedValue(target.desired)?.generation ?? null;
     const [device, held] = [devices.get(deviceId), target.entry?.document];
     const waitsForValues = device !== undefined && waiting.has(deviceId) &&
-      !sameJson(latestValues(spec.podmanV0, sourceOf(device, catalog), held), held?.values);
+      !sameJson(latestValues(spec.podmanV0, sourceOf(device, device.spec.groups, catalog), held), held?.values);
     return { ...target, desiredGeneration, state: waitsForValues ? "pending" : targetState(deployment, target) };
   });
 }

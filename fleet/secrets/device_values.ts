@@ -11,7 +11,6 @@ import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { type DeviceValues, registryOf, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
-import { grantedGroups } from "../devices/holds.ts";
 import type { KnownSecret, Recipient, SecretCatalog } from "./catalog.ts";
 
 /** Where a device's values come from. */
@@ -21,12 +20,9 @@ export interface ValueSource extends Recipient {
   readonly status: Pick<DeviceStatus, "agentVersion" | "workloads"> | undefined;
 }
 
-/** Goes by the groups in the device's spec. */
-export function sourceOf(
-  { metadata: { labels = {}, name: id }, spec, status }: Device,
-  catalog: SecretCatalog,
-): ValueSource {
-  return { id, groups: grantedGroups({ spec }), labels, status, catalog };
+/** @param groups Those that authorize the device */
+export function sourceOf({ metadata, status }: Device, groups: readonly string[], catalog: SecretCatalog): ValueSource {
+  return { id: metadata.name, groups, labels: metadata.labels ?? {}, status, catalog };
 }
 
 type Named = Readonly<Record<"secrets" | "labels" | "registries", readonly string[]>>;

@@ -9,6 +9,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { SecretRef } from "../../contracts/stored_secret.ts";
 import { entryState } from "../../fleet/deployments/deployment_counts.ts";
+import { grantedGroups } from "../../fleet/devices/holds.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { type KnownSecret, SecretCatalog } from "../../fleet/secrets/catalog.ts";
@@ -59,7 +60,7 @@ export function usersOf(secrets: readonly KnownSecret[], uses: readonly Use[]): 
     for (const type of ["secret", "login"] as const) {
       for (const name of namesIn(entry, type)) {
         const version = versionIn(entry, { type, name });
-        const [due] = catalog.candidates(type, name, sourceOf(device, catalog));
+        const [due] = catalog.candidates(type, name, sourceOf(device, grantedGroups(device), catalog));
         for (const secret of [due, catalog.ofVersion(version ?? "")].filter((one) => one !== undefined)) {
           const found = users.get(secret) ?? { devices: new Set(), earlier: new Set() };
           users.set(secret, found);
@@ -78,7 +79,7 @@ type Effect = "restarts" | "pulls" | "loses" | "keeps" | "overridden" | "tooOld"
 
 function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretCatalog): Effect | undefined {
   const { name, type } = changed;
-  const source = sourceOf(device, catalog);
+  const source = sourceOf(device, grantedGroups(device), catalog);
   const isSetFor = changed.device === source.id || source.groups.includes(changed.group ?? "");
   if (!isSetFor || !namesIn(entry, type).includes(name)) return undefined;
   const [[due], held] = [catalog.candidates(type, name, source), versionIn(entry, changed)];
