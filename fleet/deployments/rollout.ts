@@ -249,7 +249,10 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView): { stage: Tar
     return { stage: "failed", problem: joined([what, report?.error ?? report?.reason], ": ") ?? what };
   }
   // A device that has just been told has not started. If it is heard from again and then falls silent, it may have.
-  const mayHaveStarted = hasAnswered(entry, report) || (device.status?.liveness !== "Online" && !isUntaken(view));
+  // One that has gone with a new workload has started, even if it has missed the values that came later.
+  const hasWorkload = !isOnlyValues(deployment) && report?.generation === entry.generation;
+  const mayHaveStarted = hasAnswered(entry, report) ||
+    (device.status?.liveness !== "Online" && (hasWorkload || !isUntaken(view)));
   return { stage: mayHaveStarted ? "underWay" : "due" };
 }
 

@@ -73,7 +73,8 @@ export function deploymentIndexEntry(
   const part = partIn(turn, entry);
   const isIn = entry !== undefined && part === "has";
   const hasEnded = isIn && entryState(entry.generation, report, entry.values) !== "pending";
-  const hasStarted = isIn && hasAnswered(entry, report);
+  const hasGoneWithWorkload = !isOnline && latest?.content === undefined && report?.generation === entry?.generation;
+  const hasStarted = isIn && (hasAnswered(entry, report) || hasGoneWithWorkload);
   // A device that needs no place stays out of the line for one, which each step would have to search past it.
   const placeLine = isOnline ? (isUnfit ? "unfit" : "ready") : needsPlace ? "offline" : undefined;
   const waits = isOnline && isQueued ? "queued" : hasRunBefore ? undefined : placeLine;

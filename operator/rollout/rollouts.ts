@@ -190,7 +190,9 @@ export class Rollouts<R extends Resource> {
     const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
       (record.hold !== undefined || (this.#kind.hasTargets(resource) && !this.#awaitsLabels(record, time.nowMs())));
     const labeled = isDeciding || takesLateCanaries(record, time.nowMs()) ? fleet.canaries : undefined;
-    const unindexed = current !== stored || (isDeciding && !isDecided(record)) ? this.#firstLook(name, change) : NOBODY;
+    const unindexed = current !== stored || (isDeciding && !isDecided(record))
+      ? this.#firstLook(name, change, stored)
+      : NOBODY;
     const facts = (fresh: FreshTargets, canaries?: Iterable<string>) =>
       this.#facts(resource, fresh, unindexed, canaries);
     const guess = nextRollout(record, facts(new Map(), labeled));
@@ -225,13 +227,15 @@ export class Rollouts<R extends Resource> {
   }
 
   /** The index follows the devices' statuses, which do not show a new rollout yet. */
-  #firstLook(name: string, { attempts }: Change): Unindexed {
+  #firstLook(name: string, { attempts, identity }: Change, stored: RolloutRecord | undefined): Unindexed {
     const kind = this.#kind;
+    // If the same change starts over, the index may still list its devices under the attempt before.
+    const placed = stored?.identity === identity ? listedIn(stored).places : [];
     const targets = (ids: Iterable<string>, limit: number) =>
       Iterator.from(ids).filter((id) => kind.target(name, id) !== undefined).take(limit).toArray();
     return {
       waiting: targets(Iterator.from(kind.reach(name)).take(WAVE_SIZE_MAX), FIRST_LOOK),
-      taken: targets(kind.index.taken(attempts).take(WAVE_SIZE_MAX), WAVE_SIZE_MAX),
+      taken: targets(new Set([...placed, ...kind.index.taken(attempts).take(WAVE_SIZE_MAX)]), WAVE_SIZE_MAX),
     };
   }
 
