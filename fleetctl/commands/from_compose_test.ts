@@ -228,15 +228,21 @@ Deno.test("from-compose points out passwords without repeating them, and reads n
       "secrets: {db: {file: ./missing}, tls: {external: true, name: site-key}}",
     ),
     { "app.ini": "[db]\npassword = hunter2" },
-    "--secret web.TOKEN=token --secret TYPO=other",
+    "--secret web.TOKEN=token",
   );
   assertEquals(first.secrets, [{ name: "db" }, { name: "site-key", target: "/etc/key" }, {
     name: "token",
     env: "TOKEN",
   }]);
   assertEquals(err.match(/\S+(?= looks like a| seems to hold a)/g), ["DB_PASSWORD", "URL", "/app.ini"]);
-  assertStringIncludes(err, "--secret TYPO matches no variable");
+  assertStringIncludes(err, "fleetctl secret set db-password --group edge");
   assert(!err.includes("hunter2"));
+});
+
+Deno.test("from-compose prints no manifest if --secret misses its variable", async () => {
+  const { code, err } = await convert(web("environment: [PASSWORD=hunter2]"), {}, "--secret PASWORD=db");
+  assertEquals(code, EXIT.badDocument);
+  assertStringIncludes(err, "error: --secret PASWORD matches no variable");
 });
 
 Deno.test("from-compose fails on a key that changes the stack, until it is waived", async () => {

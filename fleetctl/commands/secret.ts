@@ -152,10 +152,18 @@ async function setCommand(
     const { using } = (await readPreview(secret, context)).deployments;
     return await untilReady(using, new Map(), options, context, signal);
   }
-  if (ref.device !== undefined && await fleet.store.get("Device", ref.device) === null) {
-    await note(terminal, `warning: there is no device ${ref.device} yet`);
-  }
+  const unknown = await unknownOwner(ref, context);
+  if (unknown !== undefined) await note(terminal, `warning: ${unknown} yet`);
   return await review("set", next, replace, options, context, signal);
+}
+
+/** Catches a typo. A value may be set ahead of its devices, so it is no error. */
+async function unknownOwner({ device, group = "" }: SecretRef, { fleet: { store } }: CommandContext) {
+  if (device !== undefined) return await store.get("Device", device) ? undefined : `there is no device ${device}`;
+  // Deployments come first, since they are few.
+  const isNamed = (await store.list("FleetDeployment")).some(({ spec }) => spec.allowedGroups.includes(group)) ||
+    (await store.list("Device")).some(({ spec }) => spec.groups?.includes(group));
+  return isNamed ? undefined : `no device or deployment names the group ${group}`;
 }
 
 async function undoCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {

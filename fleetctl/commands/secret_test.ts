@@ -16,6 +16,16 @@ Deno.test("secret set refuses a value among its arguments without repeating it",
   }
 });
 
+Deno.test("secret set warns of a group or device that nothing names", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.deployment("web");
+  await fleet.device("d1", ["lab"]);
+  const warning = async (owner: string) => (await runLine(fleet, `secret set key ${owner}`, input("value"))).err;
+  for (const owner of ["--group edge", "--group lab", "--device d1"]) assertEquals(await warning(owner), "");
+  assertStringIncludes(await warning("--group egde"), "no device or deployment names the group egde yet");
+  assertStringIncludes(await warning("--device d2"), "there is no device d2 yet");
+});
+
 Deno.test("a secret keeps its last values even at their largest, and undo goes back through them", async () => {
   const fleet = await MemoryFleet.open();
   const set = (letter: string) =>

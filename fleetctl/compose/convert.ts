@@ -58,7 +58,8 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     const isUsed = containers.some(({ secrets }, index) =>
       secrets.some(({ env }) => key === env || key === `${services[index]?.key}.${env}`)
     );
-    if (!isUsed) root.note(`--secret ${key} matches no variable`);
+    // The password that was meant would otherwise be printed in the manifest.
+    if (!isUsed) root.error(`--secret ${key} matches no variable; correct it, or list the variable under environment`);
   }
   checkNetworks(root.get("networks"), services);
   for (const section of ["volumes", "configs", "secrets"]) root.get(section).settleUnused();
