@@ -180,11 +180,11 @@ export function hasAnswered({ generation, values }: DeviceEntry, report: Reporte
   return report?.generation === generation || entryState(generation, report, values) === "failed";
 }
 
-/** The generation under which a device has taken the workload in its entry, if it has. A retry does not undo that. */
+/** The generation under which a device has taken the workload in its entry, if it has. No retry or value undoes that. */
 export function takenGeneration({ entry, report }: Pick<WorkloadView, "entry" | "report">): number | undefined {
   if (entry === undefined) return undefined;
   if (hasAnswered(entry, report)) return entry.generation;
-  return entry.retried === report?.generation && entry.values === report?.values ? entry.retried : undefined;
+  return [entry.generation, entry.retried].find((generation) => generation === report?.generation);
 }
 
 /** Whether a device has been gone since before it got its entry, which can then be taken back unnoticed. */
@@ -286,18 +286,20 @@ export function lifeOf(
   if (isOnHold) return undefined;
   if (entry === undefined) return { cohort, content: "", tookAtMs: 0, silentSinceMs, restartingSinceMs: undefined };
   const taken = takenGeneration({ entry, report });
-  // A silent device cannot answer a retry, so its last report stands.
-  const generation = silentSinceMs === undefined ? entry.generation : taken ?? entry.generation;
-  const state = entryState(generation, report, entry.values);
+  // A silent device cannot answer a retry or a new value, so its last report stands.
+  const isLastWord = silentSinceMs !== undefined && taken !== undefined;
+  const state = isLastWord
+    ? entryState(taken, report, report?.values)
+    : entryState(entry.generation, report, entry.values);
   const hasCrashed = state === "failed" && CRASHES.has(report?.reason);
   // A workload may cut its device off before that can report how the change went.
-  const hasVanished = state === "pending" && taken !== undefined && silentSinceMs !== undefined;
+  const hasVanished = state === "pending" && isLastWord;
   if (report === undefined || !(state === "ready" || hasCrashed || hasVanished)) return undefined;
   // An entry that is younger than its report was only written again, as after a restore.
   const tookAtMs = Math.min(entry.receivedAtMs, report.receivedAtMs);
   return {
     cohort,
-    content: content ?? entry.version,
+    content: hasValues(report, entry.values) ? content ?? entry.version : entry.version,
     tookAtMs,
     silentSinceMs,
     restartingSinceMs: hasCrashed ? tookAtMs : undefined,

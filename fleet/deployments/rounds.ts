@@ -152,7 +152,7 @@ function assignValues(deployment: StagedDeployment, facts: AssignmentFacts, sour
     const values = isItsTurn ? latest : isClosed && !resource.spec.paused ? interimOf(entry.document) : held?.values;
     if (!sameJson(values, held?.values)) {
       const past = ranWell(deployment, facts).slice(0, RAN_WELL_MAX);
-      const put = defined({ ...entry.document, ranWell: past.length > 0 ? past : undefined });
+      const put = defined({ ...storedEntry(entry), ranWell: past.length > 0 ? past : undefined });
       if (!isItsTurn) return { put: withValues(put, values), reliesOn: "closed" };
       return { put: withValues(put, values, round?.id), reliesOn: "open" };
     }

@@ -312,15 +312,19 @@ containerTest("a value that no device has tried reaches one wave of those that m
   assertEquals(world.pasts, { "a+one a+two a+typo": 10, "a+one a+two": 2 });
 });
 
-containerTest("devices that fall silent on a new workload keep their places when a secret changes", async (world) => {
-  await running(world, 12);
-  await world.deploy({ ...workload("b"), soakSeconds: 600 });
-  await world.run(3);
-  const reached = () => world.devices.filter(({ id }) => world.pastOf(id).includes("b+"));
-  for (const device of reached().slice(0, 2)) device.isOnline = false;
-  for (const value of ["two", "three"]) {
-    await set(world, value);
-    await world.run(12);
-    assertEquals(reached().length, 10);
-  }
-});
+containerTest(
+  "devices that fall silent on a new workload keep their places and hold it when a secret changes",
+  async (world) => {
+    await running(world, 12);
+    await world.deploy({ ...workload("b"), soakSeconds: 600 });
+    await world.run(3);
+    const reached = () => world.devices.filter(({ id }) => world.pastOf(id).includes("b+"));
+    for (const device of reached().slice(0, 6)) device.isOnline = false;
+    for (const value of ["two", "three"]) {
+      await set(world, value);
+      await world.run(12);
+      assertEquals(reached().length, 10);
+    }
+    await world.untilCondition("Held DevicesSilent");
+  },
+);

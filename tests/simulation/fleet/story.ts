@@ -236,6 +236,8 @@ export class Story implements AsyncDisposable {
     const endings = this.#endings.splice(0);
     await this.#run(40);
     this.#endings = endings;
+    // No operator has heard from those that fell silent meanwhile.
+    this.#referee.excuseRestore();
     await this.#replaceOperators(operators);
   }
 
