@@ -101,10 +101,19 @@ async function checkInstalls(t: Deno.TestContext, space: Workspace): Promise<voi
     await useInstalled(t, space, project, bin);
   });
 
-  await t.step("npm installs the package from a Git URL", async (t) => {
+  await t.step("npm installs the same files from a Git URL", async () => {
     const project = space.folder({ "package.json": '{"type":"module"}' });
     await space.run(project, "npm", "install", "--omit=optional", `git+file://${space.repository}`, ...NATS_FOR_NPM);
-    await useInstalled(t, space, project, join(project, "node_modules", ".bin"));
+    // The first step has used these very files, installed by npm too.
+    await space.run(
+      project,
+      "diff",
+      "-rq",
+      join("node_modules", config.name),
+      join(await unpack(space), "node_modules", config.name),
+    );
+    assertEquals(await space.run(project, "node_modules/.bin/fleetctl", "--version"), VERSION_LINE);
+    assertStringIncludes(await space.run(project, "node_modules/.bin/fleet-operator", "--version"), config.version);
   });
 
   await t.step("deno installs the package from a Git URL", async (t) => {
