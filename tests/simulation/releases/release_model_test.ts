@@ -16,6 +16,10 @@ const STORIES = ["good", "bad canary", "bad elsewhere", "partly bad"] as const;
 async function runModel(seed: number, story: (typeof STORIES)[number]): Promise<void> {
   const random = seededRandom(seed);
   const below = (count: number) => Math.floor(random() * count);
+  // The operator's retries have jitter.
+  using pinned = new DisposableStack();
+  pinned.adopt(Math.random, (original) => void (Math.random = original));
+  Math.random = seededRandom(seed);
   await using world = new SimulatedFleet();
   const { clock, devices } = world;
   const maxInFlight = story === "bad elsewhere" || below(3) > 0 ? 1 + below(4) : undefined;
@@ -91,13 +95,22 @@ async function runModel(seed: number, story: (typeof STORIES)[number]): Promise<
   for (const { stop } of operators) await stop();
   await world.operator();
   const isEverywhere = () => devices.every(({ executed, isOnline }) => !isOnline || executed.length === 1);
+  // Chance may fill most of a wave with devices that fail or die for reasons of their own. That holds even a good release.
+  const isWaveUnlucky = () => {
+    const reached = devices.filter(({ executed }) => executed.length > 0);
+    const unlucky = reached.filter((device) =>
+      device !== victim && (device.failure === "environment" || !device.isOnline)
+    );
+    return 2 * unlucky.length > reached.length;
+  };
   const holds = new Set<string>();
   for (let second = 0; !isEverywhere(); second++) {
     await step();
     const { status } = await world.release();
     assert(second < 400, `stuck: ${JSON.stringify(status)}`);
     if (status?.rollout?.hold === undefined) continue;
-    holds.add(status.rollout.hold.reason);
+    const { reason } = status.rollout.hold;
+    if (reason !== "WaveFailed" || !isWaveUnlucky()) holds.add(reason);
     isGuarded = false;
     await world.proceed();
   }
