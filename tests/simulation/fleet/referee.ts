@@ -201,6 +201,17 @@ export class Referee {
       2 * harmed > this.#takers(kind).filter(({ traits }) => harms(flaw, traits.build)).length;
   }
 
+  /**
+   * A release that silences devices also silences those that a deployment is compared with, so nothing shows that the
+   * deployment does the same. It is enough then that the deployment is held, and that the release raises the alarm.
+   */
+  #isMasked(kind: Kind, findings: readonly Finding[]): boolean {
+    const silences = (of: Kind) => this.#world.flaws.get(this.wishes[of]?.content ?? 0)?.symptom === "silences";
+    return kind === "deployment" && silences(kind) && silences("release") &&
+      findingsOn(kind, findings).some(({ code }) => code === "DeploymentHeld") &&
+      findingsOn("release", findings).some(({ code, urgent }) => code === "ReleaseDying" && urgent);
+  }
+
   /** The targets that could have the present content, and do not. */
   laggards(kind: Kind): Machine[] {
     const wish = this.wishes[kind];
@@ -215,7 +226,7 @@ export class Referee {
   async judgeStatus(kind: Kind): Promise<void> {
     const { code, out } = await this.#world.fleetctl("status -o json");
     const findings: Finding[] = JSON.parse(out).findings;
-    const named = findings.filter(({ subject }) => subject === `${kind}/${RESOURCES[kind].name}`);
+    const named = findingsOn(kind, findings);
     const { content = 0, targets } = this.wishes[kind] ?? {};
     const flaw = this.#world.flaws.get(content);
     const isFelt = this.starts.some(({ content: taken, machine }) =>
@@ -228,7 +239,7 @@ export class Referee {
     const waited = await this.#world.fleetctl(`wait ${kind} ${RESOURCES[kind].name} --for condition=Ready --timeout 0`);
     assert(waited.code !== EXIT.ok, `wait calls ${kind} ${content} ready`);
     if (!this.#isPlainlyBad(kind)) return;
-    const isAlarmed = code === EXIT.urgent && named.some(({ urgent }) => urgent);
+    const isAlarmed = code === EXIT.urgent && (named.some(({ urgent }) => urgent) || this.#isMasked(kind, findings));
     assert(isAlarmed, `status is calm over ${this.harmed(kind).length} harmed devices: ${JSON.stringify(named)}`);
   }
 
@@ -266,4 +277,8 @@ export class Referee {
       `[${told}] were told, and [${started}] started, after:\n${text}`,
     );
   }
+}
+
+function findingsOn(kind: Kind, findings: readonly Finding[]): Finding[] {
+  return findings.filter(({ subject }) => subject === `${kind}/${RESOURCES[kind].name}`);
 }
