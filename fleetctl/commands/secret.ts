@@ -9,7 +9,7 @@ import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { deviceId, groupName } from "../../contracts/formats.ts";
-import { registryHost, registryUser, SECRET_VERSION_CHARS, secretName } from "../../contracts/secrets.ts";
+import { registryHost, registryOf, registryUser, SECRET_VERSION_CHARS, secretName } from "../../contracts/secrets.ts";
 import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/stored_secret.ts";
 import { type Column, numberColumn } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
@@ -152,7 +152,7 @@ async function setCommand(
     const { using } = (await readPreview(secret, context)).deployments;
     return await untilReady(using, new Map(), options, context, signal);
   }
-  const unknown = await unknownOwner(ref, context);
+  const unknown = await unknownOwner(ref, context) ?? await unknownRegistry(ref, context);
   if (unknown !== undefined) await note(terminal, `warning: ${unknown} yet`);
   return await review("set", next, replace, options, context, signal);
 }
@@ -164,6 +164,13 @@ async function unknownOwner({ device, group = "" }: SecretRef, { fleet: { store 
   const isNamed = (await store.list("FleetDeployment")).some(({ spec }) => spec.allowedGroups.includes(group)) ||
     (await store.list("Device")).some(({ spec }) => spec.groups?.includes(group));
   return isNamed ? undefined : `no device or deployment names the group ${group}`;
+}
+
+/** A login under another spelling of its registry, such as `index.docker.io`, would never be delivered. */
+async function unknownRegistry({ name, type }: SecretRef, { fleet: { store } }: CommandContext) {
+  if (type !== "login") return undefined;
+  const containers = (await store.list("FleetDeployment")).flatMap(({ spec }) => spec.podmanV0.containers);
+  return containers.some(({ image }) => registryOf(image) === name) ? undefined : `no image begins with ${name}/`;
 }
 
 async function undoCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {

@@ -16,7 +16,7 @@ Deno.test("secret set refuses a value among its arguments without repeating it",
   }
 });
 
-Deno.test("secret set warns of a group or device that nothing names", async () => {
+Deno.test("secret set warns of a group, device or registry that nothing names", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.deployment("web");
   await fleet.device("d1", ["lab"]);
@@ -24,6 +24,9 @@ Deno.test("secret set warns of a group or device that nothing names", async () =
   for (const owner of ["--group edge", "--group lab", "--device d1"]) assertEquals(await warning(owner), "");
   assertStringIncludes(await warning("--group egde"), "no device or deployment names the group egde yet");
   assertStringIncludes(await warning("--device d2"), "there is no device d2 yet");
+  const login = (host: string) => runLine(fleet, `secret set --registry ${host} --username u --group edge`, input("p"));
+  assertEquals((await login("registry.example")).err, "");
+  assertStringIncludes((await login("index.docker.io")).err, "no image begins with index.docker.io/ yet");
 });
 
 Deno.test("a secret keeps its last values even at their largest, and undo goes back through them", async () => {
