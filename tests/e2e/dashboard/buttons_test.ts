@@ -226,7 +226,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await page.goto(viewer.url);
     await page.goto(new URL("/actions/delete-device/till", viewer.url).href);
     await enter("Yes");
-    await sees(page, "main", "That did not work", "check the login and its permissions");
+    await sees(page, "main", "That did not work", "permission denied, because dashboard@fleet is a read-only login");
     assert(await device("till"));
   });
 });

@@ -17,6 +17,7 @@ const SETTINGS: Readonly<Record<string, number>> = {
   Description: 183,
   DevicePolicy: 208,
   Environment: 183,
+  EnvironmentFile: 183,
   ExecStart: 183,
   Group: 183,
   KillMode: 187,
