@@ -33,8 +33,11 @@ export const CONTAINER_RULES: readonly Rule[] = [{
   rule: "!has(self.deviceEnv) || !has(self.env) || self.deviceEnv.all(name, !(name in self.env))",
   message: "deviceEnv must not set a variable that env sets",
 }, {
-  rule: "!has(self.aliases) || size(self.aliases) == 0 || has(self.networkMode) && self.networkMode == 'deployment'",
-  message: "aliases need networkMode deployment",
+  rule: "!has(self.aliases) || size(self.aliases) == 0 || has(self.sharedNetwork) && self.sharedNetwork",
+  message: "aliases need sharedNetwork",
+}, {
+  rule: "!has(self.sharedNetwork) || !self.sharedNetwork || !has(self.networkMode)",
+  message: "sharedNetwork cannot be set with networkMode",
 }, {
   rule: "!has(self.sysctls) || size(self.sysctls) == 0 || !has(self.networkMode) || self.networkMode != 'host'",
   message: "sysctls cannot be set with networkMode host",
@@ -43,11 +46,12 @@ export const CONTAINER_RULES: readonly Rule[] = [{
 /** @throws {FleetError} `E_DECODE` */
 export function checkContainer(container: Container, path: string): void {
   const refuse = (member: string, problem: string) => decodeError(path === "" ? member : `${path}.${member}`, problem);
-  const { aliases = [], networkMode, ports = [], sysctls = {} } = container;
+  const { aliases = [], networkMode, ports = [], sharedNetwork, sysctls = {} } = container;
   if (ports.length > 0 && (networkMode === "host" || networkMode === "none")) {
     throw refuse("ports", `cannot be published with networkMode ${networkMode}`);
   }
-  if (aliases.length > 0 && networkMode !== "deployment") throw refuse("aliases", "need networkMode deployment");
+  if (aliases.length > 0 && !sharedNetwork) throw refuse("aliases", "need sharedNetwork");
+  if (sharedNetwork && networkMode !== undefined) throw refuse("sharedNetwork", "cannot be set with networkMode");
   if (Object.keys(sysctls).length > 0 && networkMode === "host") {
     throw refuse("sysctls", "cannot be set with networkMode host");
   }

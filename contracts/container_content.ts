@@ -120,6 +120,7 @@ function settingsContent(container: WorkloadContainer): ContainerSettings {
     container;
   const { hostname, noNewPrivileges, packedFiles, readOnlyRoot, shmSizeMiB, stopSignal, workingDir } = container;
   return defined({
+    sharedNetwork: container.sharedNetwork || undefined,
     aliases: unlessEmpty(aliases),
     hostname,
     extraHosts: unlessEmpty(extraHosts),
@@ -146,8 +147,8 @@ function unlessEmpty<T extends object>(value: T | undefined): T | undefined {
 
 /** Whether a container uses anything that entry schema 4 has added. */
 export function usesSettings(container: WorkloadContainer): boolean {
-  const { networkMode, secrets = [] } = container;
-  return networkMode === "deployment" || secrets.some(({ target }) => target !== undefined) ||
+  const { secrets = [] } = container;
+  return secrets.some(({ target }) => target !== undefined) ||
     Object.keys(settingsContent(container)).length > 0;
 }
 

@@ -189,6 +189,10 @@ const deviceValue = withRules(
 );
 
 export const CONTAINER_SETTINGS = {
+  sharedNetwork: described(
+    "Whether it joins the deployment's own network, where containers find each other by name. Default false.",
+    optional(flag),
+  ),
   aliases: described(
     "Further names under which the deployment's network finds it, besides its name and hostname.",
     optional(list(hostName(HOST_NAME_MAX_CHARS), ALIASES_MAX)),

@@ -19,7 +19,8 @@ pure("podmanV0 keeps every setting of a container", () => {
 pure("podmanV0 names the field and the problem of a bad setting", () => {
   const volumes = [{ type: "named", source: "data", target: "/data" }];
   const cases: [object, string][] = [
-    [{ aliases: ["db"] }, "aliases: need networkMode deployment"],
+    [{ aliases: ["db"] }, "aliases: need sharedNetwork"],
+    [{ networkMode: "bridge", sharedNetwork: true }, "sharedNetwork: cannot be set with networkMode"],
     [{ networkMode: "host", sysctls: { "net.a": "1" } }, "sysctls: cannot be set with networkMode host"],
     [{ sysctls: { "kernel.a": "1" } }, "sysctls.kernel.a: is not a sysctl that begins with net."],
     [{ files: files(FILES_MAX + 1) }, "files: has 129 items, at most 128"],

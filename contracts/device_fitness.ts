@@ -25,7 +25,7 @@ export function whyUnfit(support: WorkloadSupport | undefined, workload: PodmanV
   const options = missingGrants(support, workload.containers);
   if (options.length > 0) return { reason: "NotGranted", error: `it needs install.sh ${options.join(" ")}` };
   const { missingPackages = [] } = support;
-  if (missingPackages.length > 0 && workload.containers.some(({ networkMode }) => networkMode === "deployment")) {
+  if (missingPackages.length > 0 && workload.containers.some(({ sharedNetwork }) => sharedNetwork)) {
     return { reason: "PackageMissing", error: `its network needs apt-get install ${missingPackages.join(" ")}` };
   }
   return undefined;

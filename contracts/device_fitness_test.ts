@@ -29,7 +29,7 @@ pure("only a port below a known limit needs a grant", () => {
 pure("a missing package stands in the way of the deployment's own network only", () => {
   const support = { missingPackages: ["iptables"] };
   assertEquals(
-    why(support, { networkMode: "deployment" }),
+    why(support, { sharedNetwork: true }),
     "PackageMissing: its network needs apt-get install iptables",
   );
   assertEquals(why(support, {}), undefined);

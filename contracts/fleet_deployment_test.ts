@@ -204,7 +204,7 @@ pure("an entry requires the oldest agent that supports all its fields", () => {
   for (const unused of [{ files: [] }, { readOnlyRoot: false }, { capabilities: { add: [] } }, { sysctls: {} }]) {
     assertEquals(schemaOf(unused), 1);
   }
-  for (const used of [{ networkMode: "deployment" }, { secrets: [{ name: "s", target: "/s" }] }, { hostname: "a" }]) {
+  for (const used of [{ sharedNetwork: true }, { secrets: [{ name: "s", target: "/s" }] }, { hostname: "a" }]) {
     assertEquals(schemaOf(used), DESIRED_ENTRY_SCHEMA_NEWEST);
   }
 });

@@ -69,8 +69,8 @@ export const PULL_POLICIES = ["missing", "always", "never"] as const;
 export const RESTART_POLICIES = ["no", "on-failure", "always", "unless-stopped"] as const;
 /** One of {@link RESTART_POLICIES}. */
 export type RestartPolicy = (typeof RESTART_POLICIES)[number];
-/** Network modes: the host's, Podman's bridge, none, Podman's default private network, or the deployment's own. */
-export const NETWORK_MODES = ["host", "bridge", "none", "private", "deployment"] as const;
+/** Network modes: the host's, Podman's bridge, none, or Podman's default private network. */
+export const NETWORK_MODES = ["host", "bridge", "none", "private"] as const;
 
 const word = text({
   what: "text",
@@ -237,8 +237,7 @@ const containerShape = object({
     })),
   ),
   networkMode: described(
-    "The container's network. With 'deployment', containers find each other by name. " +
-      "Default 'private', unless Podman is configured otherwise on the device.",
+    "The container's network, if it has no sharedNetwork. Default 'private', unless Podman is configured otherwise on the device.",
     optional(oneOf(NETWORK_MODES)),
   ),
   restartPolicy: described(
@@ -294,6 +293,7 @@ export type WorkloadContainer = {
     readonly restart?: boolean;
   };
   readonly secrets?: { readonly name: string; readonly env?: string; readonly target?: string }[];
+  readonly sharedNetwork?: boolean;
   readonly aliases?: string[];
   readonly hostname?: string;
   readonly extraHosts?: { readonly name: string; readonly address: string }[];

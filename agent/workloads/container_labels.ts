@@ -129,7 +129,7 @@ export function containerSpec(container: WorkloadContainer, owner: Ownership, na
     name,
     labels: { ...container.labels, ...labelsOf(owner) },
     restartPolicy: enginePolicyOf(container),
-    ...container.networkMode === "deployment" && { network: networkOf(container, owner) },
+    ...container.sharedNetwork && { network: networkOf(container, owner) },
   };
 }
 

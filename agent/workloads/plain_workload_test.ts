@@ -44,5 +44,5 @@ Deno.test("plainState() makes a workload unusable on a device that cannot run it
 Deno.test("plainState() leaves a low port to Podman in a workload that earlier agents ran", () => {
   const [ports, support] = [[{ hostPort: 80, containerPort: 80 }], { enabled: true, schema: 4, lowestPort: 1_024 }];
   assertEquals(plain({ ports }, {}, support), containerOf("app", { ports }));
-  assertEquals(plain({ ports, networkMode: "deployment" }, {}, support), "NotGranted");
+  assertEquals(plain({ ports, sharedNetwork: true }, {}, support), "NotGranted");
 });

@@ -38,7 +38,7 @@ function settingsOf(container: WorkloadContainer): Field[] {
   const each = <T>(items: readonly T[] = [], text: (item: T) => string) => joined(items.map(text));
   const names = [...new Set([name, hostname, ...aliases])];
   return [
-    ["Found as", container.networkMode === "deployment" ? joined(names) : undefined],
+    ["Found as", container.sharedNetwork ? joined(names) : undefined],
     ["Hostname", hostname],
     ["Extra hosts", each(container.extraHosts, ({ address, name }) => `${name}=${address}`)],
     ["Waits for", each(container.dependsOn, ({ condition = "started", name }) => `${name} (${condition})`)],

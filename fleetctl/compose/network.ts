@@ -29,8 +29,9 @@ export function networkOf(service: Field, services: readonly Field[]) {
   }
   return {
     networkMode,
+    sharedNetwork: networkMode === undefined ? true : undefined,
     hostname: service.get("hostname").text() || undefined,
-    aliases: networkMode === "deployment" ? aliases : undefined,
+    aliases: networkMode === undefined ? aliases : undefined,
     ports: hasOwnNetwork ? portsOf(published) : undefined,
     extraHosts: service.get("extra_hosts").pairs(/[=:]/).flatMap((host) =>
       host.texts().map((address) => ({ name: host.key, address: withoutBrackets(address) }))
@@ -45,11 +46,12 @@ export function linksOf(service: Field): { field: Field; name: string; alias: st
   });
 }
 
-function modeOf(field: Field): string {
+/** Undefined for the deployment's own network. */
+function modeOf(field: Field): string | undefined {
   const mode = field.text() || "default";
   if (["host", "none", "bridge"].includes(mode)) return mode;
   if (mode !== "default") field.loss("containers cannot share one network stack; reach the other by its name");
-  return "deployment";
+  return undefined;
 }
 
 function networksOf(service: Field): Field[] {

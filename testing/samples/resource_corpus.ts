@@ -163,7 +163,10 @@ export const BAD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.volumes.0.source`, ["data", "/a/../b", "/a:b"]],
   ["FleetDeployment", `${APP}.volumes.1.source`, ["/data"]],
   ["FleetDeployment", `${APP}.volumes.1.target`, ["/etc/shop", "/a/."]],
-  ["FleetDeployment", APP, [{ ...STACK_CONTAINER, networkMode: "host", aliases: [] }]],
+  ["FleetDeployment", APP, [
+    { ...STACK_CONTAINER, sharedNetwork: false, networkMode: "host", aliases: [] },
+    { ...STACK_CONTAINER, networkMode: "bridge" },
+  ]],
   ["FleetDeployment", `${APP}.aliases`, [["web"]]],
   ["FleetDeployment", `${APP}.dependsOn`, [[{ name: "nobody" }], [{ name: "metrics" }, { name: "metrics" }]]],
   ["FleetDeployment", `${APP}.files`, [[{ target: "/a" }], [{ target: "/a", content: "", base64: "AA==" }]]],

@@ -6,7 +6,7 @@ import { workload } from "./deployment_documents.ts";
 export const STACK_CONTAINER: WorkloadContainer = {
   name: "broker",
   image: "registry.example/broker:2",
-  networkMode: "deployment",
+  sharedNetwork: true,
   secrets: [{ name: "password", target: "/etc/broker/password" }],
   aliases: ["mqtt", "Home_Broker.local"],
   hostname: "broker-1",
@@ -35,6 +35,6 @@ export const WHOLE_WORKLOAD = { containers: [...workload.containers, STACK_CONTA
 
 /** The optional members of that workload, below `path`, that a rule asks for. */
 export function neededByRule(path: string): string[] {
-  const members = ["networkMode", "files[].content", "files[].base64", "deviceEnv.SITE.label"];
+  const members = ["sharedNetwork", "files[].content", "files[].base64", "deviceEnv.SITE.label"];
   return members.map((member) => `${path}containers[].${member}`);
 }

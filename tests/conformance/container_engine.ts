@@ -337,7 +337,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       const { engine } = world;
       const labels = { [LABEL]: "ours" };
       const network = { name: "fleet-test", labels, names: ["db", "home_db"] };
-      const create = (name: string) => engine.create(spec(world, name, { networkMode: "deployment", network }));
+      const create = (name: string) => engine.create(spec(world, name, { sharedNetwork: true, network }));
       const survives = async (pruned: Record<string, string>) => {
         await engine.networking.prune(pruned);
         return (await world.networks()).includes(network.name);

@@ -128,8 +128,8 @@ spec:
                       description: The containers that each target runs. 1 to 64 items. Must not have two containers with the same name.
                         DependsOn must name other containers of the deployment. Ports cannot be published with
                         networkMode host or none. Secrets must not set a variable that env sets. DeviceEnv must not set
-                        a variable that env sets. Aliases need networkMode deployment. Sysctls cannot be set with
-                        networkMode host.
+                        a variable that env sets. Aliases need sharedNetwork. SharedNetwork cannot be set with
+                        networkMode. Sysctls cannot be set with networkMode host.
                       type: array
                       minItems: 1
                       maxItems: 64
@@ -150,8 +150,10 @@ spec:
                             message: secrets must not set a variable that env sets
                           - rule: "!has(self.deviceEnv) || !has(self.env) || self.deviceEnv.all(name, !(name in self.env))"
                             message: deviceEnv must not set a variable that env sets
-                          - rule: "!has(self.aliases) || size(self.aliases) == 0 || has(self.networkMode) && self.networkMode == 'deployment'"
-                            message: aliases need networkMode deployment
+                          - rule: "!has(self.aliases) || size(self.aliases) == 0 || has(self.sharedNetwork) && self.sharedNetwork"
+                            message: aliases need sharedNetwork
+                          - rule: "!has(self.sharedNetwork) || !self.sharedNetwork || !has(self.networkMode)"
+                            message: sharedNetwork cannot be set with networkMode
                           - rule: "!has(self.sysctls) || size(self.sysctls) == 0 || !has(self.networkMode) || self.networkMode != 'host'"
                             message: sysctls cannot be set with networkMode host
                         properties:
@@ -301,15 +303,14 @@ spec:
                             maxLength: 65
                             pattern: ^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$
                           networkMode:
-                            description: The container's network. With 'deployment', containers find each other by name. Default 'private', unless
-                              Podman is configured otherwise on the device.
+                            description: The container's network, if it has no sharedNetwork. Default 'private', unless Podman is configured
+                              otherwise on the device.
                             type: string
                             enum:
                               - host
                               - bridge
                               - none
                               - private
-                              - deployment
                           restartPolicy:
                             description: When Podman restarts it. Default 'always', the only policy that survives a reboot without the agent.
                             type: string
@@ -434,6 +435,9 @@ spec:
                                   minLength: 1
                                   maxLength: 1024
                                   pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                          sharedNetwork:
+                            description: Whether it joins the deployment's own network, where containers find each other by name. Default false.
+                            type: boolean
                           aliases:
                             description: "Further names under which the deployment's network finds it, besides its name and hostname. Up to 16
                               items. Each item: a host name (letters, digits, _ and inner . -), up to 253 characters."

@@ -42,7 +42,7 @@ function server(name: string, content: string, more: Partial<WorkloadContainer> 
   return containerOf(name, {
     command: ["/bin/busybox", "httpd", "-f", "-p", "80", "-h", "/www"],
     files: [{ target: "/www/name", content }],
-    networkMode: "deployment",
+    sharedNetwork: true,
     stopSignal: "SIGKILL",
     ...more,
   });
@@ -141,7 +141,7 @@ const lateNetwork: Scenario = {
     await importAppImage(device);
     const containers = [
       ...stack("one"),
-      server("private", "private", { networkMode: "private" }),
+      server("private", "private", { sharedNetwork: false, networkMode: "private" }),
       containerOf("host", { command: ["/bin/sleep", "9999"], networkMode: "host", stopSignal: "SIGKILL" }),
     ];
     await new DesiredStateWriter(fleet.bus, DEVICE_ID).write([entry(1, containers)]);
