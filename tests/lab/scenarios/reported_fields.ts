@@ -56,7 +56,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
         // The `package-` scenarios cause one.
         packageProblem: is(undefined),
       }),
-    serverMove: is(undefined),
+    serverMove: is(0),
     workloads: (workloads) =>
       check(workloads, {
         enabled: is(true),
