@@ -146,7 +146,10 @@ fires("ReleaseFailing", 2, "too few devices fail for the brake, and more are wai
   await fleet.addDevices(30);
   await fleet.addIdleDevices(1);
   await fleet.world.release("stable", { soakSeconds: 0 });
-  await fleet.startOperator();
+  // A second wave waits while the first one's heartbeats are overdue, and these devices send only one.
+  await fleet.startOperator({
+    bounds: { heartbeatIntervalMs: 600_000, staleAfterMs: 1_200_000, lostAfterMs: 1_800_000 },
+  });
   await fleet.world.untilRelease("stable", { current: 30 });
   await fleet.addDevices(3, "rolled-back");
   await fleet.until({ 'release_devices{release="stable",state="rolled_back"}': 3 });
