@@ -19,7 +19,8 @@ import { adminLogin } from "../../testing/servers/kubernetes/fleet_namespace.ts"
 import { startControlPlane } from "../../testing/servers/nats/control_plane.ts";
 import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
-import { type EarlierRelease, LATER_RELEASES, nameOf, testWithRelease } from "./earlier_release.ts";
+import { type EarlierRelease, nameOf } from "../../testing/builds/earlier_release.ts";
+import { LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
 import { operatorLogin, runWell, until } from "./mixed_fleet.ts";
 import { StoredRelease } from "./stored_release.ts";
 import { tryProgram } from "../../testing/run_program.ts";

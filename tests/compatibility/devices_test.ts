@@ -5,7 +5,7 @@ import { startChild } from "../../testing/child_process.ts";
 import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { selfTestProber } from "../../updater/agent_upgrade/probe.ts";
-import { testWithRelease } from "./earlier_release.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet } from "./mixed_fleet.ts";
 
 /** What must outlive an exchange of the updater: the agent, and what is known of the last attempt. */

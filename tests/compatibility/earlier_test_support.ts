@@ -4,7 +4,7 @@
  * @module
  */
 import { globSync } from "node:fs";
-import { type EarlierRelease, importFrom } from "./earlier_release.ts";
+import { type EarlierRelease, importFrom } from "../../testing/builds/earlier_release.ts";
 
 /** Finds a module by the name of its file, because releases keep their test support in different folders. */
 export function importTestSupport(release: EarlierRelease, name: string) {

@@ -8,7 +8,8 @@ import { pathToFileURL } from "node:url";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import * as today from "../../mod.ts";
 import { productNumbers } from "../architecture/product_numbers.ts";
-import { importFrom, testWithRelease } from "./earlier_release.ts";
+import { importFrom } from "../../testing/builds/earlier_release.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
 import { runProgram } from "../../testing/run_program.ts";
 

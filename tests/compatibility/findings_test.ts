@@ -3,7 +3,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESTARTS_IN_A_ROW_MIN } from "../../fleet/devices/vitals.ts";
 import { succeeds } from "../../testing/fleetctl/run_command.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
-import { testWithRelease } from "./earlier_release.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, until } from "./mixed_fleet.ts";
 
 testWithRelease("status reports an earlier agent that keeps restarting, or has lost its updater", async (release) => {

@@ -5,7 +5,8 @@ import { parseLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { succeeds } from "../../testing/fleetctl/run_command.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import { FIRST_RELEASE, nameOf, testWithRelease } from "./earlier_release.ts";
+import { nameOf } from "../../testing/builds/earlier_release.ts";
+import { FIRST_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { operatorLogin, runWell } from "./mixed_fleet.ts";
 import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
 

@@ -11,7 +11,8 @@ import { clusterFleet, manifest, WAIT_MS } from "../../testing/operator/cluster_
 import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/api_server.ts";
 import { sampleOf } from "../../testing/samples/resource_corpus.ts";
 import { installCrds } from "../../testing/servers/kubernetes/fleet_namespace.ts";
-import { importFrom, LATER_RELEASES, testWithRelease } from "./earlier_release.ts";
+import { importFrom } from "../../testing/builds/earlier_release.ts";
+import { LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
 import { startChild } from "../../testing/child_process.ts";
 
 testWithRelease("it reads the initial status of every kind, and that of an unreadable resource", async (earlier) => {

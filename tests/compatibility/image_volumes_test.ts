@@ -1,7 +1,7 @@
 /** The anonymous volume of a container that an earlier agent created. */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { IMAGE } from "../../testing/samples/workload_samples.ts";
-import { testWithRelease } from "./earlier_release.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet } from "./mixed_fleet.ts";
 
 testWithRelease(

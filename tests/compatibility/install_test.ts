@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
-import { testWithRelease } from "./earlier_release.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { runProgram } from "../../testing/run_program.ts";
 
 testWithRelease("the default build's installer upgrades a device that an earlier one set up", async (release) => {

@@ -3,7 +3,7 @@ import { assertEquals } from "@std/assert";
 import { engineError } from "../../agent/podman/engine_error.ts";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { containerOf } from "../../testing/samples/workload_samples.ts";
-import { FIRST_RELEASE, testWithRelease } from "./earlier_release.ts";
+import { FIRST_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, resource, until } from "./mixed_fleet.ts";
 
 testWithRelease(

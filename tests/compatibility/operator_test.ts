@@ -9,7 +9,8 @@ import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
 import { ScriptedSystem } from "../../testing/scripted/scripted_system.ts";
 import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import { type EarlierRelease, testWithRelease } from "./earlier_release.ts";
+import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
 import { importTestSupport } from "./earlier_test_support.ts";
 

@@ -10,7 +10,8 @@ import { plan } from "../../fleetctl/nats/plan.ts";
 import { calloutSettings } from "../../operator/callout/config.ts";
 import { operatorConfig } from "../../operator/config.ts";
 import { updaterConfig } from "../../updater/config.ts";
-import { FIRST_RELEASE, importFrom, LATER_RELEASES, nameOf, testWithRelease } from "./earlier_release.ts";
+import { importFrom, nameOf } from "../../testing/builds/earlier_release.ts";
+import { FIRST_RELEASE, LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
 import { StoredRelease } from "./stored_release.ts";
 
 type Json = Readonly<Record<string, unknown>>;

@@ -29,7 +29,8 @@ import { ProcessRecordFile } from "../../updater/services/supervisor/agent_files
 import { LedgerStore } from "../../updater/system_upgrade/ledger.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { PATHS } from "../../testing/updater/simulated_machine.ts";
-import { FIRST_RELEASE, nameOf } from "./earlier_release.ts";
+import { nameOf } from "../../testing/builds/earlier_release.ts";
+import { FIRST_RELEASE } from "./kept_releases.ts";
 import { STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_release.ts";
 
 const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>>> = {

@@ -6,7 +6,8 @@
 import { fileURLToPath } from "node:url";
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { FIRST_RELEASE, FIXTURES, LATER_RELEASES, nameOf } from "./earlier_release.ts";
+import { nameOf } from "../../testing/builds/earlier_release.ts";
+import { FIRST_RELEASE, FIXTURES, LATER_RELEASES } from "./kept_releases.ts";
 
 /** A document with the place where it was. */
 export interface StoredEntry {

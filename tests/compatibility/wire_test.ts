@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { WIRE_SAMPLES, type WireSample } from "../../testing/samples/wire_samples.ts";
-import { type EarlierRelease, testWithRelease } from "./earlier_release.ts";
+import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
+import { testWithRelease } from "./kept_releases.ts";
 import { importTestSupport } from "./earlier_test_support.ts";
 
 async function samplesOf(release: EarlierRelease): Promise<ReadonlyMap<string, WireSample>> {

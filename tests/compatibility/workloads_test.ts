@@ -2,7 +2,7 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { FAST_AGENT } from "../../testing/fleet/fleet.ts";
-import { FIRST_RELEASE, LATER_RELEASES, testWithRelease } from "./earlier_release.ts";
+import { FIRST_RELEASE, LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, resource, until } from "./mixed_fleet.ts";
 
 testWithRelease(

@@ -1,5 +1,5 @@
 /**
- * An earlier release, built from the history by its own build, for tests that run its programs beside today's.
+ * An earlier release, built from the history by its own build, for tests and benchmarks that run its programs beside today's.
  *
  * @module
  */
@@ -10,22 +10,11 @@ import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
 import type { ProgramName } from "../../build/programs.ts";
 import type { BuiltScript } from "../../build/script_form.ts";
-import { runProgram } from "../../testing/run_program.ts";
-
-export const FIRST_RELEASE = "7da08101db5b4378b1e6a4a104b823c41be92293";
-
-/** Those with a control plane's folder, backups, exports, schedules and custom resources. */
-export const LATER_RELEASES: readonly string[] = ["8843483531e575f64fe0fda716fb7c549c3f0119"];
-
-/** The releases whose promises are kept: what they offered, wrote and sent goes on working. */
-const EARLIER_RELEASES = [FIRST_RELEASE, ...LATER_RELEASES];
-
-/** What releases offered and stored, a folder for each; it needs no history. */
-export const FIXTURES: URL = new URL("fixtures/", import.meta.url);
+import { runProgram } from "../run_program.ts";
 
 /** A built release. */
 export interface EarlierRelease {
-  /** Also that of its folder under {@link FIXTURES}. */
+  /** Also that of its folder of fixtures. */
   readonly name: string;
   /** Its source tree. */
   readonly source: string;
@@ -51,7 +40,7 @@ interface Manifest {
 }
 
 /** Why the release cannot be built here; null where it can, or has been. */
-async function missingHistory(commit: string): Promise<string | null> {
+export async function missingHistory(commit: string): Promise<string | null> {
   if (await isFolder(folderOf(commit))) return null;
   try {
     await runProgram("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: REPOSITORY_ROOT });
@@ -101,32 +90,6 @@ export async function buildRelease(commit: string): Promise<EarlierRelease> {
   const { artifacts, version }: Manifest = JSON.parse(await Deno.readTextFile(join(release, "release.json")));
   const programs = artifacts.map((artifact) => [artifact.program, { ...artifact, path: join(release, artifact.path) }]);
   return { name: nameOf(commit), source: join(folder, "source"), version, programs: Object.fromEntries(programs) };
-}
-
-const missing = new Map<string, string | null>();
-for (const commit of EARLIER_RELEASES) missing.set(commit, await missingHistory(commit));
-
-/**
- * Registers a test for each earlier release; it is skipped, with the reason in its name, where there is no history to
- * build the release from.
- *
- * @param name What the test shows
- * @param fn The test
- * @param options The releases that have what the test needs, and another reason to skip it
- */
-export function testWithRelease(
-  name: string,
-  fn: (release: EarlierRelease) => Promise<void>,
-  { only = EARLIER_RELEASES, skip = null }: { readonly only?: readonly string[]; readonly skip?: string | null } = {},
-): void {
-  for (const commit of only) {
-    const reason = missing.get(commit) ?? skip;
-    Deno.test({
-      name: `${nameOf(commit)}: ${name}${reason === null ? "" : ` (skipped: ${reason})`}`,
-      ignore: reason !== null,
-      fn: async () => await fn(await buildRelease(commit)),
-    });
-  }
 }
 
 /** One of the release's own modules. */

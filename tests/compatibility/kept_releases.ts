@@ -1,0 +1,43 @@
+/**
+ * The earlier releases whose promises are kept, and tests that run for each of them.
+ *
+ * @module
+ */
+import { buildRelease, type EarlierRelease, missingHistory, nameOf } from "../../testing/builds/earlier_release.ts";
+
+export const FIRST_RELEASE = "7da08101db5b4378b1e6a4a104b823c41be92293";
+
+/** Those with a control plane's folder, backups, exports, schedules and custom resources. */
+export const LATER_RELEASES: readonly string[] = ["8843483531e575f64fe0fda716fb7c549c3f0119"];
+
+/** The releases whose promises are kept: what they offered, wrote and sent goes on working. */
+const EARLIER_RELEASES = [FIRST_RELEASE, ...LATER_RELEASES];
+
+/** What releases offered and stored, a folder for each; it needs no history. */
+export const FIXTURES: URL = new URL("fixtures/", import.meta.url);
+
+const missing = new Map<string, string | null>();
+for (const commit of EARLIER_RELEASES) missing.set(commit, await missingHistory(commit));
+
+/**
+ * Registers a test for each earlier release; it is skipped, with the reason in its name, where there is no history to
+ * build the release from.
+ *
+ * @param name What the test shows
+ * @param fn The test
+ * @param options The releases that have what the test needs, and another reason to skip it
+ */
+export function testWithRelease(
+  name: string,
+  fn: (release: EarlierRelease) => Promise<void>,
+  { only = EARLIER_RELEASES, skip = null }: { readonly only?: readonly string[]; readonly skip?: string | null } = {},
+): void {
+  for (const commit of only) {
+    const reason = missing.get(commit) ?? skip;
+    Deno.test({
+      name: `${nameOf(commit)}: ${name}${reason === null ? "" : ` (skipped: ${reason})`}`,
+      ignore: reason !== null,
+      fn: async () => await fn(await buildRelease(commit)),
+    });
+  }
+}
