@@ -8,6 +8,8 @@
 export interface ProcessMemory {
   readonly residentMib: number;
   readonly peakMib: number;
+  /** The resident part that no file backs. The rest is mostly the runtime, which processes share. */
+  readonly privateMib: number;
 }
 
 const KIB_PER_MIB = 1_024;
@@ -19,7 +21,7 @@ const KIB_PER_MIB = 1_024;
  * @throws {Error} when a line is missing
  */
 export function parseProcessMemory(status: string): ProcessMemory {
-  return { residentMib: lineMib(status, "VmRSS"), peakMib: lineMib(status, "VmHWM") };
+  return { residentMib: lineMib(status, "VmRSS"), peakMib: lineMib(status, "VmHWM"), privateMib: lineMib(status, "RssAnon") };
 }
 
 function lineMib(status: string, name: string): number {
