@@ -9,6 +9,7 @@ import { sourcePaths } from "../build/source_tree.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "./measure/bench_directory.ts";
 import { runRound } from "./measure/bench_round.ts";
 import { benchDelta } from "./artifacts/delta/command.ts";
+import { benchRest } from "./device/rest/command.ts";
 import { figuresOf, type Round } from "./measure/figures.ts";
 import { benchFleet } from "./fleet/command.ts";
 import { describeMachine, loadPerProcessor } from "./measure/machine.ts";
@@ -17,6 +18,7 @@ import { renderJson, renderTable } from "./measure/render_figures.ts";
 const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench fleet [OPTIONS]    whole fleets; see fleet --help
        ./dev bench delta              delta downloads, next to zsync and casync if they are installed
+       ./dev bench rest [--seconds N] agent and updater on an idle device, next to the last release; default: 300
 
   NAME         benchmarks to run, as --list names them; default: all of them
   --rounds N   processes that run each of them, an odd number; default: 3
@@ -128,6 +130,7 @@ function complain(text: string): void {
 async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "fleet") return await benchFleet(args.slice(1), { write, complain });
   if (args.includes("--help")) return write(USAGE), 0;
+  if (args[0] === "rest") return await benchRest(args.slice(1), write);
   if (args.join() === "delta") return await benchDelta(write);
   const files = benchFiles(await sourcePaths(REPOSITORY_ROOT));
   const request = parseBenchArgs(args, [...files.keys()]);

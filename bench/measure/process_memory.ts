@@ -21,7 +21,11 @@ const KIB_PER_MIB = 1_024;
  * @throws {Error} when a line is missing
  */
 export function parseProcessMemory(status: string): ProcessMemory {
-  return { residentMib: lineMib(status, "VmRSS"), peakMib: lineMib(status, "VmHWM"), privateMib: lineMib(status, "RssAnon") };
+  return {
+    residentMib: lineMib(status, "VmRSS"),
+    peakMib: lineMib(status, "VmHWM"),
+    privateMib: lineMib(status, "RssAnon"),
+  };
 }
 
 function lineMib(status: string, name: string): number {

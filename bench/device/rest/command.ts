@@ -1,0 +1,114 @@
+/**
+ * `./dev bench rest`: what the built agent and updater use on a device where nothing happens, next to the last release.
+ *
+ * The updater supervises the agent itself and gives it the watchdog of its systemd unit. All else has its default.
+ *
+ * @module
+ */
+import { parseArgs } from "node:util";
+import { systemClock } from "../../../lib/deadline.ts";
+import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
+import { untilReported } from "../../../testing/agent/reported_deployments.ts";
+import { buildRelease } from "../../../testing/builds/earlier_release.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
+import type { DeviceSetup, FleetDevice } from "../../../testing/fleet/fleet_device.ts";
+import { runProgram } from "../../../testing/run_program.ts";
+import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
+import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
+import { LATER_RELEASES } from "../../../tests/compatibility/kept_releases.ts";
+import { memoryOf } from "../../fleet/meters.ts";
+import { type Readings, renderNumber } from "../../fleet/report.ts";
+import { alignColumns } from "../../measure/render_figures.ts";
+import { watchActivity } from "./activity.ts";
+
+/** Long enough for V8 to have shrunk its heap after the start. */
+const SETTLE_MS = 60_000;
+const DAY_S = 86_400;
+/** `WatchdogSec=` of the agent's unit. */
+const WATCHDOG_MS = 60_000;
+const AIMS: Readings = { "wakeups a second": 1, "private memory, MiB": 43, "bytes written": 0, "files changed": 0 };
+
+type Setups = Record<string, Partial<DeviceSetup>>;
+type Write = (text: string) => void;
+
+/** By device id: today's programs, and those of the last release if the history has it. */
+async function releases(write: Write): Promise<Setups> {
+  try {
+    const { name, programs, version } = await buildRelease(LATER_RELEASES.at(-1) ?? "");
+    const agent = { version, path: programs["fleet-agent"].path };
+    return { today: {}, [name]: { agent, updater: [programs["fleet-updater"].path] } };
+  } catch (error) {
+    write(`left out: the last release: ${error}\n`);
+    return { today: {} };
+  }
+}
+
+async function deploy({ bus }: Fleet, id: string): Promise<void> {
+  const container = containerOf("app", { command: ["/bin/sleep", "86400"] });
+  await new DesiredStateWriter(bus, id).write([entryDocument(1, [container], 1, id)]);
+  await untilReported(bus, [`${id} 1 ready`], id);
+}
+
+async function measureProgram(pid: number, seconds: number): Promise<Readings> {
+  const { cpuS, wakeups, writtenBytes } = await watchActivity(pid, AbortSignal.timeout(seconds * 1_000));
+  const { privateMib, residentMib } = memoryOf(pid);
+  return {
+    "wakeups a second": wakeups / seconds,
+    "CPU, s a day": cpuS / seconds * DAY_S,
+    "private memory, MiB": privateMib,
+    "RSS, MiB": residentMib,
+    "bytes written": writtenBytes,
+  };
+}
+
+/** Each figure for both programs together, then for each. */
+async function measureDevice(device: FleetDevice, seconds: number): Promise<Readings> {
+  const [agentPid, updaterPid] = [await device.agentPid(), device.updater?.pid];
+  if (agentPid === null || updaterPid === undefined) throw new Error(`Cannot measure ${device.id}: it does not run`);
+  const since = new Date().toISOString();
+  const [agent, updater] = await Promise.all([measureProgram(agentPid, seconds), measureProgram(updaterPid, seconds)]);
+  // The kernel counts no bytes for a temporary folder that is in memory.
+  const changed = await runProgram("find", [device.root, "-newermt", since, "-printf", "."]);
+  if (await device.state() === null) throw new Error(`Cannot measure ${device.id}: its updater does not answer`);
+  const figures = Object.entries(agent).flatMap(([name, ofAgent]) => {
+    const ofUpdater = updater[name] ?? NaN;
+    return [[name, ofAgent + ofUpdater], [`${name}: agent`, ofAgent], [`${name}: updater`, ofUpdater]];
+  });
+  return { ...Object.fromEntries(figures), "files changed": changed.length };
+}
+
+function render(ids: readonly string[], columns: readonly Readings[]): string {
+  const rows = Object.keys(columns[0] ?? {}).map((name) => [
+    name,
+    ...[...columns, AIMS].map((column) => renderNumber(column[name] ?? NaN)),
+  ]);
+  return alignColumns([["device", ...ids, "aim"], ...rows]).map((line) => `${line}\n`).join("");
+}
+
+/** Prints a table, and returns the exit code. */
+export async function benchRest(args: readonly string[], write: Write): Promise<number> {
+  const { values } = parseArgs({ args: [...args], options: { seconds: { type: "string", default: "300" } } });
+  const seconds = Number(values.seconds);
+  if (!(seconds > 0)) return write(`--seconds is "${values.seconds}", want a positive number\n`), 64;
+
+  const whyNoPodman = await podmanMissing();
+  if (whyNoPodman !== undefined) write(`left out: devices with a deployment: ${whyNoPodman}\n`);
+  await using undo = new AsyncDisposableStack();
+  const bare = await releases(write);
+  const deployed: Setups = {};
+  if (whyNoPodman === undefined) {
+    const { socket } = undo.adopt(await PodmanService.start(), (podman) => podman.close());
+    for (const [id, setup] of Object.entries(bare)) deployed[`${id}-deployed`] = { ...setup, podmanSocket: socket };
+  }
+  const changes = { ...bare, ...deployed };
+  const deviceIds = Object.keys(changes);
+  const bounds = { agentBounds: {}, updaterBounds: { watchdogMs: WATCHDOG_MS } };
+  const fleet = undo.use(await Fleet.start({ deviceIds, changes, ...bounds }));
+  await fleet.ready();
+  await Promise.all(Object.keys(deployed).map((id) => deploy(fleet, id)));
+
+  write(`${seconds} s at rest, in script form, under the process supervisor with systemd's watchdog interval\n`);
+  await systemClock.sleep(SETTLE_MS);
+  write(render(deviceIds, await Promise.all(fleet.devices.map((device) => measureDevice(device, seconds)))));
+  return 0;
+}
