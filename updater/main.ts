@@ -15,6 +15,7 @@ import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { type CommandLine, HELP_TEXT, parseCommandLine } from "./command_line.ts";
 import { holdCommand, unholdCommand } from "./commands/hold.ts";
 import { idleCommand } from "./commands/idle.ts";
+import { linuxSystem } from "./commands/linux_system.ts";
 import { repairCommand } from "./commands/repair.ts";
 import { serveCommand } from "./commands/serve.ts";
 import { statusCommand } from "./commands/status.ts";
@@ -72,7 +73,7 @@ async function run(
         select,
       });
     case "serve":
-      return await serveCommand({ paths, config: await configured(), log, signal });
+      return await serveCommand({ openSystem: linuxSystem, paths, config: await configured(), log, signal });
   }
 }
 

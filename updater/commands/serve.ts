@@ -7,38 +7,32 @@
 import { BUILD_VERSION } from "../../contracts/build_info.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { aborted, pause } from "../../lib/async.ts";
-import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
-import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { artifactFetcher } from "../../lib/fetch/fetcher.ts";
 import type { Logger } from "../../lib/log.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
-import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import { notifierFromEnvironment } from "../../lib/systemd/notify.ts";
 import { isActive, isQuarantined, JournalStore, type UpdaterRecord } from "../agent_upgrade/journal.ts";
 import { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
 import { selfTestProber } from "../agent_upgrade/probe.ts";
 import { UpgradeService } from "../agent_upgrade/upgrade_service.ts";
-import { resolveAccounts, type UpdaterBounds, type UpdaterConfig } from "../config.ts";
+import { resolveAccounts, type UpdaterConfig } from "../config.ts";
 import { Mutex } from "../machine/mutex.ts";
 import { UNJOINED_ID } from "../repair/replace_records.ts";
 import { RepairService, serveRepairSocket } from "../repair/repair_service.ts";
-import { currentBootId } from "../services/processes.ts";
 import type { ManagedService } from "../services/service_manager.ts";
 import { openProcessService } from "../services/supervisor/process_service.ts";
 import { endTransientUnit, systemTool } from "../services/systemd/system_tool.ts";
 import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
 import { serveUpdaterSocket } from "../socket/server.ts";
-import { AptPackageManager } from "../system_upgrade/apt/apt_package_manager.ts";
-import { unitCommand } from "../system_upgrade/apt/unit_command.ts";
-import { LinuxHost } from "../system_upgrade/linux_host.ts";
 import type { StepContext } from "../system_upgrade/machine.ts";
-import { PiBootFallback } from "../system_upgrade/raspberry_pi/boot_fallback.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
+import type { BootFacts } from "../system_upgrade/transitions.ts";
 import { readHold } from "./hold.ts";
 import { readPackageProblem, trialEnded } from "./takeover.ts";
 
@@ -49,7 +43,16 @@ const RESERVE_REFILL_INTERVAL_MS = 10_000;
 /** How long a stopping updater waits for work in progress, in ms; the journal makes a longer wait unnecessary. */
 export const UPDATER_SHUTDOWN_MS = 5_000;
 
+/** The operating system that the updater upgrades and reboots. */
+export interface OperatingSystem {
+  /** Null if it has no boot id. */
+  readonly boot: BootFacts | null;
+  /** Null if it cannot be upgraded. */
+  readonly steps: StepContext | null;
+}
+
 interface ServeCommand {
+  readonly openSystem: (paths: ManagedPaths, config: UpdaterConfig, log: Logger) => Promise<OperatingSystem>;
   readonly paths: ManagedPaths;
   readonly config: UpdaterConfig;
   readonly log: Logger;
@@ -135,7 +138,7 @@ interface Updater {
 
 /** Wires both machines to the real adapters and runs the part of recovery that comes before READY. */
 async function recoverUpdater(
-  { paths, config, log }: ServeCommand,
+  { openSystem, paths, config, log }: ServeCommand,
   store: JournalStore,
   record: UpdaterRecord,
 ): Promise<Updater> {
@@ -143,13 +146,14 @@ async function recoverUpdater(
   const { arch } = Deno.build;
   const { user, socketGid } = await resolveAccounts(config);
   const underSystemd = config.services.kind === "systemd";
-  const bootId = thisBootId();
+  const system = await openSystem(paths, config, log);
+  const bootId = system.boot?.bootId;
   const common = { fs: osFileSystem, clock: systemClock, paths, log, bounds };
   const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
 
   const services = underSystemd
     ? systemdService({ log, bounds })
-    : await openProcessService(defined({ ...common, user }));
+    : await openProcessService(defined({ ...common, user, environment: defined({ FLEET_AGENT_BOOT_ID: bootId }) }));
   const fetcher = artifactFetcher({ arch, bounds, ...config.tls, ...config.oci });
   const prober = selfTestProber(defined({
     configPath: paths.agentConfig,
@@ -173,8 +177,8 @@ async function recoverUpdater(
     ...admission,
     onFatal,
     agentSide: () => ({ active: isActive(machine.record), quarantined: isQuarantined(machine.record) }),
-    context: underSystemd ? await aptContext(common) : null,
-    boot: bootId === undefined ? null : { bootId, kernel: Deno.osRelease() },
+    context: system.steps,
+    boot: system.boot,
   });
   const upgrades = new UpgradeService({
     ...common,
@@ -283,46 +287,5 @@ async function maintainStores(
       if (!signal.aborted) log.state("reserve", "journal reserve not filled", { error: errorText(error) }, "warn");
     }
     await pause(systemClock, RESERVE_REFILL_INTERVAL_MS, signal);
-  }
-}
-
-/** Prefers the id that systemd passes in: inside a container, the unit's sandbox may see the host's boot id. */
-function thisBootId(): string | undefined {
-  const fromUnit = Deno.env.get("FLEET_UPDATER_BOOT_ID") ?? "";
-  return fromUnit === "" ? currentBootId() : kernelBootId(fromUnit);
-}
-
-const PROGRAMS = ["/usr/bin/apt-get", "/usr/bin/dpkg", "/usr/bin/systemd-run", "/usr/bin/timeout"] as const;
-
-/** The real adapters, for an updater under systemd. Null unless it runs as root and apt is installed. */
-async function aptContext(
-  options: {
-    readonly fs: FileSystem;
-    readonly paths: ManagedPaths;
-    readonly clock: Clock;
-    readonly log: Logger;
-    readonly bounds: UpdaterBounds;
-  },
-): Promise<StepContext | null> {
-  // An updater with --root is a test or a demo, and must not touch the machine's packages.
-  const isRooted = options.paths.stateDirectory !== managedPaths().stateDirectory;
-  if (isRooted || Deno.uid() !== 0) return null;
-  for (const program of PROGRAMS) if (await options.fs.stat(program) === null) return null;
-  const tool = systemTool(options.clock);
-  const command = unitCommand({ clock: options.clock, tool });
-  const host = new LinuxHost({ ...options, tool, command, deviceOf });
-  return {
-    packages: new AptPackageManager({ ...options, tool, command }),
-    host,
-    fallback: new PiBootFallback({ fs: options.fs, log: options.log, command, host }),
-  };
-}
-
-async function deviceOf(path: string): Promise<number | null> {
-  try {
-    return (await Deno.stat(path)).dev;
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return null;
-    throw error;
   }
 }

@@ -1,0 +1,62 @@
+/**
+ * The real operating system: its boot, apt and reboots. Only `main.ts` imports this, so the demo's updater contains no
+ * code that could change the packages of its host or reboot it.
+ *
+ * @module
+ */
+import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
+import { systemClock } from "../../lib/deadline.ts";
+import { osFileSystem } from "../../lib/durable/os_file_system.ts";
+import type { Logger } from "../../lib/log.ts";
+import { kernelBootId } from "../../lib/systemd/boot_id.ts";
+import type { UpdaterBounds, UpdaterConfig } from "../config.ts";
+import { currentBootId } from "../services/processes.ts";
+import { systemTool } from "../services/systemd/system_tool.ts";
+import { AptPackageManager } from "../system_upgrade/apt/apt_package_manager.ts";
+import { unitCommand } from "../system_upgrade/apt/unit_command.ts";
+import { LinuxHost } from "../system_upgrade/linux_host.ts";
+import type { StepContext } from "../system_upgrade/machine.ts";
+import { PiBootFallback } from "../system_upgrade/raspberry_pi/boot_fallback.ts";
+import type { OperatingSystem } from "./serve.ts";
+
+export async function linuxSystem(paths: ManagedPaths, config: UpdaterConfig, log: Logger): Promise<OperatingSystem> {
+  const bootId = thisBootId();
+  return {
+    boot: bootId === undefined ? null : { bootId, kernel: Deno.osRelease() },
+    steps: config.services.kind === "systemd" ? await aptSteps(paths, config.bounds ?? {}, log) : null,
+  };
+}
+
+/** Prefers the id that systemd passes in: inside a container, the unit's sandbox may see the host's boot id. */
+function thisBootId(): string | undefined {
+  const fromUnit = Deno.env.get("FLEET_UPDATER_BOOT_ID") ?? "";
+  return fromUnit === "" ? currentBootId() : kernelBootId(fromUnit);
+}
+
+const PROGRAMS = ["/usr/bin/apt-get", "/usr/bin/dpkg", "/usr/bin/systemd-run", "/usr/bin/timeout"] as const;
+
+/** Null unless the updater runs as root and apt is installed. */
+async function aptSteps(paths: ManagedPaths, bounds: UpdaterBounds, log: Logger): Promise<StepContext | null> {
+  const options = { fs: osFileSystem, clock: systemClock, paths, log, bounds };
+  // An updater with --root is a test, and must not touch the machine's packages.
+  const isRooted = paths.stateDirectory !== managedPaths().stateDirectory;
+  if (isRooted || Deno.uid() !== 0) return null;
+  for (const program of PROGRAMS) if (await osFileSystem.stat(program) === null) return null;
+  const tool = systemTool(systemClock);
+  const command = unitCommand({ clock: systemClock, tool });
+  const host = new LinuxHost({ ...options, tool, command, deviceOf });
+  return {
+    packages: new AptPackageManager({ ...options, tool, command }),
+    host,
+    fallback: new PiBootFallback({ fs: osFileSystem, log, command, host }),
+  };
+}
+
+async function deviceOf(path: string): Promise<number | null> {
+  try {
+    return (await Deno.stat(path)).dev;
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound) return null;
+    throw error;
+  }
+}
