@@ -228,9 +228,11 @@ export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManif
   return manifest;
 });
 
-/** Why a matching device is not a target. The `Device` status uses the same names. */
+/** Why a matching device is not a target. */
 export const LEFT_OUT_REASONS = [
-  /** Its updater does not have the capability. */
+  /** Its updater offers no system upgrades: the device lacks systemd or apt, or its ledger is unusable. */
+  "CannotUpgradeSystem",
+  /** What earlier operators wrote for `CannotUpgradeSystem`. */
   "UpdaterTooOld",
   /** The device did not report its updater's capabilities while planning waited for them. */
   "UpdaterUnavailable",

@@ -154,8 +154,7 @@ function leftOutOf({ status }: TaskRun, tally: RunTally | undefined): { count: n
     count: reasons.reduce((sum, [, devices]) => sum + devices.length, 0),
     lines: reasons.map(([reason, devices]) => {
       const first = devices.slice(0, NAMED_DEVICES_MAX).map(({ id }) => id);
-      const or = reason === "UpdaterTooOld" ? " (or without systemd or apt)" : "";
-      return `Left out as ${reason}${or}: ${partialList(first, devices.length)}`;
+      return `Left out as ${reason}: ${partialList(first, devices.length)}`;
     }),
   };
 }

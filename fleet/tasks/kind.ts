@@ -37,8 +37,7 @@ import { isRefusedCopy } from "./restored_runs.ts";
 import { absenceOf } from "./targets.ts";
 
 const NO_SYSTEM_UPGRADES_STEP =
-  "UpdaterTooOld also stands for a device without systemd or apt, which cannot run the task; " +
-  "on one that has both, upgrade the updater";
+  "CannotUpgradeSystem means that a device lacks systemd or apt, or that its updater cannot use its ledger";
 
 export const TASK_KIND: KindDefinition<TaskRun> = {
   name: resourceName,

@@ -13,7 +13,7 @@ import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 
 /** Why an updater's capabilities are unknown, which is not the same as lacking one. */
-type UnknownUpdater = Exclude<LeftOutReason, "UpdaterTooOld" | "SharedId" | "OnHold">;
+type UnknownUpdater = Extract<LeftOutReason, "UpdaterUnavailable" | "NoDeviceInfo">;
 
 export interface TargetCandidate {
   readonly id: string;
@@ -65,7 +65,7 @@ export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRo
   if (device.isOnHold === true) return "OnHold";
   if (device.hasSharedId === true) return "SharedId";
   if (typeof capabilities === "string") return capabilities;
-  if (!isCapable(workloadOf(spec), capabilities)) return "UpdaterTooOld";
+  if (!isCapable(workloadOf(spec), capabilities)) return "CannotUpgradeSystem";
   return isCanary(device) ? "canary" : "other";
 }
 

@@ -22,12 +22,12 @@ pure("targetRole() covers every way to be a target or not", () => {
     [device("d", { labels: canary }), "canary"],
     [device("d", { labels: { ...canary, canary: "True" } }), "other"],
     [device("d", { labels: { ...canary, canary: "false" } }), "other"],
-    [device("d", { capabilities: ["https"] }), "UpdaterTooOld"],
-    [device("d", { capabilities: [] }), "UpdaterTooOld"],
+    [device("d", { capabilities: ["https"] }), "CannotUpgradeSystem"],
+    [device("d", { capabilities: [] }), "CannotUpgradeSystem"],
     [device("d", { hasSharedId: true }), "SharedId"],
     [device("d", { capabilities: "UpdaterUnavailable" }), "UpdaterUnavailable"],
     [device("d", { capabilities: "NoDeviceInfo" }), "NoDeviceInfo"],
-    [device("d", { labels: canary, capabilities: ["https"] }), "UpdaterTooOld"],
+    [device("d", { labels: canary, capabilities: ["https"] }), "CannotUpgradeSystem"],
     [device("d", { groups: [] }), "unplaced"],
     [device("d", { groups: ["core"] }), "unplaced"],
     [device("d", { labels: { "device-id": "d" } }), "unplaced"],
@@ -68,8 +68,8 @@ pure("TargetCollector yields the same ordered targets for any insertion order", 
     const collector = new TargetCollector(RULE);
     for (const each of order) collector.add(each);
     const leftOut = [
-      { id: "d3", isCanary: false, reason: "UpdaterTooOld" },
-      { id: "d5", isCanary: true, reason: "UpdaterTooOld" },
+      { id: "d3", isCanary: false, reason: "CannotUpgradeSystem" },
+      { id: "d5", isCanary: true, reason: "CannotUpgradeSystem" },
     ];
     assertEquals(collector.targets(), { canaries: ["d10"], others: ["d1", "d2"], leftOut });
   }

@@ -44,7 +44,7 @@ type Planned =
 type PlannerContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
 
 /** Reasons for leaving a device out that waiting would not change. */
-const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>(["UpdaterTooOld", "SharedId", "OnHold"]);
+const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>(["CannotUpgradeSystem", "SharedId", "OnHold"]);
 
 /** Finds or creates plans, and tracks by the monotonic clock how long each run has waited for one. */
 export class Planner {

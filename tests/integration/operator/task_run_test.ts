@@ -104,7 +104,7 @@ testTasks("a run with no capable device fails as NoTargets, with the number that
   assertEquals([status?.targets, status?.incapable], [0, 1]);
   assertEquals(
     status?.lastError,
-    "no authorized device with the capability AptFullUpgradeV1 matches; left out: d1 (UpdaterTooOld)",
+    "no authorized device with the capability AptFullUpgradeV1 matches; left out: d1 (CannotUpgradeSystem)",
   );
   await tasks.create("expressions", { targetSelector: { matchExpressions: [] } });
   const expressions = await tasks.until("expressions", { phase: "Failed", reason: "NoTargets" });
@@ -149,7 +149,7 @@ testTasks("a run stops before any release if one of two canaries has an incapabl
   const { metadata: { uid } } = await tasks.create("upgrade");
   const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "CanaryIncapable" });
   assertEquals([status?.released, status?.incapable, await tasks.intents(uid)], [0, 1, []]);
-  assertEquals(status?.lastError, "canaries that cannot be upgraded: old (UpdaterTooOld)");
+  assertEquals(status?.lastError, "canaries that cannot be upgraded: old (CannotUpgradeSystem)");
 });
 
 testTasks("a failing group source retries planning, and never gives NoTargets", async (tasks) => {

@@ -200,7 +200,7 @@ Deno.test("planning: an unknown updater is awaited, and then left out with its r
   assertEquals([planned.plan.others, planned.plan.manifest.incapable], [["d1"], 2]);
   assertEquals(await loadLeftOut(plans, RUN_ID, planned.plan.manifest), [
     { id: "d2", isCanary: false, reason: "UpdaterUnavailable" },
-    { id: "d3", isCanary: false, reason: "UpdaterTooOld" },
+    { id: "d3", isCanary: false, reason: "CannotUpgradeSystem" },
   ]);
 });
 
@@ -222,9 +222,9 @@ Deno.test("planning: the run fails and names the canary if one of two cannot be 
   assertEquals(planned, {
     kind: "failed",
     reason: "CanaryIncapable",
-    error: "canaries that cannot be upgraded: c2 (UpdaterTooOld)",
+    error: "canaries that cannot be upgraded: c2 (CannotUpgradeSystem)",
     incapable: 1,
   });
   assertEquals(await loadPlan(plans, RUN_ID), null);
-  assertEquals(await loadLeftOut(plans, RUN_ID, null), [{ id: "c2", isCanary: true, reason: "UpdaterTooOld" }]);
+  assertEquals(await loadLeftOut(plans, RUN_ID, null), [{ id: "c2", isCanary: true, reason: "CannotUpgradeSystem" }]);
 });
