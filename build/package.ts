@@ -18,7 +18,11 @@ import { sourcePaths } from "./source_tree.ts";
 import { stampBundle } from "./stamp_bundle.ts";
 
 const COMMANDS = [PROGRAMS.fleetctl, PROGRAMS["fleet-operator"]];
-const BUNDLED = [...Object.values(PROGRAMS), { name: "demo", entryPoint: "demo/main.ts" }];
+const BUNDLED = [
+  ...Object.values(PROGRAMS),
+  { name: "demo", entryPoint: "demo/main.ts" },
+  { name: "simulated-updater", entryPoint: "demo/simulation/updater_main.ts" },
+];
 
 /** Builds the library, the commands and the demo into `outDir`, which is replaced only on success. */
 export async function buildPackage(outDir: string): Promise<void> {

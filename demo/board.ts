@@ -5,10 +5,11 @@
  * @module
  */
 import { type AgentUpgradeStatus, agentUpgradeStatus, isTerminalPhase } from "../contracts/agent_upgrade.ts";
-import { type BucketName, BUCKETS } from "../contracts/buckets.ts";
+import { type BucketName, BUCKETS, documentMaxBytes } from "../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../contracts/codec.ts";
 import { deviceInfo } from "../contracts/device.ts";
-import { DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../contracts/limits.ts";
+import { deploymentStatus } from "../contracts/fleet_deployment.ts";
+import { systemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import { pause } from "../lib/async.ts";
 import { systemClock } from "../lib/deadline.ts";
 import type { Fleet } from "../testing/fleet/fleet.ts";
@@ -19,8 +20,10 @@ import {
   type DeviceNews,
   deviceRow,
   noNews,
+  withDeployment,
   withInfo,
   withStatus,
+  withSystemUpgrade,
 } from "./show/device_news.ts";
 import type { Screen } from "./show/screen.ts";
 
@@ -45,8 +48,10 @@ export class Board {
     this.#screen = screen;
     this.#news = new Map(fleet.devices.map(({ id }) => [id, noNews(id)]));
     this.#running = [
-      this.#watch(BUCKETS.deviceInfo, deviceInfo, DEVICE_DOCUMENT_MAX_BYTES, withInfo),
-      this.#watch(BUCKETS.upgradeStatus, agentUpgradeStatus, STATUS_MAX_BYTES, withStatus),
+      this.#watch(BUCKETS.deviceInfo, deviceInfo, withInfo),
+      this.#watch(BUCKETS.upgradeStatus, agentUpgradeStatus, withStatus),
+      this.#watch(BUCKETS.deploymentStatus, deploymentStatus, withDeployment),
+      this.#watch(BUCKETS.systemUpgradeStatus, systemUpgradeStatus, withSystemUpgrade),
       ...fleet.devices.map((device) => this.#poll(device)),
     ];
     this.#show([]);
@@ -83,14 +88,14 @@ export class Board {
   async #watch<T>(
     name: BucketName,
     decoder: Decoder<T>,
-    maxBytes: number,
     take: (news: DeviceNews, document: T) => DeviceNews,
   ): Promise<void> {
     const bucket = await this.#fleet.bus.bucket(name);
     for await (const event of bucket.watch(">", this.#ending.signal)) {
       if (event.kind !== "entry" || event.entry.deleted) continue;
       const { key, value } = event.entry;
-      this.#change(key, (news) => take(news, decodeBytes(decoder, value, maxBytes)));
+      const [id = ""] = key.split(".");
+      this.#change(id, (news) => take(news, decodeBytes(decoder, value, documentMaxBytes(name))));
     }
   }
 

@@ -13,13 +13,17 @@ export const DEMO_COMMAND = IS_PACKAGED ? "fleetctl demo" : "./dev demo";
 export const HELP_TEXT = `usage: ${DEMO_COMMAND} [--auth] [--keep] [--plain] [--kubernetes]
 
 Runs a whole fleet on this machine: nats-server, an HTTPS artifact host, the operator, and five devices with an updater
-and an agent each. These are the real programs. The demo needs no root, takes under a minute and cleans up after itself.
+and an agent each. These are the real programs, but Podman, apt and reboots are simulated: the demo never touches this
+machine's containers or packages, and cannot reboot it. It needs no root, takes about a minute and cleans up after itself.
 
 What you will see:
   1. five devices register, join a group and upgrade
   2. seven bad releases are rejected or rolled back, leaving the previous agent running
   3. the updater is killed during a switch and recovers; the release is retried
-  4. one good release brings all five devices to the same version
+  4. a bad release for the whole fleet stops at its canary
+  5. one good release brings all five devices to the same version
+  6. a deployment runs a container on each device
+  7. a task upgrades each device's system and reboots it
 It ends with timings for upgrades, agent downtime and rollbacks.
 
 Options:

@@ -9,6 +9,9 @@ export interface KeptFleet {
   readonly directory: string;
   readonly manifests: string;
   readonly configFile: string;
+  /** Where the folders in `releases/` are served, and who signed that host's certificate. */
+  readonly releasesUrl: string;
+  readonly releasesCaFile: string;
   readonly natsUrl: string;
   readonly kubeconfig?: string | undefined;
 }
@@ -18,22 +21,25 @@ export interface KeptFleet {
  *
  * @param fleet Where things stand
  */
-export function keepText({ directory, manifests, configFile, natsUrl, kubeconfig }: KeptFleet): string {
+export function keepText(fleet: KeptFleet): string {
+  const { directory, manifests, configFile, releasesUrl, releasesCaFile, natsUrl, kubeconfig } = fleet;
   const kubectl = kubeconfig ? `  kubectl --kubeconfig ${kubeconfig} get fleet\n` : "";
   return `
 The fleet keeps running until you press Ctrl-C here. In another terminal:
 
   export PATH=${directory}:$PATH FLEETCTL_CONFIG=${configFile}
+  export RELEASES=${releasesUrl} FLEETCTL_REGISTRY_CA_FILE=${releasesCaFile}
   cd ${manifests}
 
+Then follow the tutorial, docs/start/tutorial.md, or look around:
+
+  fleetctl status                             # what needs you now
   fleetctl get devices                        # list devices and their health
   fleetctl describe device device-3           # show one device's upgrade history
-  fleetctl get releases                       # show rollout progress
   fleetctl watch devices                      # follow changes
 ${kubectl}
-  fleetctl delete release agent-2-0           # the next priority wins: device-2 returns to 1.3.0;
-                                              # the others stay, since their next release has failed on them
-  fleetctl apply -f agent-2-0.yaml            # upgrade device-2 to 2.0.0 again
+  fleetctl delete release agent               # the next priority wins: 1.3.0 on device-2, 1.1.0 on the others
+  fleetctl apply -f agent.yaml                # upgrade them to 2.0.0 again
 
   fleet-updater status --root ${directory}/d1   # local status (d1 to d5)
   tail -f ${directory}/d1/updater.log           # updater and agent logs

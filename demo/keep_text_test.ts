@@ -6,6 +6,8 @@ Deno.test("keepText() has commands that can be copied, and no secret", () => {
     directory: "/tmp/fleet-demo-1",
     manifests: "/tmp/fleet-demo-1/manifests",
     configFile: "/tmp/fleet-demo-1/fleetctl.json",
+    releasesUrl: "https://127.0.0.1:8443",
+    releasesCaFile: "/tmp/fleet-demo-1/artifact-ca.pem",
     natsUrl: "nats://127.0.0.1:4222",
   });
   for (

@@ -7,11 +7,13 @@ import { errorText } from "../contracts/errors.ts";
 import { aborted } from "../lib/async.ts";
 import { Board } from "./board.ts";
 import { appearAndUpgrade } from "./chapters/appear.ts";
+import { deployContainers } from "./chapters/deploy.ts";
 import { showLogins } from "./chapters/log_in.ts";
 import { recoverCrash } from "./chapters/recover_crash.ts";
 import { checkNeverRetried, refuseBadReleases } from "./chapters/refuse_bad.ts";
 import { stopAtCanary } from "./chapters/stop_at_canary.ts";
 import { uniteFleet } from "./chapters/unite.ts";
+import { upgradeSystems } from "./chapters/upgrade_system.ts";
 import { DEMO_COMMAND } from "./command_line.ts";
 import { figureLines, runFigures } from "./figures.ts";
 import { keepText } from "./keep_text.ts";
@@ -43,6 +45,7 @@ export interface DemoOptions {
 export async function runDemo({ directory, screen, keep, auth, kubernetes, signal }: DemoOptions): Promise<boolean> {
   const startMs = performance.now();
   screen.lines(`Harmony Fleet: a whole fleet on this machine. See ${DEMO_COMMAND} --help for details.\n`);
+  screen.lines("The operator, agents and updaters are real. Podman, apt and reboots are simulated.\n");
   const world = await DemoFleet.start(directory, signal, (what) => screen.activity(what), { auth, kubernetes });
   screen.activity(null);
   if (world.cluster) screen.lines(`Its resources are in the Kubernetes API server at ${world.cluster.server.url}.\n`);
@@ -91,6 +94,8 @@ async function runChapters(story: Story): Promise<void> {
       await stopAtCanary(story);
     },
     () => uniteFleet(story),
+    () => deployContainers(story),
+    () => upgradeSystems(story),
   ];
   try {
     for (const chapter of chapters) {
@@ -122,10 +127,14 @@ function printOutcome({ results, screen, passed }: Story): void {
 }
 
 async function stayUp({ screen, world, signal }: Story): Promise<void> {
+  await world.serveReleaseFolder({ version: "2.1.0" });
+  await world.serveReleaseFolder({ version: "2.2.0", defect: "exits-1" });
   screen.lines(keepText({
     directory: world.directory,
     manifests: world.manifests,
     configFile: world.fleetctl.configFile,
+    releasesUrl: world.fleet.host.origin,
+    releasesCaFile: world.fleet.artifactCaFile,
     natsUrl: world.auth?.plane.url ?? world.fleet.server.url,
     kubeconfig: world.cluster?.kubeconfig,
   }));

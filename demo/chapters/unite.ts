@@ -1,15 +1,16 @@
 /**
- * Last chapter: one good release brings all devices to one version.
+ * Fifth chapter: one good release brings all devices to one version.
  *
  * @module
  */
+import { FIRST_BAD_RELEASES, SECOND_BAD_RELEASES } from "../bad_releases.ts";
 import { expectEqual, tally } from "../expectation.ts";
 import type { Story } from "../story.ts";
 import { checkEveryUpgrade } from "./every_upgrade.ts";
 import { DEVICE_IDS } from "../fleet/demo_fleet.ts";
 
 const VERSION = "2.0.0";
-const NAME = "agent-2-0";
+const NAME = "agent";
 const PRIORITY = 30;
 
 export async function uniteFleet(story: Story): Promise<void> {
@@ -23,7 +24,9 @@ export async function uniteFleet(story: Story): Promise<void> {
   await story.fleetctl("apply", "-f", release.file);
   await checkEveryUpgrade(story, VERSION);
   await story.fleetctl("get", "devices");
-  await story.fleetctl("get", "releases");
+  screen.say("The bad releases have made their point:");
+  const bad = [...FIRST_BAD_RELEASES, ...SECOND_BAD_RELEASES].map(({ name }) => name);
+  await story.fleetctl("delete", "release", ...bad, "--yes");
   const devices = await world.devices();
   story.check(expectEqual(
     "final state",

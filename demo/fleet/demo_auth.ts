@@ -31,7 +31,8 @@ export async function startDemoAuth(directory: string, deviceIds: readonly strin
     plane,
     callout,
     calloutLog,
-    fleetOptions: { broker: { server, bus: await plane.connect("admin") }, changes },
+    broker: { server, bus: await plane.connect("admin") },
+    changes,
     operatorLogin: await login(USERS.operator, "operator"),
     adminLogin: await login("admin@admins", "admins/admin"),
   };

@@ -9,10 +9,11 @@ import { type AgentUpgradeAttempt, agentUpgradeAttempt } from "../../contracts/a
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
+import { ARCHITECTURES } from "../../contracts/formats.ts";
 import { ATTEMPT_MAX_BYTES } from "../../contracts/limits.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
-import type { AgentBuild } from "../../testing/builds/agent_builds.ts";
+import { type AgentBuild, buildAgent } from "../../testing/builds/agent_builds.ts";
 import { FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
@@ -23,6 +24,7 @@ import {
   type NamespaceLogin,
   operatorLogin,
 } from "../../testing/servers/kubernetes/fleet_namespace.ts";
+import { isRebooting, SIMULATED_UPDATER, SimulatedMachines } from "../simulation/simulated_machines.ts";
 import { type DemoAuth, startDemoAuth } from "./demo_auth.ts";
 import { devicesManifest, releaseManifest, type ReleaseText } from "./manifests.ts";
 import { killOwnProcesses } from "./own_processes.ts";
@@ -78,23 +80,20 @@ export class DemoFleet {
   /** Directory of the documents; commands run in it. */
   readonly manifests: string;
   readonly cluster: DemoCluster | undefined;
-  readonly #store: ResourceStore;
+  readonly machines: SimulatedMachines;
+  readonly store: ResourceStore;
 
   private constructor(
-    fleet: Fleet,
-    operator: FleetOperator,
-    fleetctl: FleetctlProgram,
-    store: ResourceStore,
-    auth: DemoAuth | null,
-    cluster: DemoCluster | undefined,
+    parts: Pick<DemoFleet, "fleet" | "machines" | "operator" | "fleetctl" | "store" | "auth" | "cluster">,
   ) {
-    this.auth = auth;
-    this.cluster = cluster;
-    this.fleet = fleet;
-    this.operator = operator;
-    this.fleetctl = fleetctl;
-    this.manifests = `${fleet.directory}/manifests`;
-    this.#store = store;
+    this.auth = parts.auth;
+    this.cluster = parts.cluster;
+    this.fleet = parts.fleet;
+    this.machines = parts.machines;
+    this.operator = parts.operator;
+    this.fleetctl = parts.fleetctl;
+    this.manifests = `${parts.fleet.directory}/manifests`;
+    this.store = parts.store;
   }
 
   /**
@@ -111,8 +110,9 @@ export class DemoFleet {
     onStep: (what: string) => void,
     { auth: withAuth, kubernetes }: Readonly<Record<"auth" | "kubernetes", boolean>>,
   ): Promise<DemoFleet> {
-    onStep("building the four programs");
-    await Promise.all(Object.values(PROGRAMS).map(({ name, entryPoint }) => bundleProgram({ name, entryPoint })));
+    onStep("building the programs");
+    const programs = [...Object.values(PROGRAMS), SIMULATED_UPDATER];
+    await Promise.all(programs.map(({ name, entryPoint }) => bundleProgram({ name, entryPoint })));
     signal.throwIfAborted();
     await using undo = new AsyncDisposableStack();
     if (kubernetes) onStep("starting etcd and the Kubernetes API server");
@@ -121,9 +121,19 @@ export class DemoFleet {
     const auth = withAuth ? await startDemoAuth(directory, DEVICE_IDS) : null;
     undo.use(auth?.plane);
     const updaterBounds = { ...FAST_UPDATER, startTimeoutMs: START_TIMEOUT_MS };
+    const machines = undo.use(await SimulatedMachines.start(directory, DEVICE_IDS));
+    const changes = Object.fromEntries(DEVICE_IDS.map((id) => [id, { ...machines.setupOf(id), ...auth?.changes[id] }]));
     const fleet = undo.use(
-      await Fleet.start({ deviceIds: DEVICE_IDS, updaterBounds, directory, signal, ...auth?.fleetOptions }),
+      await Fleet.start({
+        deviceIds: DEVICE_IDS,
+        updaterBounds,
+        directory,
+        signal,
+        changes,
+        ...(auth && { broker: auth.broker }),
+      }),
     );
+    machines.attach(fleet.devices);
     const { server: { url }, operatorPassword: password } = fleet;
     const login = { directory, servers: [url], user: "operator", password };
     const operator = undo.use(
@@ -137,7 +147,7 @@ export class DemoFleet {
     operator.start();
     const fleetctl = await FleetctlProgram.create({ ...login, ...auth?.adminLogin, kubeconfig: cluster?.kubeconfig });
     const store = await openStore({ bus: fleet.bus, cluster: cluster?.access });
-    const world = new DemoFleet(fleet, operator, fleetctl, store, auth, cluster);
+    const world = new DemoFleet({ fleet, machines, operator, fleetctl, store, auth, cluster });
     await Deno.mkdir(world.manifests);
     await Deno.writeTextFile(`${world.manifests}/devices.yaml`, devicesManifest(DEVICE_IDS, GROUP));
     signal.throwIfAborted();
@@ -170,14 +180,27 @@ export class DemoFleet {
     return { file, text, artifactBytes: artifact.sizeBytes };
   }
 
+  /** Writes what `fleetctl release create` reads of a release folder to `releases/VERSION`, and serves it as `/VERSION`. */
+  async serveReleaseFolder(build: AgentBuild): Promise<void> {
+    const { version } = build;
+    const folder = `${this.manifests}/releases/${version}`;
+    const path = "bin/script/fleet-agent";
+    await Deno.mkdir(`${folder}/bin/script`, { recursive: true });
+    const { path: built, sha256, sizeBytes } = await buildAgent(folder, build);
+    await Deno.rename(built, `${folder}/${path}`);
+    const agent = { program: "fleet-agent", form: "script", architectures: ARCHITECTURES, path, sizeBytes, sha256 };
+    await Deno.writeTextFile(`${folder}/release.json`, JSON.stringify({ schema: 1, version, artifacts: [agent] }));
+    this.fleet.host.answer(`/${version}/${path}`, { kind: "file", bytes: await Deno.readFile(`${folder}/${path}`) });
+  }
+
   /** The resources of the devices, in order of name. */
   async devices(): Promise<Device[]> {
-    return await this.#store.list("Device");
+    return await this.store.list("Device");
   }
 
   /** The resource of a device, or null. */
   async device(id: string): Promise<Device | null> {
-    return await this.#store.get("Device", id);
+    return await this.store.get("Device", id);
   }
 
   /** The attempt that the operator has written for a device, or null. */
@@ -190,16 +213,17 @@ export class DemoFleet {
   get ended(): { readonly program: string; readonly logFile: string } | null {
     if (this.operator.child?.hasEnded) return { program: "fleet-operator", logFile: this.operator.logFile };
     if (this.auth?.callout.hasEnded) return { program: "the auth callout", logFile: this.auth.calloutLog };
-    const device = this.fleet.devices.find(({ updater }) => updater?.hasEnded);
+    const device = this.fleet.devices.find((device) => device.updater?.hasEnded && !isRebooting(device));
     return device === undefined ? null : { program: `fleet-updater of ${device.id}`, logFile: device.updaterLog };
   }
 
   /** Stops everything; what does not stop is killed. The directory stays. */
   async close(): Promise<void> {
     try {
+      await this.machines[Symbol.asyncDispose]();
       await Promise.all([this.operator.stop(), this.fleet.close()]);
       await this.auth?.plane[Symbol.asyncDispose]();
-      this.#store.close?.();
+      this.store.close?.();
       await this.cluster?.server.stop();
     } finally {
       await killOwnProcesses(this.directory);

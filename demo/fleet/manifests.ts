@@ -66,3 +66,20 @@ spec:
   priority: ${priority}
 `;
 }
+
+/** The deployment `web`, with one container for every device of a group. */
+export function deploymentManifest(group: string): string {
+  return `apiVersion: ${API_VERSION}
+kind: FleetDeployment
+metadata:
+  name: web
+spec:
+  allowedGroups: [${group}]
+  targetSelector: {}  # every device in the group
+  podmanV0:
+    containers:
+      - name: app
+        image: registry.example/shop/app:1.4
+        ports: [{containerPort: 8080, hostPort: 8080}]
+`;
+}

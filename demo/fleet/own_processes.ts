@@ -18,7 +18,7 @@ export function runsProgramOf(args: readonly string[], directory: string): boole
   if (program === "etcd" || program === "kube-apiserver") return args.some((arg) => arg.includes(`=${directory}/`));
   if (program !== "deno") return false;
   return args.some((arg) =>
-    arg === `${directory}/fleet-operator` || arg === `${directory}/fleet-updater` ||
+    arg === `${directory}/fleet-operator` || arg === `${directory}/simulated-updater` ||
     (arg.startsWith(`${directory}/d`) && /\/(?:usr\/lib\/harmony-fleet|usr\/local\/bin)\/[^/]*fleet-agent/.test(arg))
   );
 }

@@ -5,7 +5,7 @@ const DIRECTORY = "/tmp/fleet-demo-1";
 const OURS = [
   ["/opt/nats-server", "--config", `${DIRECTORY}/nats/server.conf`],
   ["/x/deno", "run", "--quiet", `${DIRECTORY}/fleet-operator`, "--config", `${DIRECTORY}/operator.json`],
-  ["/x/deno", "run", `${DIRECTORY}/fleet-updater`, "serve", "--root", `${DIRECTORY}/d1`],
+  ["/x/deno", "run", `${DIRECTORY}/simulated-updater`, "serve", "--root", `${DIRECTORY}/d1`],
   ["/x/deno", "run", `${DIRECTORY}/d1/usr/lib/harmony-fleet/fleet-agent-v1.0.0`, "--self-test"],
   ["/x/deno", "run", `${DIRECTORY}/d5/usr/lib/harmony-fleet/.fleet-agent-v1.0.0.1a2b.tmp`, "--self-test"],
   ["/x/deno", "run", `${DIRECTORY}/d1/usr/local/bin/fleet-agent`],

@@ -5,6 +5,8 @@
  */
 import type { AgentUpgradeStatus, UpgradePhase } from "../../contracts/agent_upgrade.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
+import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import type { Tone } from "../../fleet/display/blocks.ts";
 import { seconds } from "../figures.ts";
 
@@ -16,6 +18,8 @@ export interface DeviceNews {
   /** Where the start of the agent stands; null before its first word. */
   readonly step: DeviceInfo["step"] | null;
   readonly status: AgentUpgradeStatus | null;
+  /** The latest deployment or system upgrade, unless an agent upgrade came after it. */
+  readonly job: Job | null;
   /** What the demo itself does to the device; it goes before everything else. */
   readonly note: string | null;
 }
@@ -29,6 +33,8 @@ export interface DeviceRow {
   readonly tone: Tone | undefined;
 }
 
+type Job = Pick<DeviceRow, "phase" | "happens" | "tone">;
+
 /** A row that is new, and when it became so on the monotonic clock, in ms. */
 export interface DeviceChange {
   readonly row: DeviceRow;
@@ -41,7 +47,7 @@ export interface DeviceChange {
  * @param id Its id
  */
 export function noNews(id: string): DeviceNews {
-  return { id, ready: null, step: null, status: null, note: null };
+  return { id, ready: null, step: null, status: null, job: null, note: null };
 }
 
 /**
@@ -62,7 +68,25 @@ export function withInfo(news: DeviceNews, { agentVersion, step }: DeviceInfo): 
  */
 export function withStatus(news: DeviceNews, status: AgentUpgradeStatus): DeviceNews {
   if (news.status !== null && !isNewer(status, news.status)) return news;
-  return { ...news, status, ready: status.phase === "complete" ? status.targetVersion ?? news.ready : news.ready };
+  const ready = status.phase === "complete" ? status.targetVersion ?? news.ready : news.ready;
+  return { ...news, status, job: null, ready };
+}
+
+/** Takes a deployment's status once it has an outcome: a simulated Podman passes the other phases in no time. */
+export function withDeployment(news: DeviceNews, { phase }: DeploymentStatus): DeviceNews {
+  if (phase !== "ready" && phase !== "failed") return news;
+  return withJob(news, { phase, happens: "deployment, on simulated Podman", tone: phase === "ready" ? "good" : "bad" });
+}
+
+/** Takes a system upgrade's status. A success counts from the first heartbeat after the reboot. */
+export function withSystemUpgrade(news: DeviceNews, { phase, firstHeartbeat }: SystemUpgradeStatus): DeviceNews {
+  if (phase === "succeeded" && firstHeartbeat === undefined) return news;
+  const tone = phase === "succeeded" ? "good" : phase === "failed" ? "bad" : "busy";
+  return withJob(news, { phase, happens: "system upgrade, with simulated apt and reboot", tone });
+}
+
+function withJob(news: DeviceNews, job: Job): DeviceNews {
+  return job.phase === news.job?.phase && job.happens === news.job.happens ? news : { ...news, job };
 }
 
 function isNewer(a: AgentUpgradeStatus, b: AgentUpgradeStatus): boolean {
@@ -76,8 +100,9 @@ function isNewer(a: AgentUpgradeStatus, b: AgentUpgradeStatus): boolean {
  * @param news What is known
  */
 export function deviceRow(news: DeviceNews): DeviceRow {
-  const { id: device, ready, step, status, note } = news;
+  const { id: device, ready, step, status, job, note } = news;
   const agent = ready ?? "-";
+  if (job !== null) return { device, agent, ...job };
   if (status !== null) {
     const row = transitionRow(news, status, status.transitions.length - 1);
     return note === null ? row : { ...row, happens: note, tone: "bad" };
@@ -97,6 +122,7 @@ export function deviceRow(news: DeviceNews): DeviceRow {
 export function changedRows(before: DeviceNews, after: DeviceNews): DeviceRow[] {
   const { status } = after;
   if (after.note !== null && after.note !== before.note) return [deviceRow(after)];
+  if (after.job !== null) return after.job === before.job ? [] : [deviceRow(after)];
   if (status === null) {
     const reported = after.step === before.step || (after.step !== "ready" && before.step !== null);
     return reported ? [] : [deviceRow(after)];

@@ -12,8 +12,9 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import type { CommandRunner } from "../runner.ts";
 
 const HELP = `
-Five devices upgrade, reject bad releases and survive a crash. The demo needs Linux and
-nats-server 2.10 or newer, but not root. It starts its own server and cleans up after itself.
+Five devices upgrade their agent, reject bad releases, run containers and upgrade their system.
+Podman, apt and reboots are simulated. The demo needs Linux and nats-server 2.10 or newer, but
+not root. It starts its own server and cleans up after itself.
 
 Examples:
   fleetctl demo

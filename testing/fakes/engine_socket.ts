@@ -7,6 +7,9 @@ import type { ContainerSpec, EngineContainer } from "../../agent/podman/port.ts"
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FakeEngine } from "./fake_engine.ts";
 
+/** A file system in memory takes no time to sync. */
+const GRAPH_ROOT = "/dev/shm";
+
 /** A container in the format of Podman's list. */
 function listed(container: EngineContainer): Record<string, unknown> {
   const { exitCode, exitedAtS, health, id, imageId, labels, name, startedAtS, state } = container;
@@ -84,16 +87,21 @@ async function list(engine: FakeEngine, filters: string | null): Promise<Respons
   );
 }
 
-async function inspect(engine: FakeEngine, id: string): Promise<Response> {
+async function inspect(engine: FakeEngine, nameOrId: string, logFile: string): Promise<Response> {
+  const id = engine.named(nameOrId)?.id ?? nameOrId;
   const { isDamaged, volumes } = await engine.inspect(id);
   const message = `getting graph driver info "${id}": readlink /storage/overlay: invalid argument`;
   if (isDamaged) return Response.json({ message }, { status: 500 });
-  const { exitCode, restarts = 0, state } = engine.all.find((container) => container.id === id) ?? {};
+  const { exitCode, labels, name, restarts = 0, startedAtS = 0, state } = engine.all.find((one) => one.id === id) ?? {};
   return Response.json({
+    Id: id,
+    Name: name,
+    StaticDir: `${GRAPH_ROOT}/overlay-containers/${id}/userdata`,
+    Config: { Labels: labels },
     Mounts: volumes.map(({ name, target }) => ({ Name: name, Destination: target })),
     RestartCount: restarts,
-    State: { Status: state, ExitCode: exitCode },
-    HostConfig: { RestartPolicy: { Name: "" } },
+    State: { Status: state, ExitCode: exitCode, StartedAt: new Date(startedAtS * 1_000).toISOString() },
+    HostConfig: { RestartPolicy: { Name: "" }, LogConfig: { Type: "k8s-file", Path: logFile } },
   });
 }
 
@@ -115,14 +123,13 @@ async function network({ networking }: FakeEngine, name: string, request: Reques
   return Response.json({});
 }
 
-async function answer(engine: FakeEngine, request: Request): Promise<Response> {
+async function answer(engine: FakeEngine, request: Request, logFile: string): Promise<Response> {
   const { pathname, searchParams } = new URL(request.url);
   const [, , kind = "", name = "", action = ""] = pathname.replace(/^\/v[0-9.]+/, "").split("/").map(
     decodeURIComponent,
   );
   if (kind === "version") return Response.json({ Version: await engine.version() });
-  // A file system in memory takes no time to sync.
-  if (kind === "info") return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "overlay" } });
+  if (kind === "info") return Response.json({ store: { graphRoot: GRAPH_ROOT, graphDriverName: "overlay" } });
   if (kind === "secrets") return await secret(engine, name, request);
   if (kind === "networks") return await network(engine, name, request);
   if (kind === "volumes") {
@@ -139,7 +146,7 @@ async function answer(engine: FakeEngine, request: Request): Promise<Response> {
     return action === "exists" ? new Response(null, { status: 204 }) : Response.json({ Id: id, Config });
   }
   if (name === "json") return await list(engine, searchParams.get("filters"));
-  if (action === "json") return await inspect(engine, name);
+  if (action === "json") return await inspect(engine, name, logFile);
   if (name === "create") {
     const id = await engine.create(specOf(await request.json()));
     return Response.json({ Id: id }, { status: 201 });
@@ -152,11 +159,12 @@ async function answer(engine: FakeEngine, request: Request): Promise<Response> {
  *
  * @param engine The engine
  * @param path The socket
+ * @param logFile The log of every container. Default none
  */
-export function serveEngine(engine: FakeEngine, path: string): Deno.HttpServer {
+export function serveEngine(engine: FakeEngine, path: string, logFile = ""): Deno.HttpServer {
   return Deno.serve({ path, onListen: () => {} }, async (request) => {
     try {
-      return await answer(engine, request);
+      return await answer(engine, request, logFile);
     } catch (error) {
       // Podman's messages say which refusal it is.
       if (isFleetError(error)) return Response.json({ message: error.message }, { status: 500 });

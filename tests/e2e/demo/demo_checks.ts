@@ -30,6 +30,10 @@ const ENDS = [
   "devices that were sent 1.4.0: device-1",
   ...IDS.map((id) => `${id}, 2.0.0: ${COMPLETES}; 2.0.0 is running`),
   "final state: 5 x agent 2.0.0, UpToDate, Online",
+  "running containers: 5 x web.app",
+  "patch-1, upgraded devices: 5",
+  ...IDS.map((id) => `${id}, kernel: Upgraded from 6.1.0-1-simulated to 6.1.0-2-simulated`),
+  "running containers after the reboot: 5 x web.app",
 ];
 
 const FIGURES = [
@@ -44,6 +48,7 @@ export function assertTold(output: string): void {
   const words = output.replaceAll(/\s+/g, " ");
   for (const end of ENDS) assertStringIncludes(words, `ok ${end}`);
   for (const figure of FIGURES) assertMatch(output, figure);
+  assertStringIncludes(output, "Podman, apt and reboots are simulated.");
   assert(!output.includes("WRONG"), output);
   assertMatch(output, /All [0-9]+ checks passed\./);
   // Commands as a person would type them, and what they printed. A slow one shows its progress first.

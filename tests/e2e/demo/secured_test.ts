@@ -22,14 +22,14 @@ Deno.test("--auth --keep leaves a secured fleet whose printed commands work, unt
   };
   const [deleting] = /(?<=^ {2})fleetctl delete release [^ ]+/m.exec(demo.output) ?? [""];
   const [status] = /fleet-updater status --root [^ ]+/.exec(demo.output) ?? [""];
-  assertMatch(await inOtherTerminal("fleetctl get devices"), /device-5 +Online .* 2\.0\.0 +agent-2-0 +UpToDate/);
+  assertMatch(await inOtherTerminal("fleetctl get devices"), /device-5 +Online .* 2\.0\.0 +agent +UpToDate/);
   assertStringIncludes(await inOtherTerminal(status), "2.0.0");
   const address = /Watch it in a browser:\s+(\S+)/.exec(demo.output)?.[1] ?? "";
   const login = await fetch(address, { redirect: "manual" });
   await login.body?.cancel();
   const headers = { cookie: login.headers.get("set-cookie") ?? "" };
   assertStringIncludes(await (await fetch(new URL("/devices", address), { headers })).text(), "device-5");
-  assertStringIncludes(await inOtherTerminal(deleting), "agentrelease/agent-2-0 deleted");
+  assertStringIncludes(await inOtherTerminal(deleting), "agentrelease/agent deleted");
   await demo.printed(/device-2 +1\.3\.0 +complete +1\.3\.0 is READY and committed\n[^]*device-2 +1\.3\.0 +complete/);
   assertEquals(await demo.end("SIGINT"), 0, demo.output);
   await assertNothingLeft(demo);

@@ -1,0 +1,87 @@
+/**
+ * The operating system of a demo's device: apt and reboots behind the updater's ports. It runs no command, and writes
+ * one file below the device's root.
+ *
+ * @module
+ */
+import { pause } from "../../lib/async.ts";
+import { systemClock } from "../../lib/deadline.ts";
+import type { OperatingSystem } from "../../updater/commands/serve.ts";
+import type { BootFallback, PackageManager, StepResult } from "../../updater/system_upgrade/ports.ts";
+
+/** The updater exits with this to have the demo reboot its device. No real updater does. */
+export const REBOOT_EXIT_CODE = 100;
+/** How long a step takes, in ms: enough for the agent to report it. */
+const STEP_MS = 500;
+const ARCHIVE_BYTES = 70 * 2 ** 20;
+
+interface Boot {
+  readonly bootId: string;
+  /** Reboots so far. The mirror always has the next kernel, so every system upgrade has work to do. */
+  readonly count: number;
+}
+
+const NO_FALLBACK: BootFallback = {
+  isActive: () => Promise.resolve(false),
+  risksOf: () => Promise.resolve([]),
+  activate: () => Promise.resolve({ active: false }),
+  release: () => Promise.resolve(),
+};
+
+export async function simulatedSystem(root: string): Promise<OperatingSystem> {
+  const bootFile = `${root}/simulated-boot.json`;
+  const { bootId, count }: Boot = await Deno.readTextFile(bootFile).then(JSON.parse, () => newBoot(bootFile, 0));
+  return {
+    boot: { bootId, kernel: kernelOf(count) },
+    steps: {
+      packages: simulatedApt(count),
+      fallback: NO_FALLBACK,
+      host: {
+        spaces: () => Promise.resolve([{ path: "/", device: 1, freeBytes: 2 ** 34 }]),
+        isRebootDue: () => Promise.resolve(false),
+        reboot: async (signal) => {
+          await step(signal);
+          await newBoot(bootFile, count + 1);
+          return Deno.exit(REBOOT_EXIT_CODE);
+        },
+      },
+    },
+  };
+}
+
+function simulatedApt(reboots: number): PackageManager {
+  const plan = {
+    upgraded: [{ name: "simulated-libssl", from: `3.0.${reboots}`, to: `3.0.${reboots + 1}` }],
+    installed: [{ name: `linux-image-${kernelOf(reboots + 1)}`, to: "1" }],
+    removed: [],
+    kept: [],
+    keptCount: 0,
+  };
+  return {
+    inspect: () => Promise.resolve({ ok: true, value: { unfinished: [], readOnly: [] } }),
+    refresh: step,
+    simulate: () =>
+      Promise.resolve({ ok: true, value: { plan, archiveBytes: ARCHIVE_BYTES, downloadBytes: ARCHIVE_BYTES } }),
+    download: step,
+    configure: (_, signal) => step(signal),
+    upgrade: (_, signal) => step(signal),
+    removeOldKernels: () => Promise.resolve(),
+    tidy: () => Promise.resolve(),
+  };
+}
+
+async function step(signal: AbortSignal): Promise<StepResult> {
+  await pause(systemClock, STEP_MS, signal);
+  signal.throwIfAborted();
+  return { ok: true, value: undefined };
+}
+
+function kernelOf(reboots: number): string {
+  return `6.1.0-${reboots + 1}-simulated`;
+}
+
+async function newBoot(file: string, count: number): Promise<Boot> {
+  const boot = { bootId: crypto.randomUUID(), count };
+  await Deno.writeTextFile(file, JSON.stringify(boot));
+  return boot;
+}
