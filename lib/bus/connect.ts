@@ -12,12 +12,16 @@ import { createAuthenticator } from "./authenticator.ts";
 import { BusCore, isLoginRefusal } from "./bus_core.ts";
 import { BusConnectError, CONNECT_STEPS, type ConnectStep } from "./bus_error.ts";
 import { hostOf } from "./dial.ts";
+import { keepAlive } from "./keepalive.ts";
 import { NatsBus } from "./nats_bus.ts";
 import { errors, isOlderVersion, NatsClient } from "./nats_core.ts";
 import { type BusBounds, type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
 import { type EndCause, ReconnectPace } from "./reconnect_pace.ts";
 import { ServerOrder } from "./server_order.ts";
 import { type BusConnectionOptions, BusTransport } from "./transport.ts";
+
+/** The longest delay of a timer, in ms. The package cannot turn its pings off. */
+const NEVER_MS = 2 ** 31 - 1;
 
 /** A failed attempt, for STATUS and the log. */
 export interface FailedAttempt {
@@ -139,7 +143,7 @@ async function connectTo(
       },
       inboxPrefix: options.inboxPrefix,
       timeout: timeoutMs,
-      pingInterval: bounds.pingIntervalMs,
+      pingInterval: options.deviceId === undefined ? bounds.pingIntervalMs : NEVER_MS,
       maxPingOut: bounds.maxPingsOut,
       // By default the package gives up after two refused logins in a row.
       ignoreAuthErrorAbort: true,
@@ -185,12 +189,25 @@ async function connectTo(
     order.onConnected(server);
     core.onStatus(({ kind }) => kind === "connected" && order.onConnected(dialed));
     core.gotNonce = gotNonce;
+    if (options.deviceId !== undefined) keepDeviceAlive(client, core);
     return new NatsBus(core);
   } catch (error) {
     lifetime.abort();
     if (isLoginRefusal(error)) tokens?.onRefusal();
     throw connectError(error, step, timeoutMs);
   }
+}
+
+function keepDeviceAlive(client: NatsClient, core: BusCore): void {
+  const closed = new AbortController();
+  void client.connection.closed().then(() => closed.abort());
+  const link = {
+    heardAtMs: () => client.connected && client.transport instanceof BusTransport ? client.transport.heardAtMs : null,
+    isMetered: () => core.options.isMetered,
+    ping: () => void client.connection.flush().catch(() => {}),
+    drop: () => client.transport.disconnect(),
+  };
+  void keepAlive(link, core.options.bounds, systemClock, closed.signal);
 }
 
 function endCause(error: unknown, step: ConnectStep, tookMs: number, bounds: BusBounds): EndCause {

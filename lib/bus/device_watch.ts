@@ -5,7 +5,7 @@
  * @module
  */
 import type { Msg } from "@nats-io/nats-core";
-import type { BucketName } from "../../contracts/buckets.ts";
+import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { keySubject, noticeSubject } from "../../contracts/subjects.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
@@ -17,8 +17,11 @@ import type { BusEntry, WatchEvent } from "./port.ts";
 import { republishes } from "./republish.ts";
 import { untilConnected, watchKeys } from "./watch.ts";
 
-/** Longest time between a device's rereads of a bucket, in watch heartbeat intervals: the cost of a lost notice. */
-const WATCH_REREAD_HEARTBEATS = 10;
+/**
+ * Longest times between a device's rereads of a bucket, in watch heartbeat intervals: the cost of a lost notice. They
+ * start at 5 minutes after a change, and double up to 30 minutes, or 6 hours on a metered link.
+ */
+const REREAD_HEARTBEATS = { first: 10, atRest: 60, metered: 720 };
 
 interface DeviceWatchSource {
   readonly bucket: BucketName;
@@ -35,11 +38,18 @@ export class DeviceWatch {
   /** Aborted to list again. */
   #round = new AbortController();
   #isDenied = false;
+  /** Whether the bucket said so after the last listing by a consumer. */
+  #republishes = false;
 
   constructor(core: BusCore, source: DeviceWatchSource) {
     this.#core = core;
     this.#source = source;
-    this.#follower = new NoticeFollower({ ...source, rereadMs: () => this.#rereadMs(), clock: systemClock });
+    this.#follower = new NoticeFollower({
+      ...source,
+      hasGeneration: source.bucket === BUCKETS.desiredState,
+      rereadMs: (quietRereads) => this.#rereadMs(quietRereads),
+      clock: systemClock,
+    });
   }
 
   async *events(signal: AbortSignal, onLoss?: () => void): AsyncGenerator<WatchEvent, void, undefined> {
@@ -87,16 +97,16 @@ export class DeviceWatch {
       for (const entry of entries) yield { kind: "entry", entry };
       yield { kind: "current" };
     }
-    for await (const entry of this.#follower.changes(round.signal)) yield { kind: "entry", entry };
+    // A server without JetStream of its own passes requests on, perhaps to a cluster.
+    const mayLag = this.#core.clustered || this.#core.connection.info?.jetstream !== true;
+    for await (const entry of this.#follower.changes(round.signal, mayLag)) yield { kind: "entry", entry };
   }
 
   /** @returns null if a consumer is needed */
   async #repeatListing(signal: AbortSignal): Promise<BusEntry[] | null> {
-    const { bucket, filter } = this.#source;
-    while (!this.#isDenied && !signal.aborted) {
+    while (this.#republishes && !this.#isDenied && !signal.aborted) {
       try {
-        const entries = await this.#follower.repeatListing();
-        return entries !== null && await republishes(this.#core, bucket, filter) ? entries : null;
+        return await this.#follower.repeatListing();
       } catch (error) {
         // The consumer retries, and reports a failure that lasts.
         if (!isFleetError(error) || error.code !== "E_BUS_TIMEOUT") break;
@@ -116,6 +126,7 @@ export class DeviceWatch {
     const events = watchKeys(this.#core, bucket, filter, consuming.signal, () => round.abort());
     // Frees the consumer even if the caller is not waiting for an event.
     using _release = onAbort(consuming.signal, () => void events.return());
+    this.#republishes = false;
     this.#follower.beginListing();
     try {
       for await (const event of events) {
@@ -133,8 +144,11 @@ export class DeviceWatch {
     const backoff = new Backoff(systemClock, this.#core.options.backoff);
     while (!consuming.signal.aborted) {
       try {
-        if (await republishes(this.#core, this.#source.bucket, this.#source.filter)) return consuming.abort();
-        await pause(systemClock, this.#rereadMs(), consuming.signal);
+        const answer = await republishes(this.#core, this.#source.bucket, this.#source.filter);
+        if (consuming.signal.aborted) return;
+        this.#republishes = answer;
+        if (answer) return consuming.abort();
+        await pause(systemClock, this.#rereadMs(0), consuming.signal);
       } catch {
         // The consumer delivers meanwhile, and reports its own failures.
         await backoff.pause(consuming.signal);
@@ -143,9 +157,11 @@ export class DeviceWatch {
   }
 
   /** Jittered, so that devices that connected together do not read together. */
-  #rereadMs(): number {
-    const { backoff, bounds } = this.#core.options;
-    return bounds.watchHeartbeatMs * WATCH_REREAD_HEARTBEATS * (1 - backoff.random() / 2);
+  #rereadMs(quietRereads: number): number {
+    const { backoff, bounds, isMetered } = this.#core.options;
+    const { atRest, first, metered } = REREAD_HEARTBEATS;
+    const heartbeats = Math.min(first * 2 ** quietRereads, isMetered ? metered : atRest);
+    return bounds.watchHeartbeatMs * heartbeats * (1 - backoff.random() / 2);
   }
 
   #onNotice(message: Msg): void {

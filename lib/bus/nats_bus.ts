@@ -69,6 +69,10 @@ export class NatsBus implements Bus {
     this.core.setEndpoints(endpoints);
   }
 
+  setMetered(isMetered: boolean): void {
+    this.core.options = { ...this.core.options, isMetered };
+  }
+
   async flush(timeoutMs: number): Promise<void> {
     await this.core.flush(timeoutMs);
   }

@@ -35,7 +35,7 @@ export const NATS_RECONNECT_MIN_MS = 500;
 export const NATS_RECONNECT_MAX_MS = 30_000;
 /** Timeout for one JetStream API request, in ms. */
 export const NATS_REQUEST_TIMEOUT_MS = 5_000;
-/** Client ping interval, in ms: a half-dead link is noticed within three of them. */
+/** Client ping interval, in ms: a half-dead link is noticed within three of them. Devices ping less (`keepalive.ts`). */
 export const NATS_PING_INTERVAL_MS = 20_000;
 /** Unanswered pings after which a connection counts as dead. */
 export const NATS_MAX_PINGS_OUT = 2;
@@ -219,6 +219,8 @@ export interface ResolvedBusOptions extends Endpoints {
   readonly deliveryPrefix: string;
   readonly consumerNamePrefix: string;
   readonly tlsRequired: boolean;
+  /** As `Bus.setMetered` last said. */
+  readonly isMetered: boolean;
   readonly lastRoute: LastRoute;
   readonly bounds: BusBounds;
   /** Delays between attempts to connect, reconnect or reopen a watch. */
@@ -254,6 +256,7 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
     deliveryPrefix: deviceId === undefined ? programDeliveries : deliveryPrefix(deviceId),
     consumerNamePrefix: deviceId === undefined ? PROGRAM_CONSUMER_PREFIX : consumerNamePrefix(deviceId),
     tlsRequired: tls.required ?? requiresTls(endpoints),
+    isMetered: false,
     lastRoute: options.lastRoute ?? { route: "nats" },
     bounds,
     backoff: { minMs: bounds.reconnectMinMs, maxMs: bounds.reconnectMaxMs, random: options.random ?? Math.random },

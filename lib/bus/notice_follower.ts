@@ -17,7 +17,7 @@ export const WATCH_RECHECK_MS = 10_000;
 export const NOTICE_READ_GAP_MS = 50;
 /** Reads that look for an announced revision, which may be made up. Their pauses double, and add up to 51 s. */
 export const NOTICE_READS_MAX = 10;
-/** Keys that a device's watch reads one by one; for more, a consumer needs fewer round trips. */
+/** Keys that a device's watch remembers, and reads one by one; for more, a consumer needs fewer round trips. */
 export const NOTICE_KEYS_MAX = 16;
 
 /** Identifies a write. The revision alone does not, because a recreated bucket counts from 1 again. */
@@ -33,8 +33,10 @@ interface NoticeFollowerOptions {
   readonly filter: string;
   /** Reads the newest value or deletion under a key or the filter, possibly from a replica that lags. */
   readonly read: (keys: string) => Promise<BusEntry | null>;
-  /** Returns the time until the next reread. */
-  readonly rereadMs: () => number;
+  /** Whether every change ends with the write of a key that stays, so that no key can vanish unnoticed. */
+  readonly hasGeneration: boolean;
+  /** Returns the time until the next reread, given how many have passed since the last change. */
+  readonly rereadMs: (quietRereads: number) => number;
   readonly clock: Clock;
 }
 
@@ -54,8 +56,9 @@ export class NoticeFollower {
   readonly #yielded = new Map<string, Position>();
   /** The end of the listing. */
   #listed = START;
-  /** The listing in revision order, or null if it has too many keys to read one by one. */
-  #listing: Map<string, Position> | null = null;
+  /** The listing in revision order, or null if it has too many keys. */
+  #listing: Map<string, BusEntry> | null = null;
+  #quietRereads = 0;
 
   constructor(options: NoticeFollowerOptions) {
     this.#options = options;
@@ -67,31 +70,32 @@ export class NoticeFollower {
     this.#listed = START;
     this.#listing = new Map();
     this.#yielded.clear();
+    this.#quietRereads = 0;
   }
 
-  listed({ key, revision, receivedAtMs }: BusEntry): void {
+  listed(entry: BusEntry): void {
+    const { key, revision, receivedAtMs } = entry;
     this.#listing?.delete(key);
     if (this.#listing?.size === NOTICE_KEYS_MAX) this.#listing = null;
-    this.#listing?.set(key, { revision, receivedAtMs });
+    this.#listing?.set(key, entry);
     // The clocks of a cluster's servers differ, so the last write need not have the latest time.
     this.#listed = { revision, receivedAtMs: Math.max(receivedAtMs, this.#listed.receivedAtMs) };
   }
 
   /**
-   * Repeats the listing by direct gets, which cost the server far less than a consumer. If the newest write under the
-   * filter is still the listing's last, no key can have been added.
+   * Repeats the listing from memory, which costs the server far less than a consumer. If the newest write under the
+   * filter is still the listing's last, no key can have been added or changed.
    *
    * @returns null unless everything is provably unchanged
    * @throws {FleetError} `E_BUS_*`
    */
   async repeatListing(): Promise<BusEntry[] | null> {
-    const { filter, read } = this.#options;
+    const { filter, hasGeneration, read } = this.#options;
     if (this.#listing === null || this.#yielded.size > 0) return null;
-    const entries: BusEntry[] = [];
-    for (const [key, position] of this.#listing) {
-      const entry = await read(key);
-      if (entry === null || !isSameWrite(entry, position)) return null;
-      entries.push(entry);
+    const entries = [...this.#listing.values()];
+    // An earlier value may have expired, or been deleted and its marker purged.
+    for (const entry of hasGeneration ? [] : entries.slice(0, -1)) {
+      if (!entry.deleted && !isSameWrite(await read(entry.key) ?? START, entry)) return null;
     }
     return isSameWrite(await read(filter) ?? START, entries.at(-1) ?? START) ? entries : null;
   }
@@ -104,18 +108,22 @@ export class NoticeFollower {
     this.#wakeUp.wake();
   }
 
-  /** Yields the changes since the listing. Returns when a new listing is needed, or the signal aborts. */
-  async *changes(signal: AbortSignal): AsyncGenerator<BusEntry, void, undefined> {
+  /**
+   * Yields the changes since the listing. Returns when a new listing is needed, or the signal aborts.
+   *
+   * @param mayLag Whether the listing may have come from a replica that lags
+   */
+  async *changes(signal: AbortSignal, mayLag: boolean): AsyncGenerator<BusEntry, void, undefined> {
     const { clock, filter, read, rereadMs } = this.#options;
-    const soonMs = () => clock.monotonicMs() + Math.min(WATCH_RECHECK_MS, rereadMs());
-    let rereadAtMs = soonMs();
+    const soonMs = () => clock.monotonicMs() + Math.min(WATCH_RECHECK_MS, rereadMs(0));
+    let rereadAtMs = mayLag ? soonMs() : clock.monotonicMs() + rereadMs(this.#quietRereads);
     while (!signal.aborted) {
       const nowMs = clock.monotonicMs();
       const due = new Set([...this.#awaited].filter(([, { dueMs }]) => dueMs <= nowMs).map(([keys]) => keys));
       const isReread = rereadAtMs <= nowMs;
       if (isReread) {
         due.add(filter);
-        rereadAtMs = nowMs + rereadMs();
+        rereadAtMs = nowMs + rereadMs(this.#quietRereads++);
       }
       for (const keys of due) {
         const awaited = this.#awaited.get(keys);
@@ -133,7 +141,13 @@ export class NoticeFollower {
         }
         if (signal.aborted || this.#needsListing(keys, entry, isReread && keys === filter)) return;
         if (entry === null || entry.revision <= this.#known(keys).revision) continue;
-        this.#yielded.set(keys, { revision: entry.revision, receivedAtMs: entry.receivedAtMs });
+        // No notice announced this write, so the bucket may have stopped sending them.
+        if (awaited === undefined) return;
+        // A filter without a wildcard has one key, whose newest write is the whole listing.
+        if (keys === filter) this.listed(entry);
+        else this.#yielded.set(keys, { revision: entry.revision, receivedAtMs: entry.receivedAtMs });
+        this.#quietRereads = 0;
+        rereadAtMs = Math.min(rereadAtMs, nowMs + rereadMs(0));
         yield entry;
       }
       if (due.size > 0) await pause(clock, due.size * NOTICE_READ_GAP_MS, signal);

@@ -21,16 +21,17 @@ class Fixture {
   stored: BusEntry[] = [];
   failure: Error | null = null;
   reads = 0;
-  readonly follower = new NoticeFollower({
-    filter: "a.>",
-    clock: this.clock,
-    rereadMs: () => REREAD_MS,
-    read: (keys) => {
+  readonly follower: NoticeFollower;
+
+  constructor({ filter = "a.>", hasGeneration = false, rereadMs = (_quiet: number): number => REREAD_MS } = {}) {
+    const read = (keys: string) => {
       this.reads++;
       if (this.failure !== null) return Promise.reject(this.failure);
       return Promise.resolve(this.stored.findLast(({ key }) => matchesFilter(keys, key)) ?? null);
-    },
-  });
+    };
+    this.follower = new NoticeFollower({ filter, hasGeneration, rereadMs, read, clock: this.clock });
+    this.follower.beginListing();
+  }
 
   store(key: string, revision: number, receivedAtMs = revision): void {
     this.stored.push({ key, revision, receivedAtMs, value: new Uint8Array(0), deleted: false });
@@ -41,8 +42,8 @@ class Fixture {
     await this.clock.advance(1_000);
   }
 
-  async follow(): Promise<void> {
-    for await (const { key, revision } of this.follower.changes(new AbortController().signal)) {
+  async follow(mayLag = true): Promise<void> {
+    for await (const { key, revision } of this.follower.changes(new AbortController().signal, mayLag)) {
       this.events.push(`${key}@${revision}`);
     }
     this.events.push("relist");
@@ -131,7 +132,6 @@ followerTest("repeats a read that timed out, and relists when the bucket is gone
 Deno.test("NoticeFollower repeats a listing only if it is short and unchanged", async () => {
   const repeated = async (keys: number, change: (fixture: Fixture) => unknown = () => {}) => {
     const fixture = new Fixture();
-    fixture.follower.beginListing();
     for (let revision = 1; revision <= keys; revision++) fixture.store(`a.${revision}`, revision);
     for (const entry of fixture.stored) fixture.follower.listed(entry);
     change(fixture);
@@ -142,4 +142,33 @@ Deno.test("NoticeFollower repeats a listing only if it is short and unchanged", 
   assertEquals(await repeated(2, (fixture) => fixture.store("a.added", 3)), undefined);
   assertEquals(await repeated(2, (fixture) => fixture.stored.shift()), undefined, "purged");
   assertEquals(await repeated(1, (fixture) => fixture.store("a.1", 1, 9)), undefined, "recreated");
+});
+
+Deno.test("NoticeFollower repeats a listing with one read if a generation vouches for it", async () => {
+  const fixture = new Fixture({ hasGeneration: true });
+  for (const revision of [1, 2, 3]) fixture.store(`a.${revision}`, revision);
+  for (const entry of fixture.stored) fixture.follower.listed(entry);
+  assertEquals([await fixture.follower.repeatListing(), fixture.reads], [fixture.stored, 1]);
+});
+
+Deno.test("NoticeFollower repeats a single key that a notice brought, and relists if none announced it", async () => {
+  const fixture = new Fixture({ filter: "a" });
+  void fixture.follow(false);
+  fixture.store("a", 1);
+  await fixture.notice("a", 1);
+  assertEquals([await fixture.follower.repeatListing(), fixture.reads], [fixture.stored, 2]);
+  fixture.store("a", 2);
+  await fixture.clock.advance(REREAD_MS);
+  assertEquals(fixture.events, ["a@1", "relist"]);
+});
+
+Deno.test("NoticeFollower rereads less often while nothing changes, and sooner after a change", async () => {
+  const fixture = new Fixture({ filter: "a", rereadMs: (quiet) => REREAD_MS * 2 ** quiet });
+  void fixture.follow(false);
+  await fixture.clock.advance(9 * REREAD_MS);
+  assertEquals(fixture.reads, 4);
+  fixture.store("a", 1);
+  await fixture.notice("a", 1);
+  await fixture.clock.advance(REREAD_MS);
+  assertEquals(fixture.reads, 6);
 });

@@ -124,6 +124,8 @@ export interface Bus {
   readonly loginInClear: boolean;
   /** For later reconnects, which forget announced servers. The open connection stays, and TLS stays required if it was. */
   setEndpoints?(endpoints: Endpoints): void;
+  /** On a metered link a device pings later, and its watches reread less often. Changes arrive as fast as ever. */
+  setMetered?(isMetered: boolean): void;
   /** Waits until everything written has reached the server. */
   flush(timeoutMs: number): Promise<void>;
   /** The local clock minus the server's, measured by a round trip; null if the server cannot be asked. */

@@ -33,14 +33,23 @@ export class ReconnectPace {
   /** 0 until the second heartbeat. */
   #devices = 0;
   #revision: number | null = null;
+  /** Heartbeats since the one with that revision. */
+  #unacknowledged = 0;
 
   constructor(options: PaceOptions) {
     this.#options = options;
   }
 
   onHeartbeat(revision: number): void {
-    this.#devices = Math.max(this.#devices * ESTIMATE_DECAY, revision - (this.#revision ?? revision));
+    const writes = revision - (this.#revision ?? revision);
+    this.#devices = Math.max(this.#devices * ESTIMATE_DECAY, writes / (this.#unacknowledged + 1));
     this.#revision = revision;
+    this.#unacknowledged = 0;
+  }
+
+  /** Counts a heartbeat whose revision the device does not learn. */
+  onUnacknowledged(): void {
+    this.#unacknowledged++;
   }
 
   onConnected(): void {

@@ -12,6 +12,7 @@ import { nextTick } from "node:process";
 import type { ConnectionOptions, Server } from "@nats-io/nats-core";
 import { isWebSocketUrl } from "../../contracts/server_url.ts";
 import { writeAll } from "../byte_io.ts";
+import { systemClock } from "../deadline.ts";
 import { closeQuietly, dial, dialAnnounced, type DialContext, dialWebSocket, untilAborted } from "./dial.ts";
 import type { Transport } from "./nats_core.ts";
 import type { ByteStream } from "./websocket.ts";
@@ -33,6 +34,8 @@ export class BusTransport implements Transport {
   readonly lang = "harmony-fleet";
   readonly version = "1";
   closeError?: Error;
+  /** When the server last sent anything, by the monotonic clock. */
+  heardAtMs = 0;
   #conn: ByteStream | undefined;
   #encrypted = false;
   #inClear = false;
@@ -109,6 +112,7 @@ export class BusTransport implements Transport {
       while (!this.#done) {
         const count = await conn.read(buffer);
         if (count === null) break;
+        this.heardAtMs = systemClock.monotonicMs();
         // Callers keep views of these bytes; an exact-size copy avoids pinning the whole buffer.
         yield buffer.slice(0, count);
       }

@@ -1,0 +1,46 @@
+import { assertEquals } from "@std/assert";
+import { HEARTBEAT_INTERVAL_MS, HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { keepAlive } from "./keepalive.ts";
+import { NATS_MAX_PINGS_OUT, NATS_PING_INTERVAL_MS } from "./nats_settings.ts";
+
+const BOUNDS = { pingIntervalMs: NATS_PING_INTERVAL_MS, maxPingsOut: NATS_MAX_PINGS_OUT };
+
+/** The server speaks after each of the gaps, and is then silent. @returns what the device did, with the second */
+async function after(gapsMs: readonly number[], isMetered = false): Promise<string[]> {
+  const clock = new FakeClock();
+  const startMs = clock.monotonicMs();
+  const events: string[] = [];
+  const note = (event: string) => void events.push(`${event} ${(clock.monotonicMs() - startMs) / 1_000}`);
+  let heardAtMs: number | null = startMs;
+  const link = {
+    heardAtMs: () => heardAtMs,
+    isMetered: () => isMetered,
+    ping: () => note("ping"),
+    drop() {
+      note("drop");
+      heardAtMs = null;
+    },
+  };
+  void keepAlive(link, BOUNDS, clock, new AbortController().signal);
+  for (const gapMs of gapsMs) {
+    await clock.advance(gapMs);
+    heardAtMs = clock.monotonicMs();
+  }
+  await clock.advance(1_000_000);
+  return events;
+}
+
+Deno.test("a device sends no ping while its heartbeats are answered, and drops a link after 60 s of silence", async () => {
+  const gapMs = HEARTBEAT_INTERVAL_MS + HEARTBEAT_JITTER_MS;
+  const lastS = 3 * gapMs / 1_000;
+  assertEquals(await after([gapMs, gapMs, gapMs]), [`ping ${lastS + 35}`, `drop ${lastS + 60}`]);
+});
+
+Deno.test("a device keeps a link that answers its ping late", async () => {
+  assertEquals(await after([59_000]), ["ping 35", "ping 94", "drop 119"]);
+});
+
+Deno.test("a metered device leaves the pings to the server, and drops a link after 175 s of silence", async () => {
+  assertEquals(await after([120_000, 120_000], true), ["ping 390", "drop 415"]);
+});
