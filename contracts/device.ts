@@ -35,6 +35,7 @@ import {
 import {
   CAPABILITIES_MAX,
   DEVICE_GROUPS_MAX_BYTES,
+  HEARTBEAT_INTERVAL_MAX_MS,
   MOUNT_PATH_MAX_CHARS,
   MOUNTS_MAX,
   SHORT_TEXT_MAX_CHARS,
@@ -105,6 +106,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   logs: optional(flag),
   hold: optional(deviceHold),
   serverMove: optional(integer(0)),
+  metered: optional(flag),
   step: oneOf(READINESS_STEPS),
   blocked: optional(detail),
   bootId: shortText,
@@ -132,6 +134,8 @@ export type DeviceInfo = {
   readonly hold?: DeviceHold;
   /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */
   readonly serverMove?: number;
+  /** Whether the agent treats its link as metered; absent for older agents, which cannot. */
+  readonly metered?: boolean;
   /** The agent's current startup step; `ready` after READY. */
   readonly step: ReadinessStep;
   /** What is blocking that step, if anything. */
@@ -157,6 +161,7 @@ export const heartbeat: Decoder<Heartbeat> = object({
   sequence: integer(1),
   at: instant,
   uptimeMs: integer(0),
+  intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)),
   vitals: object({
     freeBytes: map(pathName, integer(0), MOUNTS_MAX),
     binariesBytes: optional(integer(0)),
@@ -179,6 +184,8 @@ export type Heartbeat = {
   readonly sequence: number;
   readonly at: string;
   readonly uptimeMs: number;
+  /** The longest time until the next heartbeat, jitter aside. Absent means the usual 30 s. */
+  readonly intervalMs?: number;
   readonly vitals: {
     /** Free bytes by mount point: `/usr`, `/var`, `/boot`, `/boot/firmware`; absent ones are not mounted or not readable. */
     readonly freeBytes: Record<string, number>;

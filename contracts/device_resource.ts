@@ -52,6 +52,10 @@ export const deviceSpec: Decoder<DeviceSpec> = object({
       until: described("When the hold ends by itself, at most 90 days after it is set.", writtenTime),
     })),
   ),
+  metered: described(
+    "Whether the device pays for its traffic. If so, it reports every 15 minutes while nothing changes.",
+    optional(flag),
+  ),
   retired: described(
     "Takes the device out of all its groups, whatever their source.",
     optional(object({
@@ -70,6 +74,7 @@ export type DeviceSpec = {
   readonly groups: string[];
   readonly confirmedAt?: string;
   readonly hold?: DeviceHold;
+  readonly metered?: boolean;
   readonly retired?: {
     readonly at: string;
     readonly reason?: string;
@@ -196,6 +201,10 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     optional(list(sha256Hex, GOOD_BINARIES_MAX)),
   ),
   localHold: described("The hold that 'fleet-updater hold' set on the device, as last reported.", optional(deviceHold)),
+  metered: described(
+    "Whether the agent treats its link as metered. Absent if it cannot, or neither does nor is asked to.",
+    optional(flag),
+  ),
   sharedIdSince: described(
     "When two machines were first seen using this id. Cleared when a person confirms one.",
     optional(instant),
@@ -232,6 +241,7 @@ export type DeviceStatus = {
   readonly earlierFailures?: EarlierFailure[];
   readonly goodBinaries?: string[];
   readonly localHold?: DeviceHold;
+  readonly metered?: boolean;
   readonly sharedIdSince?: string;
   readonly conditions?: Condition[];
   readonly observedGeneration?: number;

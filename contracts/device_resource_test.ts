@@ -17,7 +17,7 @@ pure("a device's spec and status validate every field", () => {
   const time = status.livenessSince;
   const hold = { reason: "audit", until: time };
   const retired = { at: time, reason: "sold", replacedBy: "device-2", revokedAt: time };
-  assertStrictDecoder(deviceSpec, { ...device.spec, confirmedAt: time, hold, retired });
+  assertStrictDecoder(deviceSpec, { ...device.spec, confirmedAt: time, hold, metered: true, retired });
   const binary = { targetVersion: "1.1.0", artifactSha256: "a".repeat(64), releaseName: "agent" };
   const earlierFailures = [{
     ...binary,
@@ -38,6 +38,7 @@ pure("a device's spec and status validate every field", () => {
     ...status,
     workloads,
     tiedReleases: ["a", "b"],
+    metered: true,
     sharedIdSince: time,
     fullDisks: ["/var"],
     clockWrong: true,

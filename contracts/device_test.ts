@@ -19,6 +19,7 @@ pure("a device info validates every field", () => {
     workloads,
     logs: true,
     serverMove: 1,
+    metered: true,
     updater,
     hold: { reason: "disk", until: info.updatedAt },
   });
@@ -26,7 +27,8 @@ pure("a device info validates every field", () => {
 
 pure(
   "a heartbeat validates every field",
-  () => assertStrictDecoder(heartbeat, { ...beat, vitals: { ...beat.vitals, loginInClear: true } }),
+  () =>
+    assertStrictDecoder(heartbeat, { ...beat, intervalMs: 900_000, vitals: { ...beat.vitals, loginInClear: true } }),
 );
 
 pure("a device info accepts every step and form, and no others", () => {

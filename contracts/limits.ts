@@ -178,6 +178,8 @@ export const DOCUMENT_PROBLEM_MAX_CHARS = 200;
 
 /** Interval between heartbeats, in ms. */
 export const HEARTBEAT_INTERVAL_MS = 30 * SECOND_MS;
+/** Longest interval that a heartbeat may announce, in ms: no device can look alive for ever. */
+export const HEARTBEAT_INTERVAL_MAX_MS: number = 60 * MINUTE_MS;
 /** Heartbeats that may be missed before a device is `Stale`. */
 export const STALE_AFTER_HEARTBEATS = 4;
 /**

@@ -114,6 +114,9 @@ spec:
                       maxLength: 35
                       pattern: ^([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2})(?:\.[0-9]{1,9})?(?:Z|[+-](?:[01][0-9]|2[0-3]):[0-5][0-9])$
                       format: date-time
+                metered:
+                  description: Whether the device pays for its traffic. If so, it reports every 15 minutes while nothing changes.
+                  type: boolean
                 retired:
                   description: Takes the device out of all its groups, whatever their source.
                   type: object
@@ -548,6 +551,9 @@ spec:
                       maxLength: 24
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                       format: date-time
+                metered:
+                  description: Whether the agent treats its link as metered. Absent if it cannot, or neither does nor is asked to.
+                  type: boolean
                 sharedIdSince:
                   description: When two machines were first seen using this id. Cleared when a person confirms one. A UTC time such as
                     2026-01-31T12:00:00.000Z.
