@@ -57,7 +57,10 @@ export function planApply<K extends ResourceKind>(
   return { wanted, result: { kind, name, action, changes, warnings } };
 }
 
-function whyOutdated(input: ManifestInput, { uid, generation, resourceVersion }: StoredMetadata): string | undefined {
+export function whyOutdated(
+  input: ManifestInput,
+  { uid, generation, resourceVersion }: StoredMetadata,
+): string | undefined {
   if (input.uid !== undefined && input.uid !== uid) {
     return "it was deleted and recreated after the document was exported";
   }
@@ -73,14 +76,23 @@ function whyOutdated(input: ManifestInput, { uid, generation, resourceVersion }:
  * The operator acts on each write as it comes, so the order of a file must not decide who goes first. Canaries precede
  * other devices, devices precede what targets them, and a release precedes those that it outranks.
  */
-export function inWriteOrder<T extends Pick<ManifestInput, "kind" | "labels" | "spec">>(inputs: readonly T[]): T[] {
-  const rank = (input: T) => {
+export function inWriteOrder<T extends Written>(inputs: readonly T[]): T[] {
+  return inputs.toSorted(byWriteOrder);
+}
+
+/** Whether a write must wait for the one before it in {@link inWriteOrder}. Only devices of one rank go together. */
+export function mustFollow(input: Written, previous: Written): boolean {
+  return input.kind !== "Device" || byWriteOrder(input, previous) !== 0;
+}
+
+type Written = Pick<ManifestInput, "kind" | "labels" | "spec">;
+
+function byWriteOrder(a: Written, b: Written): number {
+  const rank = (input: Written) => {
     if (input.kind === "Device") return Number(isCanary(input));
     return "priority" in input.spec ? input.spec.priority : 0;
   };
-  return inputs.toSorted((a, b) =>
-    RESOURCE_KINDS.indexOf(a.kind) - RESOURCE_KINDS.indexOf(b.kind) || rank(b) - rank(a)
-  );
+  return RESOURCE_KINDS.indexOf(a.kind) - RESOURCE_KINDS.indexOf(b.kind) || rank(b) - rank(a);
 }
 
 export function conflictError(verb: string, kind: ResourceKind, name: string, why: string): FleetError {

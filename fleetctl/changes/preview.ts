@@ -80,7 +80,7 @@ export function previewApply(
     const applied = kind === "TaskSchedule" && allSchedules.get(name);
     return applied ? [previewSchedule(applied, ofKind(after, "Device"), nowMs)] : [];
   });
-  return { results, impact: fleetImpact(before, after, inputs, nowMs, sources), tasks, schedules };
+  return { results, after, impact: fleetImpact(before, after, inputs, nowMs, sources), tasks, schedules };
 }
 
 export function renderPreview(

@@ -42,25 +42,36 @@ export function retryOnConflict<K extends ResourceKind, T>(
   return untilWritten(verb, kind, name, async () => await update(await store.get(kind, name)));
 }
 
-/** Like {@link retryOnConflict}, for a write that replaces the whole spec, and so needs no readable one. */
+/**
+ * Like {@link retryOnConflict}, for a write that replaces the whole spec, and so needs no readable one.
+ *
+ * @param known The result of an earlier read, which spares the first one
+ */
 export function retryOverwrite<K extends ResourceKind, T>(
   verb: string,
   store: ResourceStore,
   kind: K,
   name: string,
   update: (stored: MaybeReadable<K> | null) => Promise<T | "retry">,
+  known?: MaybeReadable<K> | null,
 ): Promise<T> {
-  return untilWritten(verb, kind, name, async () => await update(await getOrSalvage(store, kind, name)));
+  return untilWritten(
+    verb,
+    kind,
+    name,
+    async (attempt) =>
+      await update(attempt === 0 && known !== undefined ? known : await getOrSalvage(store, kind, name)),
+  );
 }
 
 async function untilWritten<T>(
   verb: string,
   kind: ResourceKind,
   name: string,
-  write: () => Promise<T | "retry">,
+  write: (attempt: number) => Promise<T | "retry">,
 ): Promise<T> {
   for (let attempt = 0; attempt <= CONFLICT_RETRIES_MAX; attempt++) {
-    const result = await write();
+    const result = await write(attempt);
     if (result !== "retry") return result;
   }
   throw conflictError(verb, kind, name, `another writer changed it first, ${CONFLICT_RETRIES_MAX + 1} times in a row`);
@@ -90,8 +101,15 @@ export function changeFields<K extends ResourceKind>(
   });
 }
 
-/** @throws {FleetError} `E_CONFLICT`, from {@link planApply} or {@link retryOnConflict} */
-export function applyInput(store: ResourceStore, input: ManifestInput): Promise<ApplyResult> {
+/**
+ * @param known See {@link retryOverwrite}
+ * @throws {FleetError} `E_CONFLICT`, from {@link planApply} or {@link retryOnConflict}
+ */
+export function applyInput(
+  store: ResourceStore,
+  input: ManifestInput,
+  known?: MaybeReadable<ResourceKind> | null,
+): Promise<ApplyResult> {
   const { kind, name } = input;
   const { generation: _generation, resourceVersion: _resourceVersion, ...unconditional } = input;
   let maybeWritten: ApplyResult | undefined;
@@ -106,5 +124,5 @@ export function applyInput(store: ResourceStore, input: ManifestInput): Promise<
     if (written === "unknown") maybeWritten = result;
     else if (written.ok) return result;
     return "retry";
-  });
+  }, known);
 }

@@ -15,16 +15,26 @@ import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
+import { readNamed, runBatch } from "../changes/batch.ts";
 import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "../changes/confirm.ts";
-import { type ApplyResult, type FleetState, inWriteOrder, planApply } from "../changes/plan.ts";
+import {
+  type ApplyResult,
+  type FleetState,
+  inWriteOrder,
+  mustFollow,
+  ofKind,
+  planApply,
+  whyOutdated,
+} from "../changes/plan.ts";
 import { planAll, previewApply, renderPreview, whyNothingStarts } from "../changes/preview.ts";
 import { readRolloutSources } from "../changes/rollout_targets.ts";
+import { unsetSecretWarnings } from "../changes/unset_secrets.ts";
 import { applyInput } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { FLEETCTL_PROBLEMS_MAX, type PlacedProblem, readManifest, repeatedInputs } from "../manifest/read_manifest.ts";
 import { indented } from "../render/description.ts";
-import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import { note, type Terminal } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
@@ -133,8 +143,12 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
     return stored && planApply(input, stored);
   });
   const wanted = inputs.map((input, index) => ({ ...input, ...mended[index]?.wanted }) as ManifestInput);
-  const { impact, tasks, schedules, ...preview } = await predictApply(wanted, before, context);
-  const results = preview.results.map((result, index) => mended[index]?.result ?? result);
+  const { after, impact, tasks, schedules, ...preview } = await predictApply(wanted, before, context);
+  const unset = await unsetSecretWarnings(wanted, ofKind(after, "Device"), context.fleet);
+  const results = preview.results.map((planned, index) => {
+    const result = mended[index]?.result ?? planned;
+    return { ...result, warnings: [...result.warnings, ...unset[index] ?? []] };
+  });
   if (output === "json") {
     await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
   } else await terminal.out(renderPreview(results, impact, terminal.paint, tasks, schedules));
@@ -185,7 +199,14 @@ async function confirmNewTasks(request: ApplyRequest, context: CommandContext): 
   await confirmTasks(tasks, request, context.terminal);
 }
 
-async function applyAll({ inputs, output }: ApplyRequest, { fleet, terminal }: CommandContext): Promise<void> {
+async function applyAll({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {
+  const { fleet, terminal } = context;
+  const devices = await readNamed("Device", inputs.flatMap(({ kind, name }) => kind === "Device" ? name : []), context);
+  const known = ({ kind, name }: ManifestInput) => kind === "Device" ? devices.get(name) : undefined;
+  const mayBeRefused = (input: ManifestInput) => {
+    const stored = known(input);
+    return stored !== null && (stored === undefined || whyOutdated(input, stored.metadata) !== undefined);
+  };
   const results = new Map<ManifestInput, ApplyResult>();
   let printed = 0;
   /** In the order of the files, as far as they have been applied. */
@@ -198,21 +219,25 @@ async function applyAll({ inputs, output }: ApplyRequest, { fleet, terminal }: C
       await printWarnings(result, terminal);
     }
   };
-  const progress = () => `${results.size} of ${inputs.length} documents`;
   try {
-    await withProgress(terminal, "applying", async (report) => {
-      for (const input of inWriteOrder(inputs)) {
-        results.set(input, await applyInput(fleet.store, input));
-        report(progress());
-        await print(false);
-      }
-    });
+    await runBatch({
+      what: "applying",
+      items: inWriteOrder(inputs),
+      // Nothing after a conflict is applied.
+      waits: (input, previous) => mustFollow(input, previous) || mayBeRefused(previous),
+      run: (input) => applyInput(fleet.store, input, known(input)),
+      done: (input, result) => {
+        results.set(input, result);
+        return print(false);
+      },
+    }, context);
   } finally {
     await print(true);
     const inFileOrder = inputs.flatMap((input) => results.get(input) ?? []);
     if (output === "json") await terminal.out(printableJson({ dryRun: false, results: inFileOrder }));
     if (results.size > 0 && results.size < inputs.length) {
-      await note(terminal, `${progress()} were applied before the error; run the same command again to continue`);
+      const progress = `${results.size} of ${inputs.length} documents`;
+      await note(terminal, `${progress} were applied before the error; run the same command again to continue`);
     }
   }
 }

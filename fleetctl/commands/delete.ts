@@ -12,6 +12,7 @@ import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../..
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
 import { kindArgument, namedTargetOf, type Target } from "../arguments.ts";
+import { runBatch } from "../changes/batch.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
 import { writeOnce } from "../changes/write.ts";
@@ -49,12 +50,17 @@ export async function deleteCommand(options: Target & DeleteOptions, context: Co
   await reviewChange("Delete", options, afterDeletion, context);
   let exitCode: ExitCode = EXIT.ok;
   let foundAny = false;
-  for (const name of new Set(names)) {
-    if (await (dryRun ? exists(store, kind, name) : deleteResource(store, kind, name))) {
-      foundAny = true;
-      if (!dryRun) await terminal.out(`${qualifiedName(kind, name)} deleted\n`);
-    } else if (!ignoreNotFound) exitCode = await notFound(kind, name, context);
-  }
+  await runBatch({
+    what: dryRun ? "reading the fleet" : "deleting",
+    items: [...new Set(names)],
+    waits: () => kind !== "Device",
+    run: (name) => dryRun ? exists(store, kind, name) : deleteResource(store, kind, name),
+    done: async (name, existed) => {
+      foundAny ||= existed;
+      if (existed && !dryRun) await terminal.out(`${qualifiedName(kind, name)} deleted\n`);
+      if (!existed && !ignoreNotFound) exitCode = await notFound(kind, name, context);
+    },
+  }, context);
   const { deleteHint } = KINDS[kind];
   if (foundAny && deleteHint !== undefined) await note(terminal, deleteHint);
   return exitCode;

@@ -6,6 +6,7 @@
 import type { Command } from "commander";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { runBatch } from "../changes/batch.ts";
 import { retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { type Target, targetOf } from "../arguments.ts";
@@ -41,10 +42,15 @@ export function addDevice(root: Command, runner: CommandRunner): void {
 
 async function confirmDeviceCommand({ names }: Target, context: CommandContext): Promise<ExitCode> {
   let exitCode: ExitCode = EXIT.ok;
-  for (const name of new Set(names)) {
-    if (await confirm(name, context.fleet)) await context.terminal.out(`${qualifiedName("Device", name)} confirmed\n`);
-    else exitCode = await notFound("Device", name, context);
-  }
+  await runBatch({
+    what: "confirming",
+    items: [...new Set(names)],
+    run: (name) => confirm(name, context.fleet),
+    done: async (name, exists) => {
+      if (exists) await context.terminal.out(`${qualifiedName("Device", name)} confirmed\n`);
+      else exitCode = await notFound("Device", name, context);
+    },
+  }, context);
   return exitCode;
 }
 

@@ -17,13 +17,14 @@ import { sameJson } from "../../fleet/same_json.ts";
 import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { checked, checkedName } from "../arguments.ts";
+import { runBatch } from "../changes/batch.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
 import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
-import { notFound } from "./listing.ts";
+import { findResources, notFound } from "./listing.ts";
 
 const HOLD_HELP = `
 Examples:
@@ -150,21 +151,33 @@ async function reviewAndChange(
   if (change.asks) {
     await reviewChange(change.verb, { ...options, kind: "Device" }, (device) => changed(device, change), context);
   }
+  if (!options.dryRun) return await writeAll(options.names, change, context);
   let exitCode: ExitCode = EXIT.ok;
-  for (const name of new Set(options.names)) {
-    const exists = options.dryRun ? await context.fleet.store.get("Device", name) : await write(name, change, context);
-    if (!exists) exitCode = await notFound("Device", name, context);
-  }
+  const { missing } = await findResources({ kind: "Device", names: options.names }, context);
+  for (const name of missing) exitCode = await notFound("Device", name, context);
   return exitCode;
 }
 
-/** Returns whether the device exists. */
-async function write(name: string, change: DeviceChange, { fleet, terminal }: CommandContext): Promise<boolean> {
-  const result = await changeFields(change.verb.toLowerCase(), fleet.store, "Device", name, change.fields);
-  if (result === null) return false;
-  await terminal.out(`${qualifiedName("Device", name)} ${result.changed ? change.done : "unchanged"}\n`);
-  for (const text of await change.notes?.(result.resource, fleet) ?? []) await note(terminal, `${name}: ${text}`);
-  return true;
+async function writeAll(names: readonly string[], change: DeviceChange, context: CommandContext): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  let exitCode: ExitCode = EXIT.ok;
+  await runBatch({
+    what: "changing devices",
+    items: [...new Set(names)],
+    run: async (name) => {
+      const result = await changeFields(change.verb.toLowerCase(), fleet.store, "Device", name, change.fields);
+      // The change stands, and is printed, even if reading for the notes fails.
+      const notes = Promise.resolve(result && change.notes?.(result.resource, fleet));
+      await notes.catch(() => {});
+      return { result, notes };
+    },
+    done: async (name, { notes, result }) => {
+      if (result === null) exitCode = await notFound("Device", name, context);
+      else await terminal.out(`${qualifiedName("Device", name)} ${result.changed ? change.done : "unchanged"}\n`);
+      for (const text of await notes ?? []) await note(terminal, `${name}: ${text}`);
+    },
+  }, context);
+  return exitCode;
 }
 
 /** Writes the successor first. If it is interrupted, the same command finishes the job. */
@@ -201,7 +214,7 @@ async function replaceCommand(
     return written !== "unknown" && written.ok ? true : "retry";
   });
   await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
-  return await write(from, retire, context) ? EXIT.ok : await notFound("Device", from, context);
+  return await writeAll([from], retire, context);
 }
 
 /** @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped */

@@ -13,6 +13,7 @@ import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { inputError } from "../../lib/program.ts";
 import { checked, kindArgument, selectedTargetOf, type Selection, selectorOption, type Target } from "../arguments.ts";
+import { runBatch } from "../changes/batch.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
 import { retryOnConflict, writeOnce } from "../changes/write.ts";
@@ -89,13 +90,18 @@ async function labelCommand(options: LabelOptions, context: CommandContext): Pro
   }
   const done = [...edits.values()].every((value) => value === null) ? "unlabeled" : "labeled";
   let exitCode: ExitCode = EXIT.ok;
-  for (const resource of resources) {
-    const { name } = resource.metadata;
-    const isChanging = changing.has(resource);
-    const outcome = `${isChanging ? done : "not labeled"}${dryRun ? " (dry run)" : ""}`;
-    if (isChanging && !dryRun && !await write(store, name, options)) exitCode = await notFound(kind, name, context);
-    else await terminal.out(`${qualifiedName(kind, name)} ${outcome}\n`);
-  }
+  await runBatch({
+    what: "labeling",
+    items: resources,
+    waits: () => kind !== "Device",
+    run: async (resource) => dryRun || !changing.has(resource) || await write(store, resource.metadata.name, options),
+    done: async (resource, exists) => {
+      const { name } = resource.metadata;
+      const outcome = `${changing.has(resource) ? done : "not labeled"}${dryRun ? " (dry run)" : ""}`;
+      if (exists) await terminal.out(`${qualifiedName(kind, name)} ${outcome}\n`);
+      else exitCode = await notFound(kind, name, context);
+    },
+  }, context);
   return exitCode;
 }
 

@@ -13,6 +13,7 @@ import { KINDS } from "../../fleet/kinds/registry.ts";
 import type { MalformedChange, ResourceOf } from "../../fleet/resource_store.ts";
 import { getOrSalvage, isUnreadable } from "../../fleet/stores/unreadable.ts";
 import { type DevicesOptions, suggestion, type TableOptions, type Target } from "../arguments.ts";
+import { runBatch } from "../changes/batch.ts";
 import { byName } from "../changes/plan.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { jsonPrinter, nameLines, type OutputFormat, yamlStream } from "../render/output.ts";
@@ -26,23 +27,27 @@ export function isSelected(resource: Pick<Device, "metadata"> | undefined, selec
 }
 
 /** Reads the named resources, or all of the kind if there are no names. @param onSkipped Takes the unreadable ones */
-export function findResources(
+export async function findResources(
   { kind, names }: Target,
-  { fleet: { store }, terminal }: CommandContext,
+  context: CommandContext,
   onSkipped?: (change: MalformedChange) => void,
 ) {
-  return withProgress(terminal, `reading ${KINDS[kind].plural}`, async () => {
-    const found = names.length === 0 ? await store.list(kind, onSkipped) : [];
-    const missing: string[] = [];
-    for (const name of new Set(names)) {
-      const resource = await (onSkipped ? getOrSalvage(store, kind, name) : store.get(kind, name));
+  const { fleet: { store }, terminal } = context;
+  const what = `reading ${KINDS[kind].plural}`;
+  const found = names.length === 0 ? await withProgress(terminal, what, () => store.list(kind, onSkipped)) : [];
+  const missing: string[] = [];
+  await runBatch({
+    what,
+    items: [...new Set(names)],
+    run: (name) => onSkipped ? getOrSalvage(store, kind, name) : store.get(kind, name),
+    done: (name, resource) => {
       if (resource === null) missing.push(name);
       else if (isUnreadable(resource)) {
         onSkipped?.({ kind: "malformed", name, problem: resource.problem, remains: resource });
       } else found.push(resource);
-    }
-    return { found, missing };
-  });
+    },
+  }, context);
+  return { found, missing };
 }
 
 /** Reports a missing resource, suggesting a similar name, and returns the exit code for it. */

@@ -19,8 +19,9 @@ import { IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";
 import { watchResources } from "../../fleet/stores/store_source.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
+import { runBatch } from "../changes/batch.ts";
 import { type ChangeOptions, readFleet } from "../changes/confirm.ts";
-import { type FleetState, inWriteOrder } from "../changes/plan.ts";
+import { type FleetState, inWriteOrder, mustFollow } from "../changes/plan.ts";
 import { PLACEHOLDER_METADATA } from "../changes/preview.ts";
 import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
 import { retryOverwrite, writeOnce } from "../changes/write.ts";
@@ -37,9 +38,6 @@ import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { deleteResource } from "./delete.ts";
-
-/** Devices that `fleetctl import` writes at once. An API server lets a person have about 50 requests in flight. */
-const IMPORT_CONCURRENCY = 16;
 
 const HELP = `
 Examples:
@@ -180,10 +178,13 @@ async function importCommand(
     // No operator has been working towards what an unused store holds.
     return await previewTakeover(fleet, { before: fleet.isStoreUnused ? [] : stored, after, deleted });
   });
-  for (const { kind, label, name } of extra) {
-    if (!dryRun) await deleteResource(store, kind, name);
-    await terminal.out(`${label} ${would}deleted\n`);
-  }
+  await runBatch({
+    what: "deleting",
+    items: extra,
+    waits: ({ kind }) => kind !== "Device",
+    run: async ({ kind, name }) => dryRun || await deleteResource(store, kind, name),
+    done: ({ label }) => terminal.out(`${label} ${would}deleted\n`),
+  }, context);
   for (const kind of MOVED_KINDS) {
     const some = items.filter((item) => item.kind === kind);
     if (!dryRun) await importKind(kind, some, context);
@@ -219,15 +220,13 @@ function asImported(items: readonly MovedResource[], stored: FleetState, nowMs: 
   });
 }
 
-function importKind(kind: ResourceKind, items: readonly MovedResource[], { fleet, terminal }: CommandContext) {
-  const ordered = inWriteOrder(items);
-  const batch = kind === "Device" ? IMPORT_CONCURRENCY : 1;
-  return withProgress(terminal, `importing ${KINDS[kind].plural}`, async (report) => {
-    for (let done = 0; done < ordered.length; done += batch) {
-      report(`${done} of ${ordered.length}`);
-      await Promise.all(ordered.slice(done, done + batch).map((item) => importOne(fleet.store, item)));
-    }
-  });
+function importKind(kind: ResourceKind, items: readonly MovedResource[], context: CommandContext): Promise<void> {
+  return runBatch({
+    what: `importing ${KINDS[kind].plural}`,
+    items: inWriteOrder(items),
+    waits: mustFollow,
+    run: (item) => importOne(context.fleet.store, item),
+  }, context);
 }
 
 async function importOne<K extends ResourceKind>(store: ResourceStore, item: MovedResource<K>): Promise<void> {

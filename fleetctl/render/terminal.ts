@@ -142,33 +142,50 @@ const CLEAR_LINE = "\r\u001b[K";
 /** Reports progress, such as `120 of 400 documents`. */
 export type Report = (detail: string) => void;
 
+/** Lets `print` write whole lines without running into the progress line of a terminal. */
+type Aside = (print: () => unknown) => Promise<void>;
+
 /** If the work takes long, shows `what` (such as `reading devices`) and the elapsed time on standard error. */
 export async function withProgress<T>(
   terminal: Pick<Terminal, "err" | "errIsTerminal">,
   what: string,
-  work: (report: Report) => Promise<T>,
+  work: (report: Report, aside: Aside) => Promise<T>,
   pace: ProgressPace = PACE,
 ): Promise<T> {
   const startMs = performance.now();
   const { errIsTerminal: live } = terminal;
   let detail = "";
   let shown: Promise<void> | undefined;
+  let isAside = false;
+  // A closed standard error must not fail the work.
+  const write = (text: string) => terminal.err(text).catch(() => {});
   const show = () => {
     const text = `fleetctl: ${what}${detail === "" ? "" : `, ${detail}`} (${duration(performance.now() - startMs)})`;
-    // A closed standard error must not fail the work.
-    shown = terminal.err(live ? `${CLEAR_LINE}${text}` : `${text}\n`).catch(() => {});
+    if (!isAside) shown = write(live ? `${CLEAR_LINE}${text}` : `${text}\n`);
+    else shown ??= Promise.resolve();
+  };
+  const erase = async () => {
+    await shown;
+    if (live && shown !== undefined) await write(CLEAR_LINE);
+  };
+  const aside: Aside = async (print) => {
+    isAside = live;
+    try {
+      await erase();
+      await print();
+    } finally {
+      isAside = false;
+    }
+    if (live && shown !== undefined) show();
   };
   let timer = setTimeout(function tick() {
     show();
     timer = setTimeout(tick, live ? pace.everyMs : pace.everyInLogMs);
   }, pace.afterMs);
   try {
-    return await work((text) => detail = text);
+    return await work((text) => detail = text, aside);
   } finally {
     clearTimeout(timer);
-    if (shown !== undefined) {
-      await shown;
-      if (live) await terminal.err(CLEAR_LINE).catch(() => {});
-    }
+    await erase();
   }
 }

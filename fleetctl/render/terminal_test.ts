@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { withProgress } from "./terminal.ts";
 
 function recorder(errIsTerminal: boolean) {
@@ -35,6 +35,15 @@ Deno.test("withProgress() writes lines to a log", async () => {
   }, SOON);
   assert(/^fleetctl: applying \(\d+ms\)\n$/.test(written[0] ?? ""), written[0]);
   assert(/^fleetctl: applying, 3 of 9 documents \(\d+ms\)\n$/.test(written[1] ?? ""), written[1]);
+});
+
+Deno.test("withProgress() keeps its line below what is printed on a terminal meanwhile", async () => {
+  const { terminal, written, next } = recorder(true);
+  await withProgress(terminal, "applying", async (_report, aside) => {
+    await next();
+    await aside(() => terminal.err("device/a created\n"));
+  }, SOON);
+  assertMatch(written.join("").replaceAll("\r\u001b[K", "|"), /\)\|device\/a created\n\|fleetctl: applying/);
 });
 
 Deno.test("withProgress() redraws one line on a terminal, and clears it even after an error", async () => {

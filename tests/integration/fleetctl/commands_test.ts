@@ -1,12 +1,16 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { fleetOnBus } from "../../../fleet/access/bus_fleet.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
-import { digest } from "../../../testing/samples/operator_samples.ts";
+import { openBus } from "../../../fleetctl/connection/open_fleet.ts";
+import { resolveConnection } from "../../../fleetctl/connection/settings.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import { type FleetctlOnNats, fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
+import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
+import { fleetctl } from "../../../testing/fleetctl/run_command.ts";
+import { digest } from "../../../testing/samples/operator_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const RELEASE = `# the release of the week
 apiVersion: fleet.nationtech.io/v1alpha1
@@ -304,4 +308,18 @@ fleetctlTest("ends quietly when nobody reads its output", async (world) => {
   await reader.cancel();
   const [{ code }, err] = await Promise.all([child.status, new Response(child.stderr).text()]);
   assertEquals([code, err], [141, ""]);
+});
+
+fleetctlTest("apply sends under 50 requests for a large file that changes nothing", async (world) => {
+  const text = Array.from({ length: 300 }, (_, index) => deviceFile(`device-${index}`)).join("");
+  const file = await world.file("devices.yaml", text);
+  const requestsFor = async (action: string) => {
+    const settings = await resolveConnection({}, (name) => world.connection[name]);
+    const bus = await openBus(settings);
+    const { code, err, out } = await fleetctl(`apply -f ${file}`, { openFleet: () => fleetOnBus(bus, settings) });
+    assertEquals([code, out.split(` ${action}\n`).length - 1], [0, 300], err);
+    return bus.core.connection.stats().outMsgs;
+  };
+  const [created, unchanged] = [await requestsFor("created"), await requestsFor("unchanged")];
+  assert(created > 300 && created < 350 && unchanged < 50, `${created} requests, then ${unchanged}`);
 });

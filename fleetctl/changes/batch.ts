@@ -1,0 +1,110 @@
+/**
+ * Reads and writes many resources without waiting for each reply in turn.
+ *
+ * @module
+ */
+import { isFleetError } from "../../contracts/errors.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
+import { withProgress } from "../render/terminal.ts";
+import type { CommandContext } from "../runner.ts";
+
+/** Requests in flight to NATS: enough that a link of 50 ms is not what limits a batch. */
+const NATS_IN_FLIGHT_MAX = 128;
+/** An API server lets a person have about 50 requests in flight. It queues further ones, or answers 429. */
+const KUBERNETES_IN_FLIGHT_MAX = 48;
+/** A batch goes only as wide as it must to end in this many rounds, so a short one goes one by one. */
+const ROUNDS = 20;
+/** From this many names on, one list of the kind replaces a request for each. */
+const LIST_FROM_NAMES = 200;
+
+interface Batch<Item, Result> {
+  /** For the progress line, such as `applying`. */
+  readonly what: string;
+  readonly items: readonly Item[];
+  /** Whether an item must wait until all before it have succeeded. */
+  readonly waits?: (item: Item, previous: Item) => boolean;
+  readonly run: (item: Item) => Promise<Result>;
+  /** Called in the order of the items, for each that succeeded. It may print. */
+  readonly done?: (item: Item, result: Result) => Promise<unknown> | void;
+}
+
+/**
+ * Runs several items at once, with progress. After a failure it starts no more, and lets those in flight finish.
+ *
+ * @throws the error of the first item that failed
+ */
+export function runBatch<Item, Result>(
+  { done, items, run, waits, what }: Batch<Item, Result>,
+  { fleet: { store }, terminal }: CommandContext,
+): Promise<void> {
+  const widthMax = store.namespace === undefined ? NATS_IN_FLIGHT_MAX : KUBERNETES_IN_FLIGHT_MAX;
+  const width = Math.min(widthMax, Math.ceil(items.length / ROUNDS));
+  return withProgress(terminal, what, async (report, aside) => {
+    const inFlight: { readonly item: Item; readonly result: Promise<Result> }[] = [];
+    const errors: unknown[] = [];
+    let hasFailed = false;
+    let finished = 0;
+    const finishAllBut = async (count: number) => {
+      for (const { item, result } of inFlight.splice(0, inFlight.length - count)) {
+        try {
+          const value = await result;
+          report(`${++finished} of ${items.length}`);
+          if (done !== undefined) await aside(() => done(item, value));
+        } catch (error) {
+          hasFailed = true;
+          errors.push(error);
+        }
+      }
+    };
+    for (const item of items) {
+      const previous = inFlight.at(-1);
+      await finishAllBut(previous && waits?.(item, previous.item) ? 0 : width - 1);
+      if (hasFailed) break;
+      const result = run(item);
+      result.catch(() => hasFailed = true);
+      inFlight.push({ item, result });
+    }
+    await finishAllBut(0);
+    if (hasFailed) throw errors[0];
+  });
+}
+
+/** What is stored under each name, or null. A name is left out if nothing of its resource can be read. */
+export async function readNamed<K extends ResourceKind>(
+  kind: K,
+  names: readonly string[],
+  context: CommandContext,
+): Promise<ReadonlyMap<string, MaybeReadable<K> | null>> {
+  const { fleet: { store }, terminal } = context;
+  const what = "reading the fleet";
+  if (names.length >= LIST_FROM_NAMES) {
+    try {
+      return await withProgress(terminal, what, () => listNamed(store, kind, names));
+    } catch (error) {
+      // A role may allow reading by name, but not listing.
+      if (!isFleetError(error, "E_STORE_AUTH")) throw error;
+    }
+  }
+  const found = new Map<string, MaybeReadable<K> | null>();
+  const read = async (name: string) => {
+    try {
+      found.set(name, await getOrSalvage(store, kind, name));
+    } catch (error) {
+      if (!isFleetError(error, "E_STORE_MALFORMED")) throw error;
+    }
+  };
+  await runBatch({ what, items: names, run: read }, context);
+  return found;
+}
+
+async function listNamed<K extends ResourceKind>(store: ResourceStore, kind: K, names: readonly string[]) {
+  const found = new Map<string, MaybeReadable<K> | null>(names.map((name) => [name, null]));
+  const listed = await store.list(kind, ({ name, remains }) => {
+    if (remains === undefined) found.delete(name);
+    else if (found.has(name)) found.set(name, remains);
+  });
+  for (const resource of listed) if (found.has(resource.metadata.name)) found.set(resource.metadata.name, resource);
+  return found;
+}

@@ -1,0 +1,61 @@
+/**
+ * Warns of the secrets that a deployment names, but that its devices would not be given.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import { place } from "../../contracts/placement.ts";
+import { grantedGroups } from "../../fleet/devices/holds.ts";
+import { counted, partialList } from "../../fleet/display/format.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { SecretCatalog } from "../../fleet/secrets/catalog.ts";
+import { namedBy } from "../../fleet/secrets/device_values.ts";
+import { shell } from "../../lib/shell_command.ts";
+import type { ManifestInput } from "../manifest/decode_manifest.ts";
+
+/** How many devices a warning names. */
+const NAMED_MAX = 5;
+
+/** The warnings for each input. There are none for a login that may not read the secrets. */
+export async function unsetSecretWarnings(
+  inputs: readonly ManifestInput[],
+  devices: readonly Device[],
+  fleet: FleetAccess,
+): Promise<string[][]> {
+  if (!inputs.some(({ kind, spec }) => kind === "FleetDeployment" && namedBy(spec.podmanV0).secrets.length > 0)) {
+    return [];
+  }
+  try {
+    const catalog = new SecretCatalog(await fleet.secrets.list());
+    return inputs.map(({ kind, spec }) => kind === "FleetDeployment" ? warningsOf(spec, devices, catalog) : []);
+  } catch (error) {
+    if (!isFleetError(error, "E_STATE") && !isFleetError(error, "E_BUS_AUTH")) throw error;
+    return [];
+  }
+}
+
+function warningsOf(spec: FleetDeploymentSpec, devices: readonly Device[], catalog: SecretCatalog): string[] {
+  const targets = devices
+    .map((device) => ({
+      id: device.metadata.name,
+      groups: grantedGroups(device),
+      labels: device.metadata.labels ?? {},
+    }))
+    .filter((device) => place(spec, device).placed);
+  return namedBy(spec.podmanV0).secrets.flatMap((name) => {
+    const isUnset = (id: string, groups: readonly string[]) =>
+      catalog.candidates("secret", name, { id, groups }).length === 0;
+    const lacking = targets.filter(({ id, groups }) => isUnset(id, groups));
+    // Without targets, the groups stand for the devices that will join them.
+    const group = spec.allowedGroups.find((group) =>
+      targets.length === 0 ? isUnset("", [group]) : lacking[0]?.groups.includes(group)
+    );
+    if (group === undefined) return [];
+    const names = partialList(lacking.slice(0, NAMED_MAX).map(({ id }) => id), lacking.length);
+    const whom = targets.length === 0 ? `group ${group}` : `${counted(lacking.length, "target")} (${names})`;
+    const command = shell`fleetctl secret set ${name} --group ${group}`;
+    return `secret ${name} is not set for ${whom}; unless it was made on the device, run '${command}'`;
+  });
+}
