@@ -1,0 +1,11 @@
+# A device appears by itself when its agent first reports, but without groups, so nothing targets it.
+# This gives it a group and labels. Every field: fleetctl explain device.spec
+apiVersion: fleet.nationtech.io/v1alpha1
+kind: Device
+metadata:
+  name: device-1 # the device's ID
+  labels: # selectors choose by these; the list replaces the stored one
+    site: lab
+    canary: "true" # gets every change first
+spec:
+  groups: [edge] # only releases, deployments and tasks that allow one of these reach it

@@ -1,0 +1,29 @@
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+
+const read = (path: string) => Deno.readTextFile(new URL(`../../${path}`, import.meta.url));
+
+/** Applies a manifest to an empty fleet, and returns what `fleetctl` printed. */
+async function apply(manifest: string): Promise<string> {
+  const readInput = () => Promise.resolve(new TextEncoder().encode(manifest));
+  const { code, err, out } = await runLine(await MemoryFleet.open(), "apply -f - --yes", { readInput });
+  assertEquals(code, 0, out + err);
+  return out;
+}
+
+for (const kind of RESOURCE_KINDS) {
+  const path = `examples/${KINDS[kind].singular}.yaml`;
+  Deno.test(`${path} is a commented ${kind} that fleetctl applies`, async () => {
+    const manifest = await read(path);
+    assert(manifest.startsWith("# "), "it must begin with what it does");
+    assertStringIncludes(await apply(manifest), `${kind.toLowerCase()}/`);
+  });
+}
+
+Deno.test("fleetctl applies the README's manifest", async () => {
+  const [, manifest = ""] = /```yaml\n([^]*?)```/.exec(await read("README.md")) ?? [];
+  assertStringIncludes(await apply(manifest), "fleetdeployment/web created");
+});
