@@ -314,7 +314,7 @@ fleetctlTest("apply sends under 50 requests for a large file that changes nothin
   const text = Array.from({ length: 300 }, (_, index) => deviceFile(`device-${index}`)).join("");
   const file = await world.file("devices.yaml", text);
   const requestsFor = async (action: string) => {
-    const settings = await resolveConnection({}, (name) => world.connection[name]);
+    const settings = await resolveConnection({ servers: [] }, (name) => world.connection[name]);
     const bus = await openBus(settings);
     const { code, err, out } = await fleetctl(`apply -f ${file}`, { openFleet: () => fleetOnBus(bus, settings) });
     assertEquals([code, out.split(` ${action}\n`).length - 1], [0, 300], err);
