@@ -1,7 +1,8 @@
 /**
  * `./dev bench rest`: what the built agent and updater use on a device where nothing happens, next to the last release.
  *
- * The updater supervises the agent itself and gives it the watchdog of its systemd unit. All else has its default.
+ * The updater supervises the agent itself, and all times have their defaults. Under systemd the agent also feeds a
+ * watchdog every 30 s, and the updater need not check the size of the agent's log.
  *
  * @module
  */
@@ -15,7 +16,6 @@ import type { DeviceSetup, FleetDevice } from "../../../testing/fleet/fleet_devi
 import { runProgram } from "../../../testing/run_program.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
-import { LATER_RELEASES } from "../../../tests/compatibility/kept_releases.ts";
 import { memoryOf } from "../../fleet/meters.ts";
 import { type Readings, renderNumber } from "../../fleet/report.ts";
 import { alignColumns } from "../../measure/render_figures.ts";
@@ -24,8 +24,7 @@ import { watchActivity } from "./activity.ts";
 /** Long enough for V8 to have shrunk its heap after the start. */
 const SETTLE_MS = 60_000;
 const DAY_S = 86_400;
-/** `WatchdogSec=` of the agent's unit. */
-const WATCHDOG_MS = 60_000;
+const LAST_RELEASE = "8843483531e575f64fe0fda716fb7c549c3f0119";
 const AIMS: Readings = { "wakeups a second": 1, "private memory, MiB": 43, "bytes written": 0, "files changed": 0 };
 
 type Setups = Record<string, Partial<DeviceSetup>>;
@@ -34,7 +33,7 @@ type Write = (text: string) => void;
 /** By device id: today's programs, and those of the last release if the history has it. */
 async function releases(write: Write): Promise<Setups> {
   try {
-    const { name, programs, version } = await buildRelease(LATER_RELEASES.at(-1) ?? "");
+    const { name, programs, version } = await buildRelease(LAST_RELEASE);
     const agent = { version, path: programs["fleet-agent"].path };
     return { today: {}, [name]: { agent, updater: [programs["fleet-updater"].path] } };
   } catch (error) {
@@ -102,12 +101,11 @@ export async function benchRest(args: readonly string[], write: Write): Promise<
   }
   const changes = { ...bare, ...deployed };
   const deviceIds = Object.keys(changes);
-  const bounds = { agentBounds: {}, updaterBounds: { watchdogMs: WATCHDOG_MS } };
-  const fleet = undo.use(await Fleet.start({ deviceIds, changes, ...bounds }));
+  const fleet = undo.use(await Fleet.start({ deviceIds, changes, agentBounds: {}, updaterBounds: {} }));
   await fleet.ready();
   await Promise.all(Object.keys(deployed).map((id) => deploy(fleet, id)));
 
-  write(`${seconds} s at rest, in script form, under the process supervisor with systemd's watchdog interval\n`);
+  write(`${seconds} s at rest, in script form, under the process supervisor\n`);
   await systemClock.sleep(SETTLE_MS);
   write(render(deviceIds, await Promise.all(fleet.devices.map((device) => measureDevice(device, seconds)))));
   return 0;
