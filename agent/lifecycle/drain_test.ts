@@ -44,7 +44,7 @@ class Fixture {
       key: deviceKey(DEVICE_ID),
       decoder: agentUpgradeStatus,
       maxBytes: STATUS_MAX_BYTES,
-      rereadMs: 1_000,
+      rereads: { isDue: () => false },
       clock: this.device.clock,
     });
     return this.#document;

@@ -8,7 +8,7 @@ import type { WorkloadSupport } from "../../contracts/device.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import { deviceSecretKey } from "../../contracts/secrets.ts";
-import type { Bus, BusStatus } from "../../lib/bus/port.ts";
+import type { Bus, BusStatus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { ProcessLock } from "../../lib/durable/process_lock.ts";
@@ -19,10 +19,12 @@ import type { AgentConfig } from "../config.ts";
 import type { LogService } from "../logs/log_service.ts";
 import { MoveFollower, type MovePorts } from "../moving/move_follower.ts";
 import type { ContainerEngine } from "../podman/port.ts";
+import { ClockSkew } from "../reporting/clock_skew.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
 import { OutageReporter } from "../reporting/outage_reporter.ts";
-import { ClockSkew, credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "../reporting/vitals.ts";
+import { Rereads } from "../reporting/rereads.ts";
+import { credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "../reporting/vitals.ts";
 import { SupportProbe } from "../reporting/workload_support.ts";
 import type { LastDrain } from "../upgrade/agent_rules.ts";
 import { AgentUpgrades, InstallSpace } from "../upgrade/agent_upgrades.ts";
@@ -108,6 +110,7 @@ export class Session {
   readonly #blockers = new Blockers(() => this.heartbeats.wake());
   readonly #deviceInfo: DeviceInfoPublisher;
   readonly #clockSkew: ClockSkew;
+  readonly #rereads: Rereads;
   readonly #outage: OutageReporter;
   readonly #closed = Promise.withResolvers<never>();
   readonly #probe: SupportProbe;
@@ -120,7 +123,8 @@ export class Session {
   constructor(options: SessionOptions) {
     const { bus, buckets, config: { bounds, deviceId, paths, root }, facts, lastDrain, ports } = options;
     const { client, clock, log } = ports;
-    const common = { deviceId, bus, blockers: this.#blockers, clock, log, rereadMs: bounds.statusRereadMs };
+    const rereads = this.#rereads = new Rereads({ intervalMs: bounds.statusRereadMs, clock });
+    const common = { deviceId, bus, blockers: this.#blockers, clock, log, rereads };
     this.#options = options;
     this.bus = bus;
     this.progress = new LoopProgress(clock, bounds.loopStallMs);
@@ -135,6 +139,7 @@ export class Session {
       facts,
       servesLogs,
       bucket: buckets.deviceInfo,
+      onLost: () => [this.desired, this.statuses, this.upgrades].forEach((part) => part.invalidate()),
     });
     this.#clockSkew = new ClockSkew(common);
     this.heartbeats = this.#heartbeatLoop();
@@ -234,12 +239,13 @@ export class Session {
   onBusStatus(status: BusStatus): void {
     this.#outage.onStatus(status);
     if (status.kind === "closed") this.#closed.reject(givenUp());
+    if (status.kind === "disconnected") this.#rereads.onDisconnected();
     if (status.kind !== "connected") return;
-    this.#clockSkew.invalidate();
-    // The broker may have lost our documents during the outage.
+    // The server may have lost our documents. The device info is read at once, and stands in for the others.
     this.#deviceInfo.invalidate();
-    this.statuses.invalidate();
-    this.upgrades.invalidate();
+    this.#rereads.onReconnected(this.#options.ports.random());
+    this.statuses.onReconnected();
+    this.upgrades.wake();
     this.heartbeats.wake();
   }
 
@@ -263,14 +269,14 @@ export class Session {
   #workloadLoop(): WorkloadLoop | null {
     const { bus, config, ports } = this.#options;
     if (ports.engine === null) return null;
+    let secrets: KvBucket | undefined;
     return new WorkloadLoop({
       ...deviceOptions(config, ports, ports.engine),
       gate: this.gate,
       held: () => this.#plain,
       readDelivered: async (version) => {
-        const bucket = await bus.bucket(BUCKETS.deviceSecrets);
-        const entry = await bucket.get(deviceSecretKey(config.deviceId, version));
-        return entry === null || entry.deleted ? null : entry.value;
+        secrets ??= await bus.bucket(BUCKETS.deviceSecrets);
+        return (await secrets.get(deviceSecretKey(config.deviceId, version)))?.value ?? null;
       },
       statuses: this.statuses,
       blockers: this.#blockers,

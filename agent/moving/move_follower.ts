@@ -13,6 +13,7 @@ import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { type ServerMove, serverMove } from "../../lib/bus/server_move.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
+import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
@@ -31,7 +32,7 @@ interface MoveFollowerOptions extends MovePorts {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly log: Logger;
-  readonly rereadMs: number;
+  readonly rereads: Pick<Rereads, "intervalMs">;
   /** Receives why the present move cannot be adopted, or null. */
   readonly onProblem: (problem: string | null) => void;
   readonly onAdopted: () => void;
@@ -47,9 +48,9 @@ export class MoveFollower {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { clock, log, rereadMs } = this.#options;
+    const { clock, log, rereads } = this.#options;
     while (!signal.aborted) {
-      let pauseMs = rereadMs;
+      let pauseMs = rereads.intervalMs;
       try {
         await this.#follow(signal);
       } catch (error) {

@@ -16,6 +16,7 @@ import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import { OwnDocument } from "./own_document.ts";
+import type { Rereads } from "./rereads.ts";
 
 export interface DeviceFacts {
   readonly version: string;
@@ -99,7 +100,9 @@ interface DeviceInfoOptions {
   readonly bucket: KvBucket;
   readonly servesLogs?: boolean;
   readonly clock: Clock;
-  readonly rereadMs: number;
+  readonly rereads: Rereads;
+  /** Called when the server turns out to have lost the info, or to hold an earlier one. */
+  readonly onLost?: () => void;
 }
 
 export class DeviceInfoPublisher {
@@ -108,7 +111,7 @@ export class DeviceInfoPublisher {
   readonly #startedAt: string;
 
   constructor(options: DeviceInfoOptions) {
-    const { bucket, clock, deviceId, rereadMs } = options;
+    const { bucket, clock, deviceId, onLost, rereads } = options;
     this.#options = options;
     this.#startedAt = new Date(clock.nowMs()).toISOString();
     this.#document = new OwnDocument({
@@ -116,7 +119,8 @@ export class DeviceInfoPublisher {
       key: deviceKey(deviceId),
       decoder: deviceInfo,
       maxBytes: DEVICE_DOCUMENT_MAX_BYTES,
-      rereadMs,
+      rereads,
+      onLost,
       clock,
     });
   }

@@ -5,6 +5,7 @@ import { systemClock as clock } from "../../lib/deadline.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { info } from "../../testing/samples/fleet_documents.ts";
 import { DeviceInfoPublisher, normalBootId, parseOsRelease } from "./device_info.ts";
+import { Rereads } from "./rereads.ts";
 
 Deno.test("parseOsRelease() handles every quoting style of os-release(5)", () => {
   assertEquals(parseOsRelease('PRETTY_NAME="Debian"\nID=debian\nVERSION_ID="12"\n'), { name: "debian", version: "12" });
@@ -31,7 +32,7 @@ Deno.test("a restarted agent keeps reporting a hold until its updater says that 
   const bucket = await (await MemoryFleet.open()).bus.bucket(BUCKETS.deviceInfo);
   const { deviceId, updater } = info;
   const facts = { ...info, version: "1.0.0", form: "script", arch: "x86_64" } as const;
-  const options = { deviceId, facts, bucket, clock, rereadMs: 1 };
+  const options = { deviceId, facts, bucket, clock, rereads: new Rereads({ intervalMs: 1, clock }) };
   const hold = { reason: "disk", until: info.updatedAt };
   for (const [state, expected] of [[{ updater, hold }, hold], [{}, hold], [{ updater }, undefined]] as const) {
     await new DeviceInfoPublisher(options).publish({ step: "ready", ...state });

@@ -9,6 +9,7 @@ import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
+import type { CopyTimes, Rereads } from "./rereads.ts";
 
 interface OwnDocumentOptions<T> {
   readonly bucket: KvBucket;
@@ -16,17 +17,17 @@ interface OwnDocumentOptions<T> {
   readonly decoder: Decoder<T>;
   /** Most bytes that are read. */
   readonly maxBytes: number;
-  /** Maximum age of the cached copy. */
-  readonly rereadMs: number;
+  readonly rereads: Pick<Rereads, "isDue">;
   readonly clock: Clock;
+  /** Called when a reread finds that the stored document is no longer the one last seen. */
+  readonly onLost?: (() => void) | undefined;
 }
 
-interface Cached<T> {
+interface Cached<T> extends CopyTimes {
   /** Null if the document is missing or unreadable. */
   readonly value: T | null;
   /** The revision that the next write replaces; null if the document is missing. */
   readonly revision: number | null;
-  readonly atMs: number;
 }
 
 const ENCODER = new TextEncoder();
@@ -34,6 +35,7 @@ const ENCODER = new TextEncoder();
 export class OwnDocument<T> {
   readonly #options: OwnDocumentOptions<T>;
   #cached: Cached<T> | null = null;
+  #isStale = false;
 
   constructor(options: OwnDocumentOptions<T>) {
     this.#options = options;
@@ -51,7 +53,8 @@ export class OwnDocument<T> {
    * @throws {FleetError} `E_BUS_*`
    */
   async write(value: T): Promise<boolean> {
-    const { value: present, revision } = await this.#load();
+    const before = await this.#load();
+    const { value: present, revision } = before;
     const text = canonicalJson(value);
     if (present !== null && canonicalJson(present) === text) return true;
     const { bucket, clock, key } = this.#options;
@@ -59,25 +62,33 @@ export class OwnDocument<T> {
     this.#cached = null;
     const bytes = ENCODER.encode(text);
     const result = revision === null ? await bucket.create(key, bytes) : await bucket.update(key, bytes, revision);
-    if (!result.ok) return false;
-    this.#cached = { value, revision: result.revision, atMs: clock.monotonicMs() };
-    return true;
+    const nowMs = clock.monotonicMs();
+    this.#cached = result.ok ? { value, revision: result.revision, checkedAtMs: nowMs, changedAtMs: nowMs } : before;
+    if (!result.ok) this.invalidate();
+    return result.ok;
   }
 
   invalidate(): void {
-    this.#cached = null;
+    this.#isStale = true;
   }
 
   async #load(): Promise<Cached<T>> {
-    const { bucket, clock, decoder, key, maxBytes, rereadMs } = this.#options;
-    if (this.#cached !== null && clock.monotonicMs() - this.#cached.atMs < rereadMs) return this.#cached;
+    const { bucket, clock, decoder, key, maxBytes, onLost, rereads } = this.#options;
+    const before = this.#cached;
+    if (before !== null && !this.#isStale && !rereads.isDue(before)) return before;
     const entry = await bucket.get(key);
+    const [revision, nowMs] = [entry?.revision ?? null, clock.monotonicMs()];
+    const isSame = before?.revision === revision;
     const known = {
       value: entry === null ? null : this.#decode(decoder, entry.value, maxBytes),
-      revision: entry?.revision ?? null,
-      atMs: clock.monotonicMs(),
+      revision,
+      checkedAtMs: nowMs,
+      // A server cannot lose a document that is missing.
+      changedAtMs: entry === null ? -Infinity : isSame ? before.changedAtMs : nowMs,
     };
     this.#cached = known;
+    this.#isStale = false;
+    if (before !== null && !isSame) onLost?.();
     return known;
   }
 

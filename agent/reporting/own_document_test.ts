@@ -7,6 +7,7 @@ import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEVICE_ID } from "../../testing/samples/agent_samples.ts";
 import { OwnDocument } from "./own_document.ts";
+import { Rereads } from "./rereads.ts";
 
 const REREAD_MS = 1_000;
 
@@ -16,15 +17,17 @@ async function setUp() {
   const bus = broker.connect();
   await bus.ensureBuckets(BUCKET_SPECS, 1, 1);
   const bucket = await bus.bucket(BUCKETS.upgradeStatus);
+  const losses: number[] = [];
   const options = {
     bucket,
     key: DEVICE_ID,
     decoder: object({ n: integer(0) }),
     maxBytes: 100,
-    rereadMs: REREAD_MS,
+    rereads: new Rereads({ intervalMs: REREAD_MS, clock }),
+    onLost: () => void losses.push(clock.monotonicMs()),
     clock,
   };
-  return { clock, broker, bus, bucket, document: new OwnDocument(options) };
+  return { clock, broker, bus, bucket, losses, document: new OwnDocument(options) };
 }
 
 Deno.test("OwnDocument writes a document only when it has changed", async () => {
@@ -57,14 +60,17 @@ for (const extra of [-1, 0, 1]) {
   });
 }
 
-Deno.test("OwnDocument restores a lost document when it rereads it", async () => {
-  const { broker, bucket, bus, document } = await setUp();
+Deno.test("OwnDocument reports and restores a lost document when it rereads it", async () => {
+  const { broker, bucket, bus, document, losses } = await setUp();
   await document.write({ n: 1 });
+  document.invalidate();
+  assertEquals([await document.read(), losses], [{ n: 1 }, []]);
   broker.deleteBucket(BUCKETS.upgradeStatus);
   await bus.ensureBuckets(BUCKET_SPECS, 1, 1);
   document.invalidate();
   assertEquals(await document.write({ n: 1 }), true);
   assertEquals((await bucket.get(DEVICE_ID))?.value, bytesOf({ n: 1 }));
+  assertEquals(losses.length, 1);
 });
 
 for (const lost of ["applied", "not-applied"] as const) {

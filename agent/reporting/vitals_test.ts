@@ -1,10 +1,9 @@
 import { assertEquals } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
-import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { PATHS } from "../../testing/samples/agent_samples.ts";
-import { certificatesExpireMs, CLOCK_JUMP_MS, ClockSkew, diskProblem, tokenExpiresMs } from "./vitals.ts";
+import { certificatesExpireMs, diskProblem, tokenExpiresMs } from "./vitals.ts";
 
 Deno.test("diskProblem() names a disk that turned read-only, and finds nothing wrong with a full or an empty one", async () => {
   const problemOf = (code: string) =>
@@ -47,22 +46,4 @@ Deno.test("tokenExpiresMs() reads the largest secret file in linear time", () =>
   const text = "a".repeat(SECRET_FILE_MAX_BYTES - 200);
   assertEquals(tokenExpiresMs(text), null);
   assertEquals(tokenExpiresMs(`${text}\n${jwt({ exp: 1_800_000_000 })}`), 1_800_000_000_000);
-});
-
-Deno.test("ClockSkew measures again only after a failure, its interval, a step of the clock or a reconnect", async () => {
-  const clock = new FakeClock();
-  const answers = [null, 1, 2, 3, 4];
-  const bus = { clockSkewMs: () => Promise.resolve(answers.shift() ?? null) };
-  const skew = new ClockSkew({ bus, clock, rereadMs: 60_000 });
-  assertEquals([await skew.readMs(), await skew.readMs()], [null, 1]);
-  await clock.advance(59_999);
-  assertEquals(await skew.readMs(), 1);
-  await clock.advance(1);
-  assertEquals(await skew.readMs(), 2);
-  clock.setNowMs(clock.nowMs() - CLOCK_JUMP_MS + 1);
-  assertEquals(await skew.readMs(), 2);
-  clock.setNowMs(clock.nowMs() - 1);
-  assertEquals(await skew.readMs(), 3);
-  skew.invalidate();
-  assertEquals(await skew.readMs(), 4);
 });

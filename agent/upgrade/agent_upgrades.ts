@@ -64,7 +64,7 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   #mustRefresh = false;
 
   constructor(options: AgentUpgradesOptions) {
-    const { bounds, buckets, clock, deviceId } = options;
+    const { buckets, clock, deviceId, rereads } = options;
     super(agentIntentSource(deviceId, buckets.upgradeIntent), options);
     this.#options = options;
     this.status = new OwnDocument({
@@ -72,7 +72,7 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
       key: deviceKey(deviceId),
       decoder: agentUpgradeStatus,
       maxBytes: STATUS_MAX_BYTES,
-      rereadMs: bounds.statusRereadMs,
+      rereads,
       clock,
     });
   }

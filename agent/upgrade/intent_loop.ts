@@ -18,6 +18,7 @@ import type { Clock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
 import { type AgentBounds, NATS_RETRY } from "../config.ts";
+import type { Rereads } from "../reporting/rereads.ts";
 import { type Deferral, DEFERRALS, type UpdaterClient, type UpdaterMonitor } from "./updater_client.ts";
 
 interface IntentHeader {
@@ -90,9 +91,12 @@ export class IntentLoop {
     this.#wakeUp.wake();
   }
 
-  /** Rereads the published statuses, for use after a reconnect. */
+  /** The server has lost data, so statuses are reread and intents listed again. */
   invalidate(): void {
-    for (const reconciler of this.#options.reconcilers) reconciler.invalidate();
+    for (const reconciler of this.#options.reconcilers) {
+      reconciler.invalidate();
+      reconciler.intents.informer.relist();
+    }
     this.wake();
   }
 
@@ -129,6 +133,7 @@ export interface ReconcilerOptions {
   readonly bounds: AgentBounds;
   readonly bus: Pick<Bus, "bucket" | "connected" | "clockSkewMs">;
   readonly client: UpdaterClient;
+  readonly rereads: Rereads;
   readonly clock: Clock;
   readonly log: Logger;
   /** False before READY: the loop also runs while the agent waits for Podman. Default true. */

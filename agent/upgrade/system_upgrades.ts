@@ -170,14 +170,14 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
   }
 
   async #run(runId: string): Promise<Run> {
-    const { bounds, bus, clock, deviceId } = this.#options;
+    const { bus, clock, deviceId, rereads } = this.#options;
     const run = this.#runs.get(runId) ?? {
       status: new OwnDocument({
         bucket: this.#bucket ??= await bus.bucket(BUCKETS.systemUpgradeStatus),
         key: systemUpgradeKey(deviceId, runId),
         decoder: systemUpgradeStatus,
         maxBytes: SYSTEM_STATUS_MAX_BYTES,
-        rereadMs: bounds.statusRereadMs,
+        rereads,
         clock,
       }),
     };

@@ -50,6 +50,7 @@ export class DesiredStateFollower {
   #taken: { readonly lastRevision: number; readonly stamps: ReadonlyMap<string, string> } | null = null;
   /** The highest revision from the informer that no snapshot has reached yet; 0 for none. */
   #awaitedRevision = 0;
+  #informer: Informer<BusEntry> | undefined;
   readonly #wakeUp: WakeUp;
 
   constructor(options: DesiredStateOptions) {
@@ -59,6 +60,11 @@ export class DesiredStateFollower {
 
   get held(): HeldState {
     return this.#held;
+  }
+
+  /** The server has lost data, so the keys are listed again. */
+  invalidate(): void {
+    this.#informer?.relist();
   }
 
   /**
@@ -109,7 +115,7 @@ export class DesiredStateFollower {
       this.#wakeUp.wake();
     };
     const source = bucketSource(bucket.name, () => bucket, desiredStateFilter(deviceId));
-    const informer = new Informer(source, {
+    const informer = this.#informer = new Informer(source, {
       cachedKeys: () => new Set(this.#taken?.stamps.keys()),
       onPut: (entry) => {
         const differs = this.#taken?.stamps.get(entry.key) !== stampOf(entry);

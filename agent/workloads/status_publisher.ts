@@ -16,6 +16,7 @@ import type { Logger } from "../../lib/log.ts";
 import { NATS_RETRY } from "../config.ts";
 import type { Blockers } from "../reporting/heartbeat.ts";
 import { OwnDocument } from "../reporting/own_document.ts";
+import type { Rereads } from "../reporting/rereads.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 
 interface StatusPublisherOptions {
@@ -23,8 +24,7 @@ interface StatusPublisherOptions {
   readonly bus: Pick<Bus, "connected">;
   readonly bind: () => Promise<KvBucket>;
   readonly blockers: Blockers;
-  /** How often the published statuses are checked against NATS. */
-  readonly rereadMs: number;
+  readonly rereads: Rereads;
   /** Source of randomness in [0, 1). */
   readonly random: () => number;
   readonly clock: Clock;
@@ -60,15 +60,17 @@ export class StatusPublisher {
     this.#wake();
   }
 
-  /**
-   * Drops everything cached from NATS. Lost statuses are restored at once. The search for leftover ones needs a consumer,
-   * so a fleet that has reconnected spreads it over the reread interval.
-   */
-  invalidate(): void {
-    const { clock, random, rereadMs } = this.#options;
-    this.#relistAtMs = Math.min(this.#relistAtMs, clock.monotonicMs() + random() * rereadMs);
-    for (const document of this.#documents.values()) document.invalidate();
+  /** The search for leftover statuses needs a consumer, so a fleet spreads it over the reread interval. */
+  onReconnected(): void {
+    const { clock, random, rereads } = this.#options;
+    this.#relistAtMs = Math.min(this.#relistAtMs, clock.monotonicMs() + random() * rereads.intervalMs);
     this.#wake();
+  }
+
+  /** The server has lost data, so every status is reread and restored at once. */
+  invalidate(): void {
+    for (const document of this.#documents.values()) document.invalidate();
+    this.onReconnected();
   }
 
   #wake(): void {
@@ -77,15 +79,10 @@ export class StatusPublisher {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { blockers, bus, clock, log, rereadMs, onProgress } = this.#options;
-    let readMs = clock.monotonicMs();
+    const { blockers, bus, clock, log, onProgress } = this.#options;
     const backoff = new Backoff(clock, NATS_RETRY);
     while (!signal.aborted) {
       onProgress();
-      if (clock.monotonicMs() - readMs >= rereadMs) {
-        readMs = clock.monotonicMs();
-        this.#dirty = true;
-      }
       if (clock.monotonicMs() >= this.#relistAtMs) {
         this.#relistAtMs = Infinity;
         this.#published = null;
@@ -93,6 +90,8 @@ export class StatusPublisher {
       }
       if (!this.#dirty || this.#views === null || !bus.connected) {
         await this.#wakeUp.pause(HEARTBEAT_INTERVAL_MS, signal);
+        // A pass uses the network only for the documents whose reread is due.
+        this.#dirty = true;
         continue;
       }
       this.#dirty = false;
@@ -145,7 +144,7 @@ export class StatusPublisher {
   }
 
   async #write(bucket: KvBucket, { deploymentId, ...view }: DeploymentView): Promise<void> {
-    const { clock, deviceId, rereadMs } = this.#options;
+    const { clock, deviceId, rereads } = this.#options;
     let document = this.#documents.get(deploymentId);
     if (document === undefined) {
       document = new OwnDocument({
@@ -153,7 +152,7 @@ export class StatusPublisher {
         key: deploymentStatusKey(deviceId, deploymentId),
         decoder: deploymentStatus,
         maxBytes: DEPLOYMENT_STATUS_MAX_BYTES,
-        rereadMs,
+        rereads,
         clock,
       });
       this.#documents.set(deploymentId, document);

@@ -9,6 +9,7 @@ import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { Blockers } from "../reporting/heartbeat.ts";
+import { Rereads } from "../reporting/rereads.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 import { StatusPublisher } from "./status_publisher.ts";
 
@@ -55,7 +56,7 @@ class World {
         return this.device.bucket(BUCKETS.deploymentStatus);
       },
       blockers: this.blockers,
-      rereadMs: REREAD_MS,
+      rereads: new Rereads({ intervalMs: REREAD_MS, clock: this.clock }),
       random: () => 0.5,
       clock: this.clock,
       log: silentLogger,

@@ -36,8 +36,8 @@ Examples:
   fleetctl nats move                count the devices that have moved; exits with 10 until all have
   fleetctl nats move --withdraw     then let them forget the old addresses and CAs
 
-Within ten minutes, each device tries the new settings on a second connection. It adopts them only if they work, and
-keeps the old ones to fall back on.`;
+Within 30 minutes (6 hours on a metered link), each device tries the new settings on a second connection.
+It adopts them only if they work, and keeps the old ones to fall back on.`;
 
 /** Reasons shown for devices that have not moved. Each may name another address or errno. */
 const REASONS_SHOWN_MAX = 10;
@@ -109,7 +109,9 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
   if (Object.keys(change).length > 0) {
     await warnOfUnreachable({ ...carried, ...change }, core, terminal);
     await store({ ...carried, ...change });
-    return await terminal.out("Devices try it within ten minutes. 'fleetctl nats move' counts them\n");
+    return await terminal.out(
+      "Devices try it within 30 minutes, metered ones within 6 hours. 'fleetctl nats move' counts them\n",
+    );
   }
   if (options.cancel && entry !== null) {
     await bucket.delete(SERVER_MOVE_KEY);
@@ -129,7 +131,9 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
     throw stateError("Cannot withdraw: some devices have not moved; wait for them, retire them, or add --force");
   }
   await store({ ...carried, withdraw: true });
-  await terminal.out("Devices drop the old settings within ten minutes, if the new ones work alone\n");
+  await terminal.out(
+    "Devices drop the old settings within 30 minutes (metered: 6 hours), if the new ones work alone\n",
+  );
 }
 
 function stateError(message: string): FleetError {

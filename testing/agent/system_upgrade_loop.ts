@@ -5,6 +5,7 @@
  */
 import { DEFAULT_BOUNDS } from "../../agent/config.ts";
 import { Blockers } from "../../agent/reporting/heartbeat.ts";
+import { Rereads } from "../../agent/reporting/rereads.ts";
 import { IntentLoop } from "../../agent/upgrade/intent_loop.ts";
 import { SystemUpgrades } from "../../agent/upgrade/system_upgrades.ts";
 import { updaterClient, UpdaterMonitor } from "../../agent/upgrade/updater_client.ts";
@@ -122,6 +123,7 @@ export class SystemUpgradeLife {
     const common = { bounds: DEFAULT_BOUNDS, blockers, client, clock, log: silentLogger };
     const upgrades = new SystemUpgrades({
       ...common,
+      rereads: new Rereads({ intervalMs: DEFAULT_BOUNDS.statusRereadMs, clock }),
       deviceId: DEVICE_ID,
       bus,
       heartbeats: {

@@ -6,6 +6,7 @@
 import { DEFAULT_BOUNDS } from "../../agent/config.ts";
 import type { AgentBuckets } from "../../agent/lifecycle/connect_nats.ts";
 import { Blockers } from "../../agent/reporting/heartbeat.ts";
+import { Rereads } from "../../agent/reporting/rereads.ts";
 import type { LastDrain } from "../../agent/upgrade/agent_rules.ts";
 import { AgentUpgrades } from "../../agent/upgrade/agent_upgrades.ts";
 import { IntentLoop } from "../../agent/upgrade/intent_loop.ts";
@@ -161,6 +162,7 @@ export class UpgradeLife {
     const common = { bounds: DEFAULT_BOUNDS, blockers: this.blockers, client, clock, log: silentLogger };
     const upgrades = new AgentUpgrades({
       ...common,
+      rereads: new Rereads({ intervalMs: DEFAULT_BOUNDS.statusRereadMs, clock }),
       deviceId: DEVICE_ID,
       facts: { arch: "x86_64", bootId: "boot-1" },
       bus,

@@ -1,0 +1,63 @@
+/**
+ * When an agent reads again what it already knows: its own documents, the server addresses and the server's time
+ * (docs/decisions/0022-devices-at-rest.md).
+ *
+ * @module
+ */
+import type { Clock } from "../../lib/deadline.ts";
+
+/** How many times longer a metered link waits between rereads: 6 hours. */
+const METERED_FACTOR = 12;
+/** A server that loses power may lose this many ms of writes: it syncs every 2 minutes, and is missed after up to 3. */
+const UNSYNCED_MS = 5 * 60_000;
+/** The part of the interval over which a fleet spreads the rereads after an outage: 10 minutes. */
+const SPREAD_SHARE = 1 / 3;
+
+/** The history of a document's cached copy, by the monotonic clock. */
+export interface CopyTimes {
+  /** When it was last read or written. */
+  readonly checkedAtMs: number;
+  /** When it was written, or first seen. */
+  readonly changedAtMs: number;
+}
+
+interface RereadsOptions {
+  readonly intervalMs: number;
+  readonly clock: Clock;
+  /** Default: never. */
+  readonly isMetered?: () => boolean;
+}
+
+export class Rereads {
+  readonly #options: RereadsOptions;
+  #outageAtMs = -Infinity;
+  #recheckAtMs = -Infinity;
+
+  constructor(options: RereadsOptions) {
+    this.#options = options;
+  }
+
+  get intervalMs(): number {
+    const { intervalMs, isMetered } = this.#options;
+    return isMetered?.() === true ? intervalMs * METERED_FACTOR : intervalMs;
+  }
+
+  onDisconnected(): void {
+    this.#outageAtMs = this.#options.clock.monotonicMs();
+  }
+
+  /** @param place In [0, 1): where in the spread this device rereads */
+  onReconnected(place: number): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    // A link that keeps failing must not put the reread off for ever.
+    if (this.#recheckAtMs <= nowMs) this.#recheckAtMs = nowMs + place * SPREAD_SHARE * this.intervalMs;
+  }
+
+  /** After an outage, only a document that had just changed is due at once. */
+  isDue({ changedAtMs, checkedAtMs }: CopyTimes): boolean {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs - checkedAtMs >= this.intervalMs) return true;
+    if (checkedAtMs > this.#outageAtMs) return false;
+    return nowMs >= this.#recheckAtMs || this.#outageAtMs - changedAtMs < UNSYNCED_MS;
+  }
+}

@@ -1,0 +1,32 @@
+import { assertEquals } from "@std/assert";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { Rereads } from "./rereads.ts";
+
+const MINUTE_MS = 60_000;
+
+/** @returns the minute in which a copy from minute 0 is due, if the link fails for a moment in the given minutes */
+async function dueMinute(outages: readonly number[], isMetered = false): Promise<number> {
+  const clock = new FakeClock();
+  const rereads = new Rereads({ intervalMs: 30 * MINUTE_MS, clock, isMetered: () => isMetered });
+  const copy = { checkedAtMs: clock.monotonicMs(), changedAtMs: clock.monotonicMs() };
+  for (let minute = 1;; minute++) {
+    await clock.advance(MINUTE_MS);
+    if (outages.includes(minute)) {
+      rereads.onDisconnected();
+      rereads.onReconnected(0.5);
+    }
+    if (rereads.isDue(copy)) return minute;
+  }
+}
+
+Deno.test("a document is reread after 30 minutes, or 6 hours on a metered link", async () => {
+  assertEquals([await dueMinute([]), await dueMinute([], true)], [30, 360]);
+});
+
+Deno.test("an outage brings the reread forward, and to the reconnect itself if the document had just changed", async () => {
+  assertEquals([await dueMinute([4]), await dueMinute([5]), await dueMinute([5], true)], [4, 10, 65]);
+});
+
+Deno.test("further outages do not put the reread off", async () => {
+  assertEquals(await dueMinute([5, 7, 9]), 10);
+});
