@@ -37,7 +37,7 @@ import { type Recipient, refsFor } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { type DeploymentCache, type KnownDeployment, splitKey } from "../cache/deployment_cache.ts";
+import { type DeploymentCache, type KnownDeployment } from "../cache/deployment_cache.ts";
 import type { HeldEntry } from "../cache/deployment_documents.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore } from "../cache/group_source.ts";
@@ -205,6 +205,8 @@ export class DesiredStateReconciler {
     const { bucket, fleet, secrets } = this.#context;
     const [device, recipient] = [fleet.device(id)?.device ?? null, { id, groups: subject?.groups ?? [] }];
     const [{ entries, generation }, documents] = [this.#cache.held(id), this.#documentsOf(id)];
+    // Taken now, because the cache may catch up with the bucket before the two are compared.
+    const planned = new Set([...entries.values(), generation].map((one) => one?.revision));
     await secrets.deliver(recipient, documents);
     const unneeded = secrets.unneeded(recipient, documents);
     // An entry that is lost or unreadable may name any of them.
@@ -212,9 +214,7 @@ export class DesiredStateReconciler {
     if (unneeded.size === 0 || isAnyUnknown) return;
     if (!hasChanged && !await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
     const stored = hasChanged ? [] : await snapshotMap(await bucket(BUCKETS.desiredState), desiredStateFilter(id));
-    for (const [key, { revision }] of stored) {
-      if (this.#cache.desiredRevision(...splitKey(key)) !== revision) throw LOST_RACE;
-    }
+    for (const [, { revision }] of stored) if (!planned.has(revision)) throw LOST_RACE;
     await secrets.withdraw(id, unneeded);
   }
 

@@ -1,9 +1,11 @@
 /** Secrets and labels from fleetctl through whole operators. A past such as `a+one` is an image and its values. */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { setImmediate } from "node:timers/promises";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { DesiredStateReconciler } from "../../../operator/deployments/desired_state_reconciler.ts";
+import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { type ContainerFleet, containerTest } from "./container_fleet.ts";
@@ -300,6 +302,39 @@ containerTest("one device's label has no other device planned again", async (wor
   await world.edit("d0", { site: "south" });
   await settled(world);
   assertEquals([world.pastOf("d0"), [...planned]], ["a+one a+one+north a+one+south", ["d0"]]);
+});
+
+containerTest("an operator that learns of an entry while it checks keeps the value that it names", async (world) => {
+  await running(world, 1);
+  const [desired, values] = [world.bucket(BUCKETS.desiredState), world.bucket(BUCKETS.deviceSecrets)];
+  const [value] = (await snapshotMap(values, ">")).values();
+  const [entry] = (await snapshotMap(desired, ">")).values();
+  assert(value !== undefined && entry !== undefined);
+  await set(world, "two");
+  await settled(world);
+
+  // Another operator goes back to the first value: it writes that, and the entry while this one is reading.
+  const { snapshot } = MemoryBucket.prototype;
+  using _ = { [Symbol.dispose]: () => void Object.assign(MemoryBucket.prototype, { snapshot }) };
+  MemoryBucket.prototype.snapshot = async function (filter, ...rest) {
+    if (filter === "d0.>") {
+      Object.assign(MemoryBucket.prototype, { snapshot });
+      await desired.put(entry.key, entry.value);
+      await setImmediate();
+    }
+    return await snapshot.call(this, filter, ...rest);
+  };
+  await values.put(value.key, value.value);
+  const deletions: boolean[] = [];
+  const remove = MemoryBucket.prototype.delete;
+  using _delete = { [Symbol.dispose]: () => void Object.assign(MemoryBucket.prototype, { delete: remove }) };
+  MemoryBucket.prototype.delete = async function (key, ...rest) {
+    if (key === value.key) deletions.push((await desired.get(entry.key))?.value.join() === entry.value.join());
+    return await remove.call(this, key, ...rest);
+  };
+  await world.run(10);
+  assert(((await desired.get(entry.key))?.revision ?? 0) > entry.revision);
+  assertEquals(deletions.filter((wasNamed) => wasNamed), []);
 });
 
 containerTest("a value that no device has tried reaches one wave of those that move to its group", async (world) => {
