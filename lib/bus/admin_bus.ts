@@ -56,7 +56,7 @@ export class AdminBus extends NatsBus implements BusAdmin {
   async ensureBuckets(specs: readonly BucketSpec[], fleetSize: number, replicas: number): Promise<void> {
     const { connection, options: { bounds } } = this.core;
     const { streams } = await jetstreamManager(connection, { checkAPI: false, timeout: bounds.requestTimeoutMs });
-    const changes: { spec: BucketSpec; what: string; send: () => Promise<unknown> }[] = [];
+    const changes: { spec: BucketSpec; isNew?: true; what: string; send: () => Promise<unknown> }[] = [];
     for (const spec of specs) {
       const want = bucketStreamConfig(spec, fleetSize, replicas);
       const read = () => streams.info(want.name).catch(nullIfMissing);
@@ -66,7 +66,7 @@ export class AdminBus extends NatsBus implements BusAdmin {
       });
       if (info === undefined) continue;
       if (info === null) {
-        changes.push({ spec, what: `create bucket ${spec.name}`, send: () => streams.add(want) });
+        changes.push({ spec, isNew: true, what: `create bucket ${spec.name}`, send: () => streams.add(want) });
         continue;
       }
       this.unavailable.delete(spec.name);
@@ -89,14 +89,15 @@ export class AdminBus extends NatsBus implements BusAdmin {
       if (maxBytes < have.max_bytes) changes.unshift(update);
       else changes.push(update);
     }
-    for (const { spec, what, send } of changes) {
+    for (const { isNew, spec, what, send } of changes) {
       try {
         await this.#call(what, send);
         this.unavailable.delete(spec.name);
       } catch (error) {
         if (!(error instanceof ServerStorageError) || error.isDiskFull) throw error;
         if (!spec.optional) throw busError("E_BUS_FULL", `${error.message}; ${spaceAdvice(specs, fleetSize)}`);
-        this.unavailable.add(spec.name);
+        // One that exists stays in use at its present size, and `status` says when it fills up.
+        if (isNew) this.unavailable.add(spec.name);
       }
     }
   }

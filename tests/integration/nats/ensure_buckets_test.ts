@@ -107,6 +107,8 @@ Deno.test("ensureBuckets() says why it cannot add a bucket to an earlier operato
   assert(all.unavailable.has(BUCKETS.settings), "an optional bucket without room is left out");
   await all.ensureBuckets(BUCKET_SPECS, 10, 1);
   assertEquals([...all.unavailable], []);
+  await all.ensureBuckets(BUCKET_SPECS.filter(({ optional }) => optional), 100_000, 1);
+  assertEquals([...all.unavailable], [], "an optional bucket without room to grow stays in use");
 });
 
 Deno.test("ensureBuckets() leaves out an optional bucket that its login may not use", async () => {
