@@ -4,12 +4,14 @@
  * @module
  */
 
+import { cpSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { type Architecture, ARCHITECTURES } from "../contracts/formats.ts";
 import { ARTIFACT_MAX_BYTES } from "../contracts/limits.ts";
 import { digestFile } from "../lib/durable/sha256_stream.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { BLOCK_INDEX_SUFFIX, encodeBlockIndex } from "../lib/fetch/block_index.ts";
+import npmPackage from "../package.json" with { type: "json" };
 import type { BuildRequest } from "./build_request.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_form.ts";
@@ -29,6 +31,9 @@ import { sourcePaths } from "./source_tree.ts";
 /** The one file that every release folder holds. */
 const MARK = "release.json";
 const MIB = 1024 * 1024;
+
+/** The manual and all that it links to, as the npm package has them. */
+export const MANUAL: readonly string[] = npmPackage.files.filter((path) => !path.startsWith("dist/"));
 
 /** A program in the release. */
 export interface ReleaseArtifact {
@@ -73,7 +78,7 @@ export async function buildRelease(request: BuildRequest, tools: ReleaseTools): 
     if (built.artifacts.length === 0) throw new Error(built.leftOut.join("\n") || "nothing to build");
     await copyRuntimes(request, tools, folder);
     await copySupport(folder);
-    await addLicenses(request, folder);
+    await addManual(request, folder);
     if (request.deb) await buildPackages(request, tools, folder);
     const oci = await writeOciLayout(join(folder, "oci"), request.version, agentsOf(folder, built.artifacts));
     await writeManifest(folder, request, built.artifacts, oci);
@@ -208,8 +213,8 @@ async function copySupport(folder: string): Promise<void> {
   await Deno.chmod(join(folder, "install.sh"), 0o755);
 }
 
-async function addLicenses({ programs }: BuildRequest, folder: string): Promise<void> {
-  await Deno.copyFile(join(REPOSITORY_ROOT, "LICENSE"), join(folder, "LICENSE"));
+async function addManual({ programs }: BuildRequest, folder: string): Promise<void> {
+  for (const path of MANUAL) cpSync(join(REPOSITORY_ROOT, path), join(folder, path), { recursive: true });
   await Deno.writeTextFile(join(folder, NOTICES_FILE), await thirdPartyNotices(programs.map((name) => PROGRAMS[name])));
 }
 

@@ -2,6 +2,7 @@ import { assertEquals } from "@std/assert";
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
+import { MANUAL } from "../../build/release_folder.ts";
 import { sourcePaths } from "../../build/source_tree.ts";
 
 const paths = await sourcePaths(REPOSITORY_ROOT);
@@ -17,13 +18,18 @@ function resolves(target: string): boolean {
   );
 }
 
+const links = paths.filter((path) => path.endsWith(".md")).flatMap((page) =>
+  (read(page).match(/(?<=\]\()[\w./#-]+(?=\))/g) ?? [])
+    .map((link) => ({ page, target: link.startsWith("#") ? page + link : join(dirname(page), link) }))
+);
+
 Deno.test("every link in the docs leads to a file and a heading that exist", () => {
-  const broken = paths.filter((path) => path.endsWith(".md")).flatMap((page) =>
-    (read(page).match(/(?<=\]\()[\w./#-]+(?=\))/g) ?? [])
-      .filter((link) => !resolves(link.startsWith("#") ? page + link : join(dirname(page), link)))
-      .map((link) => `${page}: ${link}`)
-  );
-  assertEquals(broken, []);
+  assertEquals(links.filter(({ target }) => !resolves(target)), []);
+});
+
+Deno.test("the manual that a release carries links to nothing outside it", () => {
+  const isCarried = (target: string) => MANUAL.some((path) => `${target.split("#")[0]}/`.startsWith(`${path}/`));
+  assertEquals(links.filter(({ page, target }) => isCarried(page) && !isCarried(target)), []);
 });
 
 const PATH_REGEXP =

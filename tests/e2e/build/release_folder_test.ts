@@ -36,6 +36,9 @@ Deno.test("a release folder matches its manifest and checksums, and is reproduci
     }
     assertEquals(await Deno.readTextFile(join(release, "VERSION")), "1.2.3-rc.1\n");
     assertStringIncludes(await Deno.readTextFile(join(release, "THIRD-PARTY-NOTICES.txt")), "@nats-io/nats-core@");
+    const rules = await Deno.readTextFile(join(release, "deploy/prometheus/rules.yaml"));
+    const [runbook = ""] = rules.match(/(?<=runbook: )[^#]+/) ?? [];
+    assertStringIncludes(await Deno.readTextFile(join(release, runbook)), "OperatorDown");
 
     const manifest = JSON.parse(await Deno.readTextFile(join(release, "release.json")));
     assertEquals([manifest.schema, manifest.version], [1, "1.2.3-rc.1"]);

@@ -3,6 +3,7 @@ import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { cpSync, existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+import { MANUAL } from "../../../build/release_folder.ts";
 import { missingProgram } from "../../../testing/find_program.ts";
 import {
   DENO,
@@ -39,13 +40,14 @@ async function unpack(space: Workspace): Promise<string> {
 }
 
 async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void> {
-  await t.step("the package holds the license notices, and no sources, tests or build tools", async () => {
-    const wanted =
-      /^package\/(LICENSE|README\.md|package\.json|dist\/package\/(mod|(bin|demo|contracts|lib)\/.+)\.(js|d\.ts))$/;
-    const paths = (await space.run(space.root, "tar", "-tzf", space.tarball)).split("\n");
-    assertEquals(paths.filter((path) => !wanted.test(path) || path.includes("_test")), [
-      "package/dist/package/THIRD-PARTY-NOTICES.txt",
-    ]);
+  await t.step("the package holds the manual and the license notices, and no sources, tests or build tools", async () => {
+    const built = /^dist\/package\/(mod|(bin|demo|contracts|lib)\/.+)(?<!_test)\.(js|d\.ts)$/;
+    const paths = (await space.run(space.root, "tar", "-tzf", space.tarball)).replaceAll(/^package\//gm, "").split("\n");
+    const manual = (await space.run(space.repository, "git", "ls-files", ...MANUAL)).split("\n");
+    assertEquals(
+      paths.filter((path) => !built.test(path)).sort(),
+      [...manual, "dist/package/THIRD-PARTY-NOTICES.txt", "package.json"].sort(),
+    );
   });
 
   for (const node of NODES) {
