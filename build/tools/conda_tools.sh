@@ -6,6 +6,7 @@
 # except Node and Lua, whose environments are kept for their shared libraries.
 readonly -A CONDA_TOOLS=(
   ['etcd kube-apiserver kubectl']='etcd=3.4.16 kubernetes-server=1.34.3 kubernetes-client=1.34.3'
+  [actionlint]='actionlint=1.7.12'
   [helm]='kubernetes-helm=4.2.0'
   [lua]='lua=5.1.5'
   [node22]='nodejs=22'

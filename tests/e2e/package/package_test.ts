@@ -40,15 +40,20 @@ async function unpack(space: Workspace): Promise<string> {
 }
 
 async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void> {
-  await t.step("the package holds the manual and the license notices, and no sources, tests or build tools", async () => {
-    const built = /^dist\/package\/(mod|(bin|demo|contracts|lib)\/.+)(?<!_test)\.(js|d\.ts)$/;
-    const paths = (await space.run(space.root, "tar", "-tzf", space.tarball)).replaceAll(/^package\//gm, "").split("\n");
-    const manual = (await space.run(space.repository, "git", "ls-files", ...MANUAL)).split("\n");
-    assertEquals(
-      paths.filter((path) => !built.test(path)).sort(),
-      [...manual, "dist/package/THIRD-PARTY-NOTICES.txt", "package.json"].sort(),
-    );
-  });
+  await t.step(
+    "the package holds the manual and the license notices, and no sources, tests or build tools",
+    async () => {
+      const built = /^dist\/package\/(mod|(bin|demo|contracts|lib)\/.+)(?<!_test)\.(js|d\.ts)$/;
+      const paths = (await space.run(space.root, "tar", "-tzf", space.tarball)).replaceAll(/^package\//gm, "").split(
+        "\n",
+      );
+      const manual = (await space.run(space.repository, "git", "ls-files", ...MANUAL)).split("\n");
+      assertEquals(
+        paths.filter((path) => !built.test(path)).sort(),
+        [...manual, "dist/package/THIRD-PARTY-NOTICES.txt", "package.json"].sort(),
+      );
+    },
+  );
 
   for (const node of NODES) {
     await t.step(

@@ -1,0 +1,31 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { cpSync } from "node:fs";
+import { join } from "node:path";
+import { runProgram, tryProgram } from "../testing/run_program.ts";
+import { inTempDir } from "../testing/temp_files.ts";
+
+/** Stands in for `./dev build`, which leaves out an architecture whose base runtime it lacks. */
+const DEV = "#!/bin/sh\ninstall -D /dev/null dist/release/bin/x86_64/fleet-agent\n";
+
+Deno.test("a release is not cut with a wrong version, an open changelog, changes, or an architecture missing", () =>
+  inTempDir(async (dir) => {
+    const script = join(dir, "build", "cut_release.sh");
+    cpSync(new URL("cut_release.sh", import.meta.url), script);
+    const write = (name: string, text: string) => Deno.writeTextFile(join(dir, name), text, { mode: 0o755 });
+    const refuses = async (version: string, why: string) => {
+      const { code, err } = await tryProgram(script, [version]);
+      assertStringIncludes(err, why);
+      assertEquals(code, 1);
+    };
+    await write("dev", DEV);
+    await write("deno.json", '{ "version": "1.4.0" }');
+    await write("CHANGELOG.md", "## 1.4.0 (unreleased)\nNew.\n## 1.3.0\nOld.\n");
+    await runProgram("git", ["init", dir]);
+
+    await refuses("1.3.0", "the version in deno.json is not 1.3.0");
+    await refuses("1.4.0", 'CHANGELOG.md has no section "## 1.4.0"');
+    await write("CHANGELOG.md", "## 1.4.0\nNew.\n");
+    await refuses("1.4.0", "not committed");
+    await write(".git/info/exclude", "*\n");
+    await refuses("1.4.0", "the programs for aarch64 were not compiled");
+  }));
