@@ -35,7 +35,7 @@ export const STARTUP_RETRY_MS = 1_000;
 export const INTENT_RECHECK_MS = 15_000;
 /** How long the updater may be silent before the agent reports it unavailable, in ms: longer than a restart. */
 export const UPDATER_AWAY_AFTER_MS = 15_000;
-/** Age at which the agent rereads its own documents and the server addresses, in ms. */
+/** Age at which the agent rereads its device info and the server addresses, in ms. */
 export const STATUS_REREAD_MS = 30 * 60_000;
 /** How long an agent loop may stall before the watchdog is no longer fed, in ms: above every timeout inside a loop. */
 export const LOOP_STALL_MS = 2 * 60_000;

@@ -19,7 +19,7 @@ interface OwnDocumentOptions<T> {
   readonly maxBytes: number;
   readonly rereads: Pick<Rereads, "isDue">;
   readonly clock: Clock;
-  /** Called when a reread finds that the stored document is no longer the one last seen. */
+  /** Set for the document that stands in for the others. Called when the stored one is no longer the one last seen. */
   readonly onLost?: (() => void) | undefined;
 }
 
@@ -75,7 +75,7 @@ export class OwnDocument<T> {
   async #load(): Promise<Cached<T>> {
     const { bucket, clock, decoder, key, maxBytes, onLost, rereads } = this.#options;
     const before = this.#cached;
-    if (before !== null && !this.#isStale && !rereads.isDue(before)) return before;
+    if (before !== null && !this.#isStale && !rereads.isDue(before, onLost !== undefined)) return before;
     const entry = await bucket.get(key);
     const [revision, nowMs] = [entry?.revision ?? null, clock.monotonicMs()];
     const isSame = before?.revision === revision;

@@ -10,8 +10,10 @@ import type { Clock } from "../../lib/deadline.ts";
 const METERED_FACTOR = 12;
 /** A server that loses power may lose this many ms of writes: it syncs every 2 minutes, and is missed after up to 3. */
 const UNSYNCED_MS = 5 * 60_000;
-/** The part of the interval over which a fleet spreads the rereads after an outage: 10 minutes. */
-const SPREAD_SHARE = 1 / 3;
+/** Intervals between the rereads of a document for which another stands in: 2 hours. */
+const STOOD_IN_FOR_INTERVALS = 4;
+/** When a fleet rereads after an outage, in intervals: from 1 minute, when all of it is back, to 10 minutes. */
+const SPREAD = { from: 1 / 30, to: 1 / 3 };
 
 /** The history of a document's cached copy, by the monotonic clock. */
 export interface CopyTimes {
@@ -46,17 +48,25 @@ export class Rereads {
     this.#outageAtMs = this.#options.clock.monotonicMs();
   }
 
-  /** @param place In [0, 1): where in the spread this device rereads */
+  /** How long a request that an outage has made necessary can wait. @param place Random, in [0, 1) */
+  putOffMs(place: number): number {
+    return (SPREAD.from + place * (SPREAD.to - SPREAD.from)) * this.intervalMs;
+  }
+
   onReconnected(place: number): void {
     const nowMs = this.#options.clock.monotonicMs();
     // A link that keeps failing must not put the reread off for ever.
-    if (this.#recheckAtMs <= nowMs) this.#recheckAtMs = nowMs + place * SPREAD_SHARE * this.intervalMs;
+    if (this.#recheckAtMs <= nowMs) this.#recheckAtMs = nowMs + this.putOffMs(place);
   }
 
-  /** After an outage, only a document that had just changed is due at once. */
-  isDue({ changedAtMs, checkedAtMs }: CopyTimes): boolean {
+  /**
+   * After an outage, only a document that had just changed is due at once.
+   *
+   * @param standsIn Whether the loss of this document makes the agent reread the others
+   */
+  isDue({ changedAtMs, checkedAtMs }: CopyTimes, standsIn: boolean): boolean {
     const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - checkedAtMs >= this.intervalMs) return true;
+    if (nowMs - checkedAtMs >= this.intervalMs * (standsIn ? 1 : STOOD_IN_FOR_INTERVALS)) return true;
     if (checkedAtMs > this.#outageAtMs) return false;
     return nowMs >= this.#recheckAtMs || this.#outageAtMs - changedAtMs < UNSYNCED_MS;
   }

@@ -5,7 +5,7 @@ import { Rereads } from "./rereads.ts";
 const MINUTE_MS = 60_000;
 
 /** @returns the minute in which a copy from minute 0 is due, if the link fails for a moment in the given minutes */
-async function dueMinute(outages: readonly number[], isMetered = false): Promise<number> {
+async function dueMinute(outages: readonly number[], { isMetered = false, standsIn = false } = {}): Promise<number> {
   const clock = new FakeClock();
   const rereads = new Rereads({ intervalMs: 30 * MINUTE_MS, clock, isMetered: () => isMetered });
   const copy = { checkedAtMs: clock.monotonicMs(), changedAtMs: clock.monotonicMs() };
@@ -15,18 +15,19 @@ async function dueMinute(outages: readonly number[], isMetered = false): Promise
       rereads.onDisconnected();
       rereads.onReconnected(0.5);
     }
-    if (rereads.isDue(copy)) return minute;
+    if (rereads.isDue(copy, standsIn)) return minute;
   }
 }
 
-Deno.test("a document is reread after 30 minutes, or 6 hours on a metered link", async () => {
-  assertEquals([await dueMinute([]), await dueMinute([], true)], [30, 360]);
+Deno.test("the device info is reread after 30 minutes and a status after 2 hours, or 12 times later if metered", async () => {
+  assertEquals([await dueMinute([], { standsIn: true }), await dueMinute([])], [30, 120]);
+  assertEquals(await dueMinute([], { standsIn: true, isMetered: true }), 360);
 });
 
 Deno.test("an outage brings the reread forward, and to the reconnect itself if the document had just changed", async () => {
-  assertEquals([await dueMinute([4]), await dueMinute([5]), await dueMinute([5], true)], [4, 10, 65]);
+  assertEquals([await dueMinute([4]), await dueMinute([5]), await dueMinute([5], { isMetered: true })], [4, 11, 71]);
 });
 
 Deno.test("further outages do not put the reread off", async () => {
-  assertEquals(await dueMinute([5, 7, 9]), 10);
+  assertEquals(await dueMinute([5, 7, 9]), 11);
 });

@@ -60,10 +60,10 @@ export class StatusPublisher {
     this.#wake();
   }
 
-  /** The search for leftover statuses needs a consumer, so a fleet spreads it over the reread interval. */
+  /** The search for leftover statuses needs a consumer, so a fleet spreads it over some minutes. */
   onReconnected(): void {
     const { clock, random, rereads } = this.#options;
-    this.#relistAtMs = Math.min(this.#relistAtMs, clock.monotonicMs() + random() * rereads.intervalMs);
+    this.#relistAtMs = Math.min(this.#relistAtMs, clock.monotonicMs() + rereads.putOffMs(random()));
     this.#wake();
   }
 

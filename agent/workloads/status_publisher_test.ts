@@ -146,7 +146,7 @@ boardTest("overwrites a foreign status and restores a lost one", async (world, s
   await world.clock.advance(1_000);
   assertEquals((await world.status())?.phase, "ready");
   await (await world.operator.bucket(BUCKETS.deploymentStatus)).delete(deploymentStatusKey(DEVICE_ID, A));
-  await world.clock.advance(2 * REREAD_MS);
+  await world.clock.advance(5 * REREAD_MS);
   assertEquals((await world.status())?.phase, "ready");
 });
 
@@ -167,9 +167,9 @@ boardTest("after a reconnect, restores a status at once and removes a leftover l
   await world.put(uuidOf(2), await world.status());
   await world.put(A, {});
   statuses.invalidate();
-  await world.clock.advance(REREAD_MS / 4);
+  await world.clock.advance(REREAD_MS / 10);
   assertEquals([(await world.status())?.phase, (await world.status(uuidOf(2)))?.phase], ["ready", "ready"]);
-  await world.clock.advance(REREAD_MS / 2);
+  await world.clock.advance(REREAD_MS / 4);
   assertEquals(await world.status(uuidOf(2)), null);
 });
 
