@@ -4,7 +4,6 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { WATCH_RECHECK_MS } from "../../lib/bus/notice_follower.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
@@ -26,7 +25,6 @@ import {
 } from "./processes.ts";
 import { type Readings, renderNumber } from "./report.ts";
 
-const SETTLE_S = WATCH_RECHECK_MS / 1_000;
 const HOUR_S = 3_600;
 const DAY_S = 24 * HOUR_S;
 
@@ -35,6 +33,8 @@ interface Fleet extends FleetRun {
   readonly operator: Operator;
   readonly hosts: readonly LineServer[];
   readonly hostPids: readonly number[];
+  /** The server's memory before the first device. */
+  readonly empty: ServerMemory;
 }
 
 interface ServerMemory {
@@ -43,8 +43,21 @@ interface ServerMemory {
 }
 
 export async function measureAgents(run: FleetRun): Promise<Readings> {
-  const { directory, report, size } = run;
   const bare = await bareGrowth(run);
+  // The release comes last, so that it also proves that every agent has recovered from the restart.
+  return await measurePhases(run, [measureRest, (fleet) => measureMemory(fleet, bare), measureRestart, measureRelease]);
+}
+
+/** The rest comes first here too, because agents learn the fleet's size from their heartbeats. */
+export function measureAgentsRestart(run: FleetRun): Promise<Readings> {
+  return measurePhases(run, [measureRest, measureRestart]);
+}
+
+async function measurePhases(
+  run: FleetRun,
+  phases: readonly ((fleet: Fleet) => Promise<Readings>)[],
+): Promise<Readings> {
+  const { directory, report, size } = run;
   await using stack = new AsyncDisposableStack();
   const broker = await startBroker(stack, directory, size);
   const { server } = broker;
@@ -54,7 +67,7 @@ export async function measureAgents(run: FleetRun): Promise<Readings> {
   await registerDevices(operator, size);
   const startedS = nowS();
   const hosts = await startHosts(stack, broker, "agents", run);
-  const fleet = { ...run, server, operator, hosts, hostPids: hosts.map(({ pid }) => pid) };
+  const fleet = { ...run, server, operator, empty, hosts, hostPids: hosts.map(({ pid }) => pid) };
   const readings: Readings = {};
   // Reported as they come, so that a fleet too large for a later phase still yields figures.
   const record = async (phase: Readings) => {
@@ -65,11 +78,7 @@ export async function measureAgents(run: FleetRun): Promise<Readings> {
   await record({ "start: until all are READY, s": nowS() - startedS });
   await until("all watches", () => areWatchesCurrent(hosts));
   await untilOnline(operator, size);
-  await record(await measureRest(fleet));
-  await record(await measureMemory(fleet, empty, bare));
-  await record(await measureRestart(fleet));
-  // Last, so that it also proves that every agent has recovered from the restart.
-  await record(await measureRelease(fleet));
+  for (const measure of phases) await record(await measure(fleet));
   return readings;
 }
 
@@ -101,8 +110,6 @@ async function meter(read: () => number | Promise<number>): Promise<() => Promis
 }
 
 async function measureRest({ hostPids, operator, restS, server, size }: Fleet): Promise<Readings> {
-  // Agents reread their keys once, shortly after they start.
-  await systemClock.sleep(Math.min(restS, SETTLE_S) * 1_000);
   // Nested, so that the cost of reading the outer meters is not counted as CPU at rest.
   const wire = await meter(() => wireBytes(hostPids, server.port));
   const messages = await meter(() => deviceMessages(server));
@@ -121,8 +128,7 @@ async function measureRest({ hostPids, operator, restS, server, size }: Fleet): 
 }
 
 async function measureMemory(
-  { operator, server, size }: Fleet,
-  empty: ServerMemory,
+  { empty, operator, server, size }: Fleet,
   bare: ServerMemory,
 ): Promise<Readings> {
   const full = await serverMemory(server);
@@ -172,7 +178,15 @@ async function peakCores(pid: number, work: Promise<unknown>): Promise<number> {
   return peak;
 }
 
-async function measureRestart({ hosts, operator, restS, server, size }: Fleet): Promise<Readings> {
+/** Leaves out the heartbeats that succeeded, since routine ones go on meanwhile. */
+async function requestsSinceRestart(hosts: readonly LineServer[]): Promise<number> {
+  return sum(
+    await Promise.all(hosts.map((host) => host.writeLine("requests").then(() => host.readLine()).then(Number))),
+  );
+}
+
+async function measureRestart({ hostPids, hosts, operator, restS, server, size }: Fleet): Promise<Readings> {
+  const agentsCpu = await meter(() => sum(hostPids.map(cpuS)));
   const { connectionsOpen } = await serverCounts(server);
   const stoppedS = nowS();
   await server.restart();
@@ -189,12 +203,17 @@ async function measureRestart({ hosts, operator, restS, server, size }: Fleet): 
   const back = beating.then(() => until("all watches", () => areWatchesCurrent(hosts))).then(nowS);
   const peak = await peakCores(server.pid, back);
   const serverCpuS = cpuS(server.pid);
+  const [agentsCpuS, requestsWhenBack] = [(await agentsCpu()).total, await requestsSinceRestart(hosts)];
   const laterPeak = await peakCores(server.pid, systemClock.sleep(restS * 1_000));
   const { connectionsAccepted, consumers } = await serverCounts(server);
   return {
     "restart: server down, s": listeningS - stoppedS,
     "restart: until all send heartbeats, s": await beating - listeningS,
-    "restart: until all watches are current, s": await back - listeningS,
+    "restart: until all are back, s (aim: 60)": await back - listeningS,
+    // With the one heartbeat that a reconnect needs.
+    "restart: requests per reconnect (aim: 5)": requestsWhenBack / size + 1,
+    "restart: requests per device afterwards": (await requestsSinceRestart(hosts) - requestsWhenBack) / size,
+    "restart: agents' CPU, s": agentsCpuS,
     "restart: server CPU, s": serverCpuS,
     "restart: server peak load, cores": peak,
     "restart: server peak load afterwards, cores": laterPeak,

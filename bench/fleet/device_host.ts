@@ -1,7 +1,7 @@
 /**
  * A process full of agents, or of bare connections with three subscriptions each. It prints a line when all are up, and
- * exits when its input ends. It answers the line `behind` with the number of watches that are not current, and `warnings`
- * with the agents' new warnings.
+ * exits when its input ends. It answers the line `behind` with the number of watches that are not current, `requests`
+ * with those since the server's restart, and `warnings` with the agents' new warnings.
  *
  * usage: device_host.ts agents|bare URL ROOT FIRST COUNT HEARTBEAT_SECONDS
  *
@@ -28,6 +28,7 @@ async function connectBare(deviceId: string): Promise<void> {
 
 createInterface({ input: process.stdin }).on("close", () => Deno.exit()).on("line", (question) => {
   if (question === "behind") return void process.stdout.write(`${watches.behind}\n`);
+  if (question === "requests") return void process.stdout.write(`${watches.requestsSinceLoss}\n`);
   process.stdout.write(`${JSON.stringify([...warnings])}\n`);
   warnings.clear();
 });
