@@ -159,7 +159,7 @@ setSchema(flag, { type: "boolean" });
  */
 export function oneOf<const T extends string | number>(values: readonly T[]): Decoder<T> {
   return withSchema({ type: typeof values[0] === "number" ? "integer" : "string", enum: values }, (value, path) => {
-    const found = values.find((candidate) => candidate === value);
+    const found = values[values.indexOf(value as T)];
     if (found === undefined) {
       const shown = typeof value === "string" || typeof value === "number"
         ? JSON.stringify(value).slice(0, 64)
@@ -298,13 +298,14 @@ export type ObjectOf<S extends Shape> = Simplify<
  */
 export function object<S extends Shape>(shape: S): Decoder<ObjectOf<S>> {
   const entries = Object.entries(shape);
+  const fields = entries.map(([name, decode]) => ({ name, decode, suffix: `.${name}`, mayLack: isOptional(decode) }));
   const decoder: Decoder<ObjectOf<S>> = (value, path) => {
     const source = members(value, path);
     const result: Record<string, unknown> = {};
-    for (const [name, decoder] of entries) {
-      const at = memberPath(path, name);
-      if (Object.hasOwn(source, name) && source[name] !== undefined) result[name] = decoder(source[name], at);
-      else if (!(OPTIONAL in decoder)) throw decodeError(at, "is missing");
+    for (const { name, decode, suffix, mayLack } of fields) {
+      const member = Object.hasOwn(source, name) ? source[name] : undefined;
+      if (member !== undefined) result[name] = decode(member, path === "" ? name : path + suffix);
+      else if (!mayLack) throw decodeError(memberPath(path, name), "is missing");
     }
     return result as ObjectOf<S>;
   };
@@ -312,6 +313,8 @@ export function object<S extends Shape>(shape: S): Decoder<ObjectOf<S>> {
   const properties = Object.fromEntries(entries.map(([name, member]) => [name, schemaOf(member)]));
   return structured(decoder, { kind: "object", members: shape }, { type: "object", required, properties });
 }
+
+const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** Bounds of {@link parseJson}. */
 export interface ParseBounds {
@@ -334,7 +337,7 @@ export function parseJson(bytes: Uint8Array, bounds: ParseBounds): unknown {
   if (bytes.byteLength > maxBytes) throw decodeError("", `has ${bytes.byteLength} bytes, at most ${maxBytes}`);
   let source: string;
   try {
-    source = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+    source = UTF8.decode(bytes);
   } catch {
     throw decodeError("", "is not UTF-8");
   }
@@ -359,6 +362,8 @@ function isWellFormed(value: unknown): boolean {
 
 /** Only counts brackets outside strings. Invalid JSON is left for the parser to reject. */
 function nestingExceeds(source: string, maxDepth: number): boolean {
+  // Searching is many times faster than the loop, and few documents have that many brackets at all.
+  if (count(source, "{", maxDepth) + count(source, "[", maxDepth) <= maxDepth) return false;
   let depth = 0;
   let quoted = false;
   for (let index = 0; index < source.length; index++) {
@@ -372,6 +377,13 @@ function nestingExceeds(source: string, maxDepth: number): boolean {
     } else if (unit === 0x7d || unit === 0x5d) depth--;
   }
   return false;
+}
+
+/** How often a character occurs; it stops counting past `max`. */
+function count(source: string, character: string, max: number): number {
+  let found = 0;
+  for (let at = source.indexOf(character); at >= 0 && found <= max; at = source.indexOf(character, at + 1)) found++;
+  return found;
 }
 
 /**

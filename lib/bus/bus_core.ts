@@ -14,6 +14,7 @@ import { type Endpoints, requiresTls, type ResolvedBusOptions } from "./nats_set
 import type { BusStatus } from "./port.ts";
 import { isRefusedSilently, ReadOnlyError, readOnlyUser } from "./read_only.ts";
 import { ReconnectPace } from "./reconnect_pace.ts";
+import { Timeouts } from "./timeouts.ts";
 import { BusTransport } from "./transport.ts";
 
 interface BusRequest {
@@ -44,6 +45,7 @@ export class BusCore {
   readonly #listeners = new Set<(status: BusStatus) => void>();
   /** The `reject` function of each call in flight. */
   readonly #pending = new Set<(error: Error) => void>();
+  readonly #timeouts = new Timeouts();
   #apiPrefix: string | null = null;
 
   /** @param lifetime Aborted by {@link close}; ends dials, watches and snapshots */
@@ -141,20 +143,44 @@ export class BusCore {
       send().then(resolve, reject);
       return await promise;
     } catch (error) {
-      const failure = requestError(error, what, isWrite);
-      const viewer = readOnlyUser(this.options.auth);
-      throw viewer !== undefined && failure.code === "E_BUS_AUTH" ? new ReadOnlyError(what, viewer) : failure;
+      throw this.#failure(error, what, isWrite);
     } finally {
       this.#pending.delete(reject);
     }
   }
 
-  request({ subject, what, data, headers, isWrite, timeoutMs }: BusRequest): Promise<Msg> {
+  /** Fails as {@link call} does. */
+  async request(request: BusRequest): Promise<Msg> {
+    const { subject, what, isWrite = false, timeoutMs = this.options.bounds.requestTimeoutMs } = request;
     const viewer = readOnlyUser(this.options.auth);
-    if (viewer !== undefined && isRefusedSilently(subject)) return Promise.reject(new ReadOnlyError(what, viewer));
-    const timeout = timeoutMs ?? this.options.bounds.requestTimeoutMs;
-    const options = headers === undefined ? { timeout } : { timeout, headers };
-    return this.call(what, () => this.connection.request(subject, data, options), isWrite);
+    if (viewer !== undefined && isRefusedSilently(subject)) throw new ReadOnlyError(what, viewer);
+    this.requireConnected(what);
+    const { promise, resolve, reject } = Promise.withResolvers<Msg>();
+    const onTimeout = () => reject(new errors.TimeoutError());
+    let forget: (() => void) | undefined;
+    this.#pending.add(reject);
+    this.#timeouts.set(onTimeout, timeoutMs);
+    try {
+      forget = this.#client.request(request, (error, message) => {
+        // At once: a denial names only a subject, and must find the next request that has it.
+        forget?.();
+        if (error === null) resolve(message);
+        else reject(error);
+      });
+      return await promise;
+    } catch (error) {
+      forget?.();
+      throw this.#failure(error, what, isWrite);
+    } finally {
+      this.#timeouts.clear(onTimeout);
+      this.#pending.delete(reject);
+    }
+  }
+
+  #failure(error: unknown, what: string, isWrite: boolean): FleetError {
+    const failure = requestError(error, what, isWrite);
+    const viewer = readOnlyUser(this.options.auth);
+    return viewer !== undefined && failure.code === "E_BUS_AUTH" ? new ReadOnlyError(what, viewer) : failure;
   }
 
   /** Sends a request to one of the server's JSON APIs, and throws if the answer is an error. */

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { ConnectionOptions, NatsConnection } from "@nats-io/nats-core";
+import type { ConnectionOptions, Msg, MsgHdrs, NatsConnection } from "@nats-io/nats-core";
 import {
   compare,
   NatsConnectionImpl,
@@ -31,6 +31,7 @@ export {
 /** A connection over a custom transport. Unlike the result of the package's `connect()`, it exists while it dials. */
 export class NatsClient {
   readonly #connection: NatsConnectionImpl;
+  #requests = 0;
 
   /** @param factory Becomes the transport of every connection in the process: the package has no narrower setting */
   constructor(options: ConnectionOptions, factory: () => Transport) {
@@ -50,6 +51,31 @@ export class NatsClient {
 
   get transport(): Transport {
     return this.#connection.protocol.transport;
+  }
+
+  /**
+   * Sends a request without a timeout. The package's `request()` costs three times as much, because it starts a timer and
+   * builds an error even for a request that succeeds.
+   *
+   * @returns a function that forgets the request, which the caller must call whatever the outcome
+   */
+  request(
+    { subject, data, headers }: { subject: string; data?: Uint8Array | string; headers?: MsgHdrs | undefined },
+    onAnswer: (error: Error | null, message: Msg) => void,
+  ): () => void {
+    const { protocol } = this.#connection;
+    const token = (this.#requests++).toString(36);
+    const cancel = () => protocol.muxSubscriptions.cancel(request);
+    const request = { token, requestSubject: subject, received: 0, resolver: onAnswer, cancel };
+    protocol.request(request);
+    const reply = protocol.muxSubscriptions.baseInbox + token;
+    try {
+      this.#connection.publish(subject, data, headers === undefined ? { reply } : { reply, headers });
+    } catch (error) {
+      cancel();
+      throw error;
+    }
+    return cancel;
   }
 
   /** Connects and logs in. */

@@ -53,6 +53,8 @@ export class WorkQueue {
   readonly #clock: Clock;
   /** In order of arrival. */
   readonly #waiting = new Set<string>();
+  /** Kept, because a new iterator would step over the slots of all keys that were taken before. */
+  readonly #next = this.#waiting.values();
   readonly #running = new Map<string, Promise<void>>();
   /** Keys that were added while they were being handled. */
   readonly #again = new Set<string>();
@@ -128,7 +130,8 @@ export class WorkQueue {
   }
 
   #startNext(): void {
-    const [key] = this.#waiting;
+    // Called only while a key waits, so the iterator never ends.
+    const key = this.#next.next().value;
     if (key === undefined) return;
     this.#waiting.delete(key);
     // The handler's result replaces any earlier delay.
