@@ -166,6 +166,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
   blocked: described("What is blocking that startup step.", optional(detail)),
   liveness: described("Whether heartbeats are arriving.", oneOf(LIVENESS)),
   livenessSince: described("When the liveness last changed.", instant),
+  heartbeatIntervalMs: described("The interval that its last heartbeat announced, if any.", optional(integer(1))),
   credentialsExpireAt: described("When the first of its credentials and certificates expires.", optional(instant)),
   fullDisks: described(
     "Mount points with too little free space for an upgrade.",
@@ -227,6 +228,7 @@ export type DeviceStatus = {
   readonly blocked?: string;
   readonly liveness: Liveness;
   readonly livenessSince: string;
+  readonly heartbeatIntervalMs?: number;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];
   readonly clockWrong?: boolean;

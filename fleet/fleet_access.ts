@@ -24,6 +24,7 @@ import type { TaskHistoryRecord, TaskPlanManifest } from "../contracts/task_run.
 import type { BucketUsage, BusEntry } from "../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
 import type { DeviceEntry } from "../contracts/deployment_rollout.ts";
+import type { Heard } from "./liveness.ts";
 import type { ResourceStore, StagedKind, StagedResource } from "./resource_store.ts";
 import type { SecretStore } from "./secrets/secret_store.ts";
 
@@ -157,7 +158,7 @@ export interface FleetAccess {
   info(deviceId: string): Promise<Reported<DeviceInfo>>;
   heartbeat(deviceId: string): Promise<Reported<Heartbeat>>;
   /** When the broker received the latest heartbeat of these devices, and possibly of others. */
-  heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, number>>>;
+  heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, Heard>>>;
   upgradeStatus(deviceId: string): Promise<Reported<AgentUpgradeStatus>>;
   upgradeIntent(deviceId: string): Promise<Reported<AgentUpgradeAttempt>>;
   /** By device id, for every device with a readable info. */

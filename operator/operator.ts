@@ -7,7 +7,7 @@
 import type { BucketSpec } from "../contracts/buckets.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { ORPHAN_SETTLE_MS } from "../contracts/limits.ts";
-import type { LivenessBounds } from "../fleet/devices/liveness.ts";
+import type { LivenessBounds } from "../fleet/liveness.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { type Clock, systemClock } from "../lib/deadline.ts";
 import { Informer, type RunnableInformer } from "../lib/informer.ts";
@@ -104,9 +104,17 @@ export class Operator {
       onPlacement,
       onPresence,
       isLost,
+      entryAtMs: (id) => this.#deployments.unansweredAtMs(id),
       joins: options.joins,
     });
-    this.#deployments = new Deployments({ ...context, heartbeatIntervalMs: bounds.heartbeatIntervalMs }, deployments);
+    // A quiet device is overdue sooner once it has been told something.
+    const onEntry = (id: string) => {
+      if (context.fleet.device(id)?.device?.status?.heartbeatIntervalMs !== undefined) this.#devices.enqueue(id);
+    };
+    this.#deployments = new Deployments(
+      { ...context, heartbeatIntervalMs: bounds.heartbeatIntervalMs, onEntry },
+      deployments,
+    );
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;

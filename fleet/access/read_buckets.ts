@@ -14,7 +14,7 @@ import {
   splitSystemUpgradeKey,
   systemUpgradeFilter,
 } from "../../contracts/buckets.ts";
-import type { Decoder } from "../../contracts/codec.ts";
+import { decodeBytes, type Decoder, integer, object, optional } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { type EntryContent, GOOD_WORKLOADS_PREFIX, goodWorkloads } from "../../contracts/deployment_rollout.ts";
 import { deviceInfo } from "../../contracts/device.ts";
@@ -31,6 +31,8 @@ import {
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,
   DESIRED_STATE_MAX_BYTES,
+  DEVICE_DOCUMENT_MAX_BYTES,
+  HEARTBEAT_INTERVAL_MAX_MS,
   SYSTEM_ATTEMPT_MAX_BYTES,
   SYSTEM_STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
@@ -41,6 +43,7 @@ import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
 import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { readEntryContent } from "../deployments/entries.ts";
+import type { Heard } from "../liveness.ts";
 import {
   decodeEntry,
   type DeploymentOnDevice,
@@ -61,18 +64,30 @@ import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 /** Devices whose heartbeats `fleetctl` reads one by one; for more of them one snapshot of the bucket is cheaper. */
 export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
 
-export async function readHeartbeatTimes(bus: Bus, ids: readonly string[]): Promise<Listing<Map<string, number>>> {
+/** Decoding a fleet's heartbeats in full would take several times as long. */
+const announcement = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)) });
+
+/** Even a malformed heartbeat shows that the device is alive. */
+export function heardIn({ receivedAtMs: atMs, value }: BusEntry): Heard {
+  try {
+    return { atMs, heartbeatIntervalMs: decodeBytes(announcement, value, DEVICE_DOCUMENT_MAX_BYTES).intervalMs };
+  } catch {
+    return { atMs };
+  }
+}
+
+export async function readHeartbeatTimes(bus: Bus, ids: readonly string[]): Promise<Listing<Map<string, Heard>>> {
   const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
-  const found = new Map<string, number>();
+  const found = new Map<string, Heard>();
   if (ids.length > HEARTBEATS_ONE_BY_ONE_MAX) {
     await bucket.snapshot("*", (entry) => {
       if (entry.deleted) found.delete(entry.key);
-      else found.set(entry.key, entry.receivedAtMs);
+      else found.set(entry.key, heardIn(entry));
     });
   } else {
     for (const id of ids) {
       const entry = await bucket.get(deviceKey(id));
-      if (entry !== null) found.set(id, entry.receivedAtMs);
+      if (entry !== null) found.set(id, heardIn(entry));
     }
   }
   return { found };

@@ -17,11 +17,12 @@ import type { Device } from "../../contracts/device_resource.ts";
 import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../conditions.ts";
+import { extraSilenceMs } from "../liveness.ts";
 import { joined } from "../display/format.ts";
 import { isCanary, type Target } from "../rollout/canaries.ts";
 import type { Entrant } from "../rollout/gate.ts";
 import type { Change } from "../rollout/rollout.ts";
-import { type Life, silentSinceMs } from "../rollout/survival_index.ts";
+import { type Life, type Silence, silenceOf } from "../rollout/survival_index.ts";
 import { cohortName } from "../rollout/waves.ts";
 import { secretText } from "../secrets/catalog.ts";
 import { entryState, hasValues, type ReportedState } from "./deployment_counts.ts";
@@ -207,7 +208,7 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
   return {
     ...entrant,
     life: lifeOf(
-      { ...entrant, isOnHold, silentSinceMs: device.status && silentSinceMs(device.status) },
+      { ...entrant, isOnHold, ...silenceOf(device.status) },
       view,
       hasChange(deployment, view) ? stagedChange(deployment).content : undefined,
     ),
@@ -224,6 +225,7 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
       ? { id: report.spell ?? 0, boot: info?.boot, sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0) }
       : undefined,
     heartbeatAtMs,
+    extraSilenceMs: extraSilenceMs(device.status),
     toldAtMs: device.status && entry !== undefined && hasChange(deployment, view)
       // A device may be at work on the same entry again long after it got it, as after a reboot.
       ? Math.max(entry.receivedAtMs, report?.receivedAtMs ?? 0, Date.parse(device.status.livenessSince))
@@ -237,7 +239,7 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView): { stage: Tar
   const [{ resource, workloadGeneration }, { device, entry, report }] = [deployment, view];
   // A restore took its entry, and it has fallen silent on what may be this change. So it keeps any place that it has.
   const mayHaveIt = runsUnknown(deployment, view) && (report?.generation ?? 0) >= workloadGeneration;
-  const isSilent = device.status !== undefined && silentSinceMs(device.status) !== undefined;
+  const isSilent = silenceOf(device.status).silentSinceMs !== undefined;
   if (mayHaveIt && isSilent && !isGoodWorkload(deployment)) return { stage: "underWay" };
   if (entry === undefined || !hasChange(deployment, view)) {
     return { stage: resource.spec.paused ? "waiting" : "due" };
@@ -279,12 +281,13 @@ const CRASHES: ReadonlySet<string | undefined> = new Set([
 
 /** @param content What the device runs, if the workload's version does not tell */
 export function lifeOf(
-  { cohort, isOnHold, silentSinceMs }: Pick<Life, "cohort" | "silentSinceMs"> & Pick<WorkloadView, "isOnHold">,
+  { cohort, extraSilenceMs, isOnHold, silentSinceMs }: Silence & Pick<Life, "cohort"> & Pick<WorkloadView, "isOnHold">,
   { entry, report }: Pick<WorkloadView, "entry" | "report">,
   content: string | undefined,
 ): Life | undefined {
   if (isOnHold) return undefined;
-  if (entry === undefined) return { cohort, content: "", tookAtMs: 0, silentSinceMs, restartingSinceMs: undefined };
+  const common = { cohort, silentSinceMs, extraSilenceMs };
+  if (entry === undefined) return { ...common, content: "", tookAtMs: 0, restartingSinceMs: undefined };
   const taken = takenGeneration({ entry, report });
   // A silent device cannot answer a retry or a new value, so its last report stands.
   const isLastWord = silentSinceMs !== undefined && taken !== undefined;
@@ -298,10 +301,9 @@ export function lifeOf(
   // An entry that is younger than its report was only written again, as after a restore.
   const tookAtMs = Math.min(entry.receivedAtMs, report.receivedAtMs);
   return {
-    cohort,
+    ...common,
     content: hasValues(report, entry.values) ? content ?? entry.version : entry.version,
     tookAtMs,
-    silentSinceMs,
     restartingSinceMs: hasCrashed ? tookAtMs : undefined,
   };
 }

@@ -7,17 +7,17 @@ import type { EntryContent, ValueRound } from "../../contracts/deployment_rollou
 import type { ValueChange } from "../../contracts/value_change.ts";
 import type { Entrant } from "../rollout/gate.ts";
 import type { IndexEntry } from "../rollout/rollout_index.ts";
+import type { Silence } from "../rollout/survival_index.ts";
 import { entryState, type ReportedState } from "./deployment_counts.ts";
 import { hasAnswered, lifeOf, roundAttempt, type WorkloadView } from "./rollout.ts";
 
 /** What the last plan of a device found about one deployment that is placed on it. */
-export interface Turn extends Entrant {
+export interface Turn extends Entrant, Silence {
   readonly name: string;
   /** See `attemptOf`. */
   readonly attempt: string;
   readonly isOnline: boolean;
   readonly isOnHold: boolean;
-  readonly silentSinceMs: number | undefined;
   /** Whether it waits for nothing but a slot. */
   readonly isQueued: boolean;
   /** See `goesFirst`. */

@@ -14,6 +14,7 @@ import { age, ageOf, byteSize, duration, joined, withCause, withDetail } from ".
 import { reportedValue } from "../fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
+import { extraSilenceMs } from "../liveness.ts";
 import { fullDisks, isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
 import type { DeviceDetails } from "./sections.ts";
@@ -128,7 +129,10 @@ function silence(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Adv
     ]);
   }
   if (status.liveness !== "Stale") return undefined;
-  return advise("Stale", `The device has missed more than ${STALE_AFTER_HEARTBEATS} heartbeats; ${seen}`, [
+  const what = extraSilenceMs(status) > 0
+    ? "The device is overdue, even for a metered link"
+    : `The device has missed more than ${STALE_AFTER_HEARTBEATS} heartbeats`;
+  return advise("Stale", `${what}; ${seen}`, [
     "if many devices are stale, check NATS and the network first: fleetctl get devices",
     "otherwise check its power and connection; containers keep running offline, and it catches up when it reconnects",
     "on the device: systemctl status fleet-agent",

@@ -34,7 +34,7 @@ import {
 } from "./failures.ts";
 import { withGoodBinaries } from "./good_binaries.ts";
 import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "./holds.ts";
-import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "./liveness.ts";
+import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "../liveness.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 import { type HeartbeatReport, nextVitals, type VitalsStatus } from "./vitals.ts";
 
@@ -57,8 +57,10 @@ export interface DeviceFacts {
   readonly device: Device;
   readonly info: InfoReport | null;
   readonly heartbeat: HeartbeatReport | null;
-  readonly intent: IntentFacts | null;
+  readonly intent: (IntentFacts & { readonly receivedAtMs?: number }) | null;
   readonly upgrade: UpgradeStatusReport | null;
+  /** When it was last sent an entry of its desired state that it has not answered. */
+  readonly entryAtMs?: number | undefined;
   /** Whether its newest heartbeats come from two machines. */
   readonly idIsShared: boolean;
   /** See {@link nextVitals}. */
@@ -125,10 +127,14 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   });
   const waitUntilMs = atGate?.write ? repairReportDueMs(facts) : null;
   const decision = waitUntilMs === null ? atGate : null;
+  const vitals = nextVitals(previous, facts);
+  const intentAtMs = facts.intent?.attempt?.attemptId === upgrade?.attemptId ? undefined : facts.intent?.receivedAtMs;
   const liveness = judgeLiveness({
     nowMs,
     watchedSinceMs: facts.watchedSinceMs,
     heartbeatAtMs: facts.heartbeat?.receivedAtMs ?? null,
+    heartbeatIntervalMs: vitals.heartbeatIntervalMs,
+    toldAtMs: Math.max(intentAtMs ?? 0, facts.entryAtMs ?? 0),
     openPhaseAtMs: upgrade === null || isTerminalPhase(upgrade.phase) ? null : upgrade.receivedAtMs,
     previous: previous === undefined
       ? null
@@ -139,7 +145,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     generation: device.metadata.generation,
     info: facts.info,
     blocked: facts.heartbeat?.blocked,
-    vitals: nextVitals(previous, facts),
+    vitals,
     liveness,
     upgrade: upgrade === null ? null : reportOf(upgrade),
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),

@@ -15,7 +15,7 @@ import { conditionOf } from "../conditions.ts";
 import { isPlacedOn } from "../deployments/device_list.ts";
 import { type Cell, type Column, type Field, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
-import type { FleetAccess, Reported } from "../fleet_access.ts";
+import { type FleetAccess, type Reported, reportedValue } from "../fleet_access.ts";
 import {
   ageColumn,
   conditionsSection,
@@ -30,7 +30,7 @@ import { deviceReason, deviceState } from "../releases/device_list.ts";
 import { clockSkewText, deviceAdvice } from "./advice.ts";
 import { deviceProblems } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
-import { overdueLiveness } from "./liveness.ts";
+import { type Heard, overdueLiveness } from "../liveness.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
 
 export const DEVICE_KIND: KindDefinition<Device> = {
@@ -121,19 +121,19 @@ function livenessCell(device: Device | undefined): Cell {
 }
 
 /** Corrects a liveness that the operator should have updated by now. Otherwise returns the same object. */
-function withCurrentLiveness(device: Device, heartbeatAtMs: number | undefined, nowMs: number): Device {
-  if (device.status === undefined || heartbeatAtMs === undefined) return device;
-  const liveness = overdueLiveness(device.status.liveness, heartbeatAtMs, nowMs);
+function withCurrentLiveness(device: Device, heard: Heard | undefined, nowMs: number): Device {
+  if (device.status === undefined || heard === undefined) return device;
+  const liveness = overdueLiveness(device.status, heard, nowMs);
   if (liveness === undefined) return device;
-  return { ...device, status: { ...device.status, liveness, livenessSince: new Date(heartbeatAtMs).toISOString() } };
+  return { ...device, status: { ...device.status, liveness, livenessSince: new Date(heard.atMs).toISOString() } };
 }
 
 async function loadRows(devices: readonly Device[], fleet: FleetAccess): Promise<LoadedRows<Device>> {
   const { found, problem } = await fleet.heartbeatTimes(devices.map(({ metadata }) => metadata.name));
   const nowMs = fleet.nowMs();
   const rows = devices.map((device) => {
-    const heartbeatAtMs = found.get(device.metadata.name);
-    return { ...withCurrentLiveness(device, heartbeatAtMs, nowMs), heartbeatAtMs };
+    const heard = found.get(device.metadata.name);
+    return { ...withCurrentLiveness(device, heard, nowMs), heartbeatAtMs: heard?.atMs };
   });
   const notes = problem === undefined ? [] : [`SEEN is empty because heartbeats cannot be read: ${problem}`];
   if (rows.some(({ status }, index) => status !== devices[index]?.status)) notes.push(OPERATOR_SILENT);
@@ -160,7 +160,10 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
     placedOn(stored, fleet),
     fleet.systemUpgrades(name),
   ]);
-  const device = withCurrentLiveness(stored, "receivedAtMs" in heartbeat ? heartbeat.receivedAtMs : undefined, nowMs);
+  const heard = "receivedAtMs" in heartbeat
+    ? { atMs: heartbeat.receivedAtMs, heartbeatIntervalMs: reportedValue(heartbeat)?.intervalMs }
+    : undefined;
+  const device = withCurrentLiveness(stored, heard, nowMs);
   const details = { device, heartbeat, upgradeStatus, upgradeIntent, deployments, placed, systemUpgrades, nowMs };
   return {
     data: { device: stored, ...reportsData(details) },
@@ -211,10 +214,11 @@ function heartbeatFields({ heartbeat, nowMs }: DeviceDetails): Field[] {
   if (heartbeat.kind === "unavailable") return [["Heartbeat", `unavailable: ${heartbeat.problem}`]];
   const seen = `${age(nowMs - heartbeat.receivedAtMs)} ago`;
   if (heartbeat.kind === "unreadable") return [["Heartbeat", `${seen}, unreadable: ${heartbeat.problem}`]];
-  const { sequence, uptimeMs, vitals, blocked, deferred } = heartbeat.value;
+  const { sequence, intervalMs, uptimeMs, vitals, blocked, deferred } = heartbeat.value;
   const { freeBytes, binariesBytes, clockSkewMs, restarts, rssBytes, credentialsExpireAt } = vitals;
+  const pace = intervalMs === undefined ? undefined : `one every ${age(intervalMs)}`;
   return [
-    ["Heartbeat", `${seen}, sequence ${sequence}, agent up ${age(uptimeMs)}`],
+    ["Heartbeat", joined([seen, pace, `sequence ${sequence}`, `agent up ${age(uptimeMs)}`])],
     ["Free space", joined(Object.entries(freeBytes).map(([mount, free]) => `${mount} ${byteSize(free)}`))],
     ["Binaries", binariesBytes === undefined ? undefined : byteSize(binariesBytes)],
     ["Memory", rssBytes === undefined ? undefined : byteSize(rssBytes)],

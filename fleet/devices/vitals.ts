@@ -39,6 +39,7 @@ export function isClockWrong({ clockSkewMs = 0 }: Heartbeat["vitals"]): boolean 
 /** A heartbeat, and when the broker received it. */
 export interface HeartbeatReport {
   readonly receivedAtMs: number;
+  readonly heartbeatIntervalMs?: number;
   readonly blocked?: string;
   readonly deferred?: { readonly attemptId: string; readonly reason: string };
   readonly loginInClear?: true;
@@ -55,9 +56,10 @@ type HeartbeatFacts = Omit<HeartbeatReport, "receivedAtMs">;
 const NEW_AGENT: HeartbeatFacts = Object.freeze({});
 const STEADY_AGENT: HeartbeatFacts = Object.freeze({ isSteady: true });
 
-export function heartbeatFacts({ blocked, deferred, uptimeMs, vitals }: Heartbeat): HeartbeatFacts {
+export function heartbeatFacts({ blocked, deferred, intervalMs, uptimeMs, vitals }: Heartbeat): HeartbeatFacts {
   const full = fullDisks(vitals);
   const notable = defined({
+    heartbeatIntervalMs: intervalMs,
     blocked,
     deferred: deferred && { attemptId: deferred.attemptId, reason: deferred.reason },
     loginInClear: vitals.loginInClear || undefined,
@@ -88,7 +90,10 @@ interface VitalsFacts {
   readonly restarts?: number | undefined;
 }
 
-export type VitalsStatus = Pick<DeviceStatus, "clockWrong" | "credentialsExpireAt" | "fullDisks" | "restartingSince">;
+export type VitalsStatus = Pick<
+  DeviceStatus,
+  "clockWrong" | "credentialsExpireAt" | "fullDisks" | "heartbeatIntervalMs" | "restartingSince"
+>;
 
 /**
  * Only an operator that saw the restarts can set `restartingSince`, but all of them keep and clear it by the same
@@ -99,9 +104,9 @@ export function nextVitals(
   { heartbeat, info, nowMs, restarts = 0 }: VitalsFacts,
 ): VitalsStatus {
   // Kept when the heartbeat is lost, because they may be why the device is silent.
-  const { clockWrong, credentialsExpireAt, fullDisks } = heartbeat ?? previous ?? {};
+  const { clockWrong, credentialsExpireAt, fullDisks, heartbeatIntervalMs } = heartbeat ?? previous ?? {};
   const isOver = heartbeat?.isSteady || (info !== null && info.agentVersion !== previous?.agentVersion);
   const seenAt = restarts >= RESTARTS_IN_A_ROW_MIN ? new Date(nowMs).toISOString() : undefined;
   const restartingSince = isOver ? undefined : previous?.restartingSince ?? seenAt;
-  return defined({ credentialsExpireAt, fullDisks, clockWrong, restartingSince });
+  return defined({ heartbeatIntervalMs, credentialsExpireAt, fullDisks, clockWrong, restartingSince });
 }

@@ -14,12 +14,13 @@ import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { conditionOf, isRefusal } from "../conditions.ts";
+import { extraSilenceMs } from "../liveness.ts";
 import { joined } from "../display/format.ts";
 import type { Target } from "../rollout/canaries.ts";
 import type { Entrant } from "../rollout/gate.ts";
 import type { Change } from "../rollout/rollout.ts";
 import type { IndexEntry } from "../rollout/rollout_index.ts";
-import { type Life, silentSinceMs } from "../rollout/survival_index.ts";
+import { type Life, silenceOf } from "../rollout/survival_index.ts";
 import { cohortName } from "../rollout/waves.ts";
 import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
@@ -89,6 +90,7 @@ export function targetOf(release: AgentRelease | undefined, view: DeviceView | u
       : undefined,
     slot: slotOf(status, deferred !== undefined),
     isOnline: status.liveness === "Online",
+    extraSilenceMs: extraSilenceMs(status),
     // The reason of a device that is up to date does not show its hold.
     isOnHold: condition("OnHold") !== undefined,
     deferral: deferred && { reason: deferred.reason, sinceMs: Date.parse(deferred.lastTransitionTime) },
@@ -123,7 +125,7 @@ function lifeOf(status: DeviceStatus): Life | undefined {
   if (agentVersion === undefined || desiredReason === "Retired" || conditionOf({ status }, "OnHold")) return undefined;
   // Two machines that take turns look like one that restarts.
   if (sharedIdSince !== undefined) return undefined;
-  const common = { cohort: cohortName(status.arch, status.form), silentSinceMs: silentSinceMs(status) };
+  const common = { cohort: cohortName(status.arch, status.form), ...silenceOf(status) };
   if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) {
     // A version may take its device down before that can report how the upgrade went. A download cannot.
     const { phase, targetVersion: content, updatedAt } = upgrade;

@@ -44,6 +44,8 @@ export interface Target {
   readonly process: { readonly id: number; readonly boot?: number | undefined; readonly sinceMs: number } | undefined;
   readonly life?: Life | undefined;
   readonly heartbeatAtMs: number | undefined;
+  /** See `extraSilenceMs`. */
+  readonly extraSilenceMs?: number;
   /** Since when it has been online with its attempt, if it has one. */
   readonly toldAtMs?: number | undefined;
   /** Why it is putting off its attempt, such as a full disk. */
@@ -66,6 +68,15 @@ export function chooseCanaries(candidates: ReadonlyMap<string, Target | undefine
   const ids = [...candidates].filter(([, target]) => target?.isOnline && !target.isOnHold).map(([id]) => id);
   const rank = (id: string) => candidates.get(id)?.goesFirst ? 0 : 1;
   return ids.sort().sort((a, b) => rank(a) - rank(b)).slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
+}
+
+/**
+ * Whether a canary was chosen only because it was quiet, and has turned out to be gone. One that gets a change returns
+ * to the usual pace, so the change has not reached this one.
+ */
+export function wasGoneAlready(target: Target | undefined): boolean {
+  const { extraSilenceMs = 0, isOnline, stage } = target ?? {};
+  return !isOnline && extraSilenceMs > 0 && (stage === "due" || stage === "waiting");
 }
 
 export interface CanaryVerdict {

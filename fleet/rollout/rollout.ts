@@ -29,7 +29,7 @@ import {
   type Results,
   totalOf,
 } from "./brake.ts";
-import { chooseCanaries, judgeCanary, type Target, withdrawnCanary } from "./canaries.ts";
+import { chooseCanaries, judgeCanary, type Target, wasGoneAlready, withdrawnCanary } from "./canaries.ts";
 import { type Gate, gateOf, isDecided, isWaveHold, listedIn, stopsAll, stopsAttempts } from "./gate.ts";
 import { contentAfter, isDyingHold, judgeSurvival } from "./survival.ts";
 import type { Peers } from "./survival_index.ts";
@@ -228,14 +228,13 @@ function decideRule(undecided: RolloutRecord, facts: RolloutFacts): RolloutRecor
   const members = chooseCanaries(candidates);
   if (members.length > 0) return canariesFirst(record, members);
   if (candidates.size === 0 || facts.isReturn) return opened({ ...record, rule: "AllAtOnce" }, facts);
-  const named = [...candidates.keys()].sort().slice(0, NAMED_MAX);
-  return held(
-    record,
-    facts,
-    "NoCanaryOnline",
-    `every canary is offline or on hold (${partialList(named, candidates.size)})`,
-    named[0],
-  );
+  return withoutCanaries(record, facts, [...candidates.keys()]);
+}
+
+function withoutCanaries(record: RolloutRecord, facts: RolloutFacts, absent: readonly string[]): RolloutRecord {
+  const named = absent.toSorted().slice(0, NAMED_MAX);
+  const message = `every canary is offline or on hold (${partialList(named, absent.length)})`;
+  return held({ ...record, rule: "Undecided", members: [], canaries: 0 }, facts, "NoCanaryOnline", message, named[0]);
 }
 
 function soakMsOf(
@@ -253,9 +252,16 @@ function verdicts({ members }: RolloutRecord, facts: RolloutFacts) {
 }
 
 function followCanaries(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
-  const all = verdicts(record, facts);
+  const all = verdicts(record, facts).filter(({ canary }) => !wasGoneAlready(facts.target(canary.id)));
+  const gone = record.members.length - all.length;
+  if (gone > 0 && all.length === 0) return withoutCanaries(record, facts, record.members.map(({ id }) => id));
   const canariesPassed = all.filter(({ state }) => state === "passed").length;
-  const next = { ...record, members: all.map(({ canary }) => canary), canariesPassed };
+  const next = {
+    ...record,
+    canaries: record.canaries - gone,
+    members: all.map(({ canary }) => canary),
+    canariesPassed,
+  };
   for (const reason of HOLD_REASONS) {
     const [first, ...more] = all.filter(({ state }) => state === reason);
     if (first === undefined) continue;

@@ -128,7 +128,7 @@ function* losses({ hold }: RolloutRecord, fromMs: number, facts: SurvivalFacts):
       const times = changed.map((group) => group.dead[symptom].times).filter(({ size }) => size > 0);
       const firstMs = Math.max(fromMs, Math.min(...times.map(({ firstMs = 0 }) => firstMs)));
       const lastMs = Math.max(...times.map(({ lastMs = 0 }) => lastMs));
-      const others = silentAmong(compared, firstMs - spreadMs, lastMs + spreadMs);
+      const others = silentAmong(compared, firstMs - spreadMs - lagMs(changed), lastMs + spreadMs + lagMs(compared));
       if (isUnlike(others)) yield { ...loss, dead, others };
       // An outage excuses no death that came after it.
       const afterMs = Math.max(fromMs, ...compared.map(({ silent }) => (silent.lastMs ?? 0) + spreadMs));
@@ -136,6 +136,11 @@ function* losses({ hold }: RolloutRecord, fromMs: number, facts: SurvivalFacts):
       if (areMany(later)) yield { ...loss, dead: later, others: silentAmong(compared, afterMs, Infinity) };
     }
   }
+}
+
+/** How much later than usual an outage may have shown on these devices, because some were quiet. */
+function lagMs(peers: readonly Peers[]): number {
+  return Math.max(0, ...peers.map(({ extraSilences }) => extraSilences.lastMs ?? 0));
 }
 
 /** Compares the devices that were online at `fromMs`. One that fell silent after `toMs` has outlived the others. */

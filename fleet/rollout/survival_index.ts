@@ -4,22 +4,28 @@
  * @module
  */
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import { extraSilenceMs } from "../liveness.ts";
 import { Timeline } from "./timeline.ts";
 
 /** How long after a change trouble is blamed on it, in ms: longer than any start, and shorter than a working day. */
 export const SOON_AFTER_MS = 3_600_000;
 
+export interface Silence {
+  readonly silentSinceMs: number | undefined;
+  /** How much later than usual it has shown, because the device was quiet. */
+  readonly extraSilenceMs?: number | undefined;
+}
+
 /**
  * How a device fares on what it runs. It comes from stored documents alone, so that every operator sees the same. A
  * device that says nothing about any change, because it is on hold or online in the middle of one, has none.
  */
-export interface Life {
+export interface Life extends Silence {
   readonly cohort: string;
   /** What it runs, in the terms of `Change.content`. */
   readonly content: string;
   /** When it took that; 0 if nobody knows. */
   readonly tookAtMs: number;
-  readonly silentSinceMs: number | undefined;
   /** Set while its agent or its containers keep restarting or have stopped. */
   readonly restartingSinceMs: number | undefined;
 }
@@ -28,8 +34,11 @@ export interface Life {
  * The operator's liveness counts no silence during its own outages, or while NATS restarts. In a preview, a device that
  * no operator has judged yet has no `livenessSince`, and is not silent.
  */
-export function silentSinceMs({ liveness, livenessSince }: Pick<DeviceStatus, "liveness" | "livenessSince">) {
-  return liveness === "Online" || livenessSince === "" ? undefined : Date.parse(livenessSince);
+export function silenceOf(status: DeviceStatus | undefined): Silence {
+  if (status === undefined || status.liveness === "Online" || status.livenessSince === "") {
+    return { silentSinceMs: undefined };
+  }
+  return { silentSinceMs: Date.parse(status.livenessSince), extraSilenceMs: extraSilenceMs(status) };
 }
 
 /** The ways to die, as the reasons of the holds that they cause. */
@@ -40,8 +49,9 @@ export type Symptom = (typeof SYMPTOMS)[number];
 export function deathOf(life: Life): { readonly symptom: Symptom; readonly atMs: number } | undefined {
   // Restarts first: an agent that restarts may well end up silent.
   const troubles = [["DevicesRestarting", life.restartingSinceMs], ["DevicesSilent", life.silentSinceMs]] as const;
+  const withinMs = SOON_AFTER_MS + (life.extraSilenceMs ?? 0);
   for (const [symptom, atMs] of troubles) {
-    if (atMs !== undefined && atMs - life.tookAtMs <= SOON_AFTER_MS) return { symptom, atMs };
+    if (atMs !== undefined && atMs - life.tookAtMs <= withinMs) return { symptom, atMs };
   }
   return undefined;
 }
@@ -53,6 +63,8 @@ export class Peers {
   restarting = 0;
   /** When the others fell silent. */
   readonly silent = new Timeline();
+  /** The `extraSilenceMs` of each of those. */
+  readonly extraSilences = new Timeline();
   /** See {@link deathOf}. The ids are in the order in which they were counted. */
   readonly dead: Readonly<Record<Symptom, { readonly times: Timeline; readonly ids: Set<string> }>> = {
     DevicesRestarting: { times: new Timeline(), ids: new Set() },
@@ -72,8 +84,10 @@ export class Peers {
   }
 
   count(id: string, life: Life, by: 1 | -1): void {
-    if (life.silentSinceMs !== undefined) this.silent.add(life.silentSinceMs, by);
-    else {
+    if (life.silentSinceMs !== undefined) {
+      this.silent.add(life.silentSinceMs, by);
+      this.extraSilences.add(life.extraSilenceMs ?? 0, by);
+    } else {
       this.online += by;
       if (life.restartingSinceMs !== undefined) this.restarting += by;
     }

@@ -194,7 +194,9 @@ export function advanceWaves(before: readonly Cohort[], facts: WaveFacts): Cohor
 function isFirstWaveAlive({ succeeded }: Cohort, { nowMs, overdueMs, target }: WaveFacts): boolean {
   const first = succeeded.slice(0, FIRST_WAVE_SIZE).map(target);
   const heardAtMs = ({ heartbeatAtMs = nowMs, process }: Target) => Math.max(heartbeatAtMs, process?.sinceMs ?? 0);
-  const overdue = first.filter((device) => device?.isOnline && nowMs - heardAtMs(device) > overdueMs);
+  const overdue = first.filter((device) =>
+    device?.isOnline && nowMs - heardAtMs(device) > overdueMs + (device.extraSilenceMs ?? 0)
+  );
   return overdue.length * SLOW_ONE_IN <= first.length;
 }
 

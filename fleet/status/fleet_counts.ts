@@ -5,6 +5,7 @@
  */
 import type { Device, Liveness } from "../../contracts/device_resource.ts";
 import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "../devices/health.ts";
+import { extraSilenceMs } from "../liveness.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { addCount, type Burst, Timeline } from "../rollout/timeline.ts";
@@ -35,6 +36,8 @@ interface Site {
   devices: number;
   failed: number;
   readonly silences: Timeline;
+  /** The `extraSilenceMs` of each silent device. An outage shows on the quiet ones up to that much later. */
+  readonly extraSilences: Timeline;
   /** Cached until one of its devices changes; null if they did not fall silent together. */
   verdict?: SilentSite | null | undefined;
 }
@@ -108,7 +111,7 @@ export class FleetCounts {
   silentSites(): SilentSite[] {
     return Array.from(this.#mostlySilent, ([name, site]) => {
       if (site.verdict !== undefined) return site.verdict;
-      const together = site.silences.largestBurst(SITE_SILENT_WINDOW_MS);
+      const together = site.silences.largestBurst(SITE_SILENT_WINDOW_MS + (site.extraSilences.lastMs ?? 0));
       return site.verdict = together && isMost(together.count, site) ? { together, ...siteCounts(name, site) } : null;
     }).filter((site) => site !== null);
   }
@@ -137,11 +140,15 @@ export class FleetCounts {
 
     const name = metadata.labels?.[SITE_LABEL];
     if (name === undefined) return;
-    const site = this.#sites.get(name) ?? { devices: 0, failed: 0, silences: new Timeline() };
+    const site = this.#sites.get(name) ??
+      { devices: 0, failed: 0, silences: new Timeline(), extraSilences: new Timeline() };
     site.verdict = undefined;
     site.devices += by;
     if (state !== undefined && FAILING_STATES.has(state)) site.failed += by;
-    if (silentSinceMs !== undefined) site.silences.add(silentSinceMs, by);
+    if (silentSinceMs !== undefined) {
+      site.silences.add(silentSinceMs, by);
+      site.extraSilences.add(extraSilenceMs(status), by);
+    }
     if (site.devices === 0) this.#sites.delete(name);
     else this.#sites.set(name, site);
     if (isMost(site.silences.size, site)) this.#mostlySilent.set(name, site);

@@ -6,7 +6,7 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
-import { LIVENESS_OVERDUE_MS } from "../devices/liveness.ts";
+import { LIVENESS_OVERDUE_MS } from "../liveness.ts";
 import { age, byteSize, counted, joined, partialList, someNames } from "../display/format.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { OPERATOR_HEARTBEAT_MS, STALE_AFTER_MS } from "../../contracts/limits.ts";
+import { OPERATOR_HEARTBEAT_MS } from "../../contracts/limits.ts";
 import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { deploymentOutcome } from "../deployments/deployment_counts.ts";
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
-import { overdueLiveness } from "../devices/liveness.ts";
+import { overdueLiveness, staleAtMs } from "../liveness.ts";
 import { isReportOutdated } from "../devices/sections.ts";
 import { type FleetAccess } from "../fleet_access.ts";
 import { offersUndo } from "../rollout/way_back.ts";
@@ -105,15 +105,14 @@ export async function readControlPlaneState(view: FleetView, fleet: FleetAccess)
 /** Compares the stored liveness with the heartbeats, and dates the edits of releases that no operator has handled. */
 export async function readOverdueWork(view: FleetView, fleet: FleetAccess, listedAtMs: number): Problem {
   const { found, problem } = await fleet.heartbeatTimes([...view.devices.keys()]);
-  let oldest: { name: string; atMs: number } | undefined;
-  for (const [name, atMs] of found) {
-    if (view.devices.get(name)?.status?.liveness === "Online" && atMs < (oldest?.atMs ?? Infinity)) {
-      oldest = { name, atMs };
+  let oldest: { what: string; sinceMs: number } | undefined;
+  for (const [name, heard] of found) {
+    const [status, sinceMs] = [view.devices.get(name)?.status, staleAtMs(heard)];
+    if (status && sinceMs < (oldest?.sinceMs ?? Infinity) && overdueLiveness(status, heard, listedAtMs) === "Stale") {
+      oldest = { what: `device/${name} is silent but still marked Online`, sinceMs };
     }
   }
-  const overdue = oldest === undefined || overdueLiveness("Online", oldest.atMs, listedAtMs) === undefined
-    ? []
-    : [{ what: `device/${oldest.name} is silent but still marked Online`, sinceMs: oldest.atMs + STALE_AFTER_MS }];
+  const overdue = oldest === undefined ? [] : [oldest];
   for (const { metadata: { generation, name, uid }, status } of view.releases.values()) {
     const observed = status?.observedGeneration ?? generation;
     if (observed >= generation) continue;

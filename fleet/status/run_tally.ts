@@ -6,6 +6,7 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { isHeld } from "../devices/health.ts";
+import { extraSilenceMs } from "../liveness.ts";
 import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
 import { type CommonTrait, Tally } from "../rollout/tally.ts";
 import { systemUpgrade } from "../tasks/system_upgrade.ts";
@@ -101,10 +102,12 @@ export class RunTally extends Tally {
     return this.#missed = Map.groupBy(released, (id) => {
       if (this.#isRevoked(id)) return "revoked";
       if (this.#accepted.has(id)) return "unfinished";
-      const { liveness, livenessSince = "" } = this.#unfinished.get(id)?.status ?? {};
+      const { status } = this.#unfinished.get(id) ?? {};
+      const isOnline = status?.liveness === "Online";
       // A change after the deadline means that it was the other way round before.
-      const hasChanged = Date.parse(livenessSince) > this.#lateFromMs;
-      return (liveness === "Online") === hasChanged ? "offline" : "unanswered";
+      const changedAtMs = Date.parse(status?.livenessSince ?? "") - (isOnline ? 0 : extraSilenceMs(status));
+      const hasChanged = changedAtMs > this.#lateFromMs;
+      return isOnline === hasChanged ? "offline" : "unanswered";
     });
   }
 

@@ -5,8 +5,8 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { STALE_AFTER_MS } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import { staleAtMs } from "../../fleet/liveness.ts";
 import { counted, partialList } from "../../fleet/display/format.ts";
 import type { FleetAccess, Listing } from "../../fleet/fleet_access.ts";
 import { readAndPlan } from "../../fleet/schedules/past_ticks.ts";
@@ -106,7 +106,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   remark(affected.filter(({ isOnHold }) => isOnHold), "on hold, and changed only when the hold ends");
   if (restoredAt === undefined) {
     const { found: heard } = await fleet.heartbeatTimes(affected.map(idOf));
-    const offline = affected.filter((one) => nowMs - (heard.get(idOf(one)) ?? 0) > STALE_AFTER_MS);
+    const offline = affected.filter((one) => nowMs > staleAtMs(heard.get(idOf(one)) ?? { atMs: 0 }));
     remark(offline, "offline, and changed on return");
   } else {
     const unheard = devices.filter((one) =>

@@ -7,9 +7,10 @@ import { BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts
 import { decodeBytes } from "../../contracts/codec.ts";
 import { deviceInfo } from "../../contracts/device.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { STALE_AFTER_MS } from "../../contracts/limits.ts";
 import { LOG_ANSWER_MAX_BYTES, type LogAnswer, logAnswer, type LogRequest } from "../../contracts/logs.ts";
 import { answerPrefix, ANSWERS_PROBE_SUBJECT, logsSubject, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
+import { heardIn } from "../../fleet/access/read_buckets.ts";
+import { staleAtMs } from "../../fleet/liveness.ts";
 import { age } from "../../fleet/display/format.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
@@ -35,9 +36,15 @@ export async function requireLogs(core: BusCore, device: string): Promise<void> 
     throw refuse("E_LOGS", "an earlier release configured the NATS server; run 'install.sh --control-plane' again");
   }
   // The server takes minutes to notice that a device has lost its power.
-  const silentMs = await silenceMs(core, device);
-  if (silentMs > STALE_AFTER_MS) {
-    throw refuse("E_DEVICE_OFFLINE", `it is offline; its last heartbeat came ${age(silentMs)} ago`);
+  const heartbeat = await new NatsBucket(core, BUCKETS.deviceHeartbeat).get(deviceKey(device)).catch(ifNobodyListens);
+  // None is on record after a restart of the server.
+  if (heartbeat === null) return;
+  const nowMs = Date.now() - (await measureClockSkewMs(core) ?? 0);
+  if (nowMs > staleAtMs(heardIn(heartbeat))) {
+    throw refuse(
+      "E_DEVICE_OFFLINE",
+      `it is offline; its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago`,
+    );
   }
 }
 
@@ -47,12 +54,6 @@ async function carriesAnswers(core: BusCore, device: string): Promise<boolean> {
   // A development server has no accounts that an answer would have to cross.
   const user = await core.apiCall(USER_INFO_SUBJECT, null, what).catch(ifNobodyListens);
   return (user?.data as { account?: string } | undefined)?.account !== ACCOUNTS.fleet;
-}
-
-/** 0 if no heartbeat is on record, as after a restart of the server. */
-async function silenceMs(core: BusCore, device: string): Promise<number> {
-  const heartbeat = await new NatsBucket(core, BUCKETS.deviceHeartbeat).get(deviceKey(device)).catch(ifNobodyListens);
-  return heartbeat === null ? 0 : Date.now() - (await measureClockSkewMs(core) ?? 0) - heartbeat.receivedAtMs;
 }
 
 /** The bus reports any request without a responder as a missing bucket. */

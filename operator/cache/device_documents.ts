@@ -8,10 +8,12 @@ import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buck
 import { decodeBytes, decodeError, type Decoder } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { deviceInfo, heartbeat } from "../../contracts/device.ts";
+import type { Device } from "../../contracts/device_resource.ts";
 import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
 import { type Beat, bootNumber } from "../../fleet/devices/shared_id.ts";
 import { bootMark, heartbeatFacts, type HeartbeatReport, processNumber } from "../../fleet/devices/vitals.ts";
 import type { IntentFacts } from "../../fleet/releases/attempt.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { type Interner, tryDecode } from "../runtime/documents.ts";
 
@@ -56,6 +58,13 @@ export function holdDocument<B extends DeviceBucket>(bucket: B, entry: BusEntry,
   return problem === undefined
     ? { revision, receivedAtMs, ...value }
     : { revision, receivedAtMs, value: null, problem };
+}
+
+/** Whether a new heartbeat changes anything that the device's status shows. */
+export function affectsStatus(device: Device | null, before: HeldDocument | null, after: HeldDocument): boolean {
+  if (device === null) return false;
+  if (device.status?.liveness !== "Online" || before === null) return true;
+  return before.problem !== after.problem || !sameJson(before.value, after.value);
 }
 
 function decode<T extends { readonly deviceId: string }>(

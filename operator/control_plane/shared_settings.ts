@@ -9,7 +9,7 @@ import { type Decoded, integer, object } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { shortText } from "../../contracts/formats.ts";
 import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
-import type { LivenessBounds } from "../../fleet/devices/liveness.ts";
+import type { LivenessBounds } from "../../fleet/liveness.ts";
 import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { documentBytes } from "../runtime/documents.ts";

@@ -13,12 +13,13 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../../fleet/conditions.ts";
 import { deploymentSnapshot, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
 import { isOnlyValues } from "../../fleet/deployments/rollout.ts";
+import { hasAnswered } from "../../fleet/deployments/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import { DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
+import { DeploymentCache, deviceEntry, splitKey } from "../cache/deployment_cache.ts";
 import { readEntry, readGeneration, readReport } from "../cache/deployment_documents.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
@@ -38,11 +39,13 @@ const PLACED_MARK = "=";
 /** The operator's context, and the interval that the default soak follows from. */
 export interface DeploymentsContext extends OperatorContext {
   readonly heartbeatIntervalMs: number;
+  /** An entry of a device's desired state was written. */
+  readonly onEntry?: (id: string) => void;
 }
 
 /** Reconciles deployments by name, and the desired state of devices by id. */
 export class Deployments {
-  readonly #context: OperatorContext;
+  readonly #context: DeploymentsContext;
   readonly #cache: DeploymentCache;
   readonly #secrets: Secrets;
   readonly #staging: Staging;
@@ -121,6 +124,16 @@ export class Deployments {
   onPresence(id: string): void {
     if (this.#cache.held(id).generation === null && this.#cache.reports(id).size > 0) this.#enqueueDeviceLater(id);
     else this.enqueueDevice(id);
+  }
+
+  /** When a device was last sent an entry that it has not answered; 0 if there is none. */
+  unansweredAtMs(id: string): number {
+    let atMs = 0;
+    for (const [uid, held] of this.#cache.held(id).entries) {
+      const entry = deviceEntry(held);
+      if (entry && !hasAnswered(entry, this.#cache.reports(id).get(uid))) atMs = Math.max(atMs, entry.receivedAtMs);
+    }
+    return atMs;
   }
 
   /** Enqueues every device after an outage, including those known only by their entries. */
@@ -243,6 +256,7 @@ export class Deployments {
     const key = malformed.decodeKey(BUCKETS.desiredState, entry.key, desiredKey);
     if (key === undefined) return;
     const [id, token] = key;
+    if (token !== GENERATION_TOKEN) this.#context.onEntry?.(id);
     if (this.#cache.desiredRevision(id, token) === entry.revision) return;
     if (token === GENERATION_TOKEN) {
       const { held, problem } = readGeneration(entry);

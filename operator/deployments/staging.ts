@@ -43,7 +43,7 @@ import type { Target } from "../../fleet/rollout/canaries.ts";
 import { unprovenState } from "../../fleet/rollout/conditions.ts";
 import { gateOf } from "../../fleet/rollout/gate.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
-import { silentSinceMs } from "../../fleet/rollout/survival_index.ts";
+import { silenceOf } from "../../fleet/rollout/survival_index.ts";
 import { type Verdict, verdictOn } from "../../fleet/rollout/verdict.ts";
 import { placesOf } from "../../fleet/rollout/waves.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -133,7 +133,7 @@ export class Staging {
       attempt: known.attempt,
       isOnline: device.status?.liveness === "Online",
       isOnHold: view.isOnHold,
-      silentSinceMs: device.status && silentSinceMs(device.status),
+      ...silenceOf(device.status),
       isQueued: gate === "Queued",
       goesFirst: goesFirst(deployment, view),
     };

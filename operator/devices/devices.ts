@@ -16,11 +16,10 @@ import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded, deviceId } from "../../contracts/formats.ts";
 import { type DeviceFacts, type DevicePlan, planDevice } from "../../fleet/devices/device_plan.ts";
-import type { LivenessBounds } from "../../fleet/devices/liveness.ts";
+import type { LivenessBounds } from "../../fleet/liveness.ts";
 import { isShared } from "../../fleet/devices/shared_id.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
 import { attemptIdOf, type DeviceView } from "../../fleet/releases/rollout.ts";
-import { isCanary } from "../../fleet/rollout/canaries.ts";
 import { gateOf } from "../../fleet/rollout/gate.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -28,7 +27,13 @@ import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import { DEVICE_BUCKETS, type DeviceBucket, type HeldDocument, holdDocument } from "../cache/device_documents.ts";
+import {
+  affectsStatus,
+  DEVICE_BUCKETS,
+  type DeviceBucket,
+  type HeldDocument,
+  holdDocument,
+} from "../cache/device_documents.ts";
 import type { DeviceRecord, ResourceChange } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore, deviceSpecGroups } from "../cache/group_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
@@ -37,6 +42,7 @@ import type { DeviceAccess, Releases } from "../releases/releases.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import { viewOf } from "./device_view.ts";
 import type { Joins } from "./joins.ts";
 
 /** The operator's context, and the controllers that depend on devices. */
@@ -47,6 +53,7 @@ export interface DevicesContext extends OperatorContext {
   readonly onPlacement: (id: string) => void;
   /** A device's liveness or architecture has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
+  readonly entryAtMs?: (id: string) => DeviceFacts["entryAtMs"];
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
   /** Knows who is about to get a resource from a join, and who is revoked. */
@@ -66,6 +73,8 @@ export class Devices implements DeviceAccess {
   readonly #throttle: WriteThrottle;
   /** Devices whose spec has changed since their last reconcile. */
   readonly #unseen = new Set<string>();
+  /** When the broker last lost its heartbeats. Silence counts anew from then, as after an outage. */
+  #heartbeatsLostAtMs = 0;
 
   constructor(context: DevicesContext) {
     const { bucket, clock, fleet, inform, queue, statusWriteIntervalMs, store } = this.#context = context;
@@ -80,7 +89,7 @@ export class Devices implements DeviceAccess {
       inform(bucketSource(name, () => bucket(name), "*"), {
         cachedKeys: () => fleet.idsWhere(({ documents }) => documents[name] !== null),
         onPut: (entry) => this.#onDocument(name, entry),
-        onDelete: (key) => this.#onDocumentGone(name, key),
+        onDelete: (key, how) => this.#onDocumentGone(name, key, how),
       });
     }
   }
@@ -118,18 +127,7 @@ export class Devices implements DeviceAccess {
   }
 
   #view(documents: DeviceRecord["documents"], device: Device, names: Groups["names"]): DeviceView {
-    const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat, [BUCKETS.upgradeStatus]: report } = documents;
-    const [id, intent] = [info?.value?.process, documents[BUCKETS.upgradeIntent]];
-    return {
-      status: this.#plan(documents, device, { names }, false).status,
-      hasCanaryLabel: isCanary(device.metadata),
-      process: id === undefined
-        ? undefined
-        : { id, boot: info?.value?.boot, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
-      heartbeatAtMs: beat?.receivedAtMs,
-      reportRevision: report?.revision,
-      intent: intent?.value ? { identity: intent.value.releaseIdentity, receivedAtMs: intent.receivedAtMs } : undefined,
-    };
+    return viewOf(documents, device, this.#plan(documents, device, { names }, false).status);
   }
 
   #onDevice({ key: id, resource, problem }: StoreEntry<"Device">): void {
@@ -177,8 +175,9 @@ export class Devices implements DeviceAccess {
     if (sharedIdChanged || !isRoutine) this.enqueue(id);
   }
 
-  #onDocumentGone(bucket: DeviceBucket, key: string): void {
-    const { fleet, malformed, onPlacement } = this.#context;
+  #onDocumentGone(bucket: DeviceBucket, key: string, how: Deletion): void {
+    const { fleet, malformed, onPlacement, time } = this.#context;
+    if (bucket === BUCKETS.deviceHeartbeat && how !== "deleted") this.#heartbeatsLostAtMs = time.nowMs();
     const id = malformed.decodeKey(bucket, key, deviceId);
     if (id === undefined) return;
     fleet.putDocument(bucket, id, null);
@@ -256,12 +255,15 @@ export class Devices implements DeviceAccess {
     const intent = documents[BUCKETS.upgradeIntent];
     const facts: DeviceFacts = {
       nowMs: time.nowMs(),
-      watchedSinceMs: time.watchedSinceMs,
+      watchedSinceMs: time.watchedSinceMs === null ? null : Math.max(time.watchedSinceMs, this.#heartbeatsLostAtMs),
       device,
       info: documents[BUCKETS.deviceInfo]?.value ?? null,
       // Even a malformed heartbeat shows that the device is alive.
       heartbeat: heartbeat === null ? null : { ...heartbeat.value, receivedAtMs: heartbeat.receivedAtMs },
-      intent: intent === null ? null : { revision: intent.revision, attempt: intent.value },
+      intent: intent === null
+        ? null
+        : { revision: intent.revision, attempt: intent.value, receivedAtMs: intent.receivedAtMs },
+      entryAtMs: this.#context.entryAtMs?.(device.metadata.name),
       upgrade: documents[BUCKETS.upgradeStatus]?.value ?? null,
       idIsShared: isShared(fleet.device(device.metadata.name)?.beats),
       restarts: fleet.device(device.metadata.name)?.restarts,
@@ -388,11 +390,4 @@ export class Devices implements DeviceAccess {
     const { fleet, releases } = this.#context;
     for (const name of fleet.dropDevice(id, problem)) releases.enqueue(name);
   }
-}
-
-/** Whether a new heartbeat changes anything that the device's status shows. */
-function affectsStatus(device: Device | null, before: HeldDocument | null, after: HeldDocument): boolean {
-  if (device === null) return false;
-  if (device.status?.liveness !== "Online" || before === null) return true;
-  return before.problem !== after.problem || !sameJson(before.value, after.value);
 }

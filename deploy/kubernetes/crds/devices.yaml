@@ -302,6 +302,12 @@ spec:
                   maxLength: 24
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
+                heartbeatIntervalMs:
+                  description: The interval that its last heartbeat announced, if any. At least 1.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 9007199254740991
                 credentialsExpireAt:
                   description: When the first of its credentials and certificates expires. A UTC time such as 2026-01-31T12:00:00.000Z.
                   type: string

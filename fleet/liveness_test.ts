@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import type { Liveness } from "../../contracts/device_resource.ts";
-import { STALE_AFTER_MS } from "../../contracts/limits.ts";
+import type { Liveness } from "../contracts/device_resource.ts";
+import { STALE_AFTER_MS } from "../contracts/limits.ts";
 import { judgeLiveness, LIVENESS_OVERDUE_MS, type LivenessFacts, overdueLiveness } from "./liveness.ts";
 
 const BOUNDS = { heartbeatIntervalMs: 30, staleAfterMs: 120, lostAfterMs: 1_000 };
@@ -89,7 +89,8 @@ Deno.test("liveness is not judged while no watch runs", () => {
 });
 
 Deno.test("liveness comes from the heartbeat when the operator has not judged it in time", () => {
-  const judged = (liveness: Liveness, silenceMs: number) => overdueLiveness(liveness, 0, silenceMs);
+  const judged = (liveness: Liveness, silenceMs: number) =>
+    overdueLiveness({ liveness, livenessSince: "" }, { atMs: 0 }, silenceMs);
   const overdueMs = STALE_AFTER_MS + LIVENESS_OVERDUE_MS;
   assertEquals([judged("Online", 0), judged("Online", overdueMs), judged("Online", overdueMs + 1)], [
     undefined,
@@ -103,4 +104,46 @@ Deno.test("liveness comes from the heartbeat when the operator has not judged it
     ]);
     assertEquals(judged(liveness, overdueMs + 1), undefined);
   }
+});
+
+const QUIET = { heartbeatIntervalMs: 900, previous: was("Online") };
+
+Deno.test("a heartbeat may be equally late at any announced interval", () => {
+  assertEquals(judge({ ...QUIET, heartbeatAtMs: START - 990 }), ["Online", 1, START + 1]);
+  assertEquals(judge({ ...QUIET, heartbeatAtMs: START - 991 }), ["Stale", START - 1, null]);
+  assertEquals(judge({ ...QUIET, heartbeatIntervalMs: 1, heartbeatAtMs: START - 120 })[0], "Online");
+});
+
+Deno.test("a quiet device that is told something must be heard within the usual time", () => {
+  const quiet = { ...QUIET, heartbeatAtMs: START - 500 };
+  assertEquals(judge({ ...quiet, toldAtMs: START - 120 }), ["Online", 1, START + 1]);
+  assertEquals(judge({ ...quiet, toldAtMs: START - 121 }), ["Stale", START - 1, null]);
+  assertEquals(judge({ ...quiet, toldAtMs: START - 501 })[0], "Online");
+  assertEquals(judge({ ...QUIET, heartbeatAtMs: START - 991, toldAtMs: START })[0], "Stale");
+});
+
+Deno.test("a quiet device that has ignored a change stays stale until it is heard", () => {
+  const stale = { ...QUIET, previous: was("Stale", START - 300) };
+  assertEquals(judge({ ...stale, heartbeatAtMs: START - 500 }), ["Stale", START - 300, null]);
+  assertEquals(judge({ ...stale, heartbeatAtMs: START - 299 })[0], "Online");
+});
+
+Deno.test("a quiet device whose heartbeat was lost gets its whole interval, unless it is told something", () => {
+  assertEquals(judge({ ...QUIET, watchedSinceMs: START - 990 }), ["Online", 1, START + 1]);
+  assertEquals(judge({ ...QUIET, watchedSinceMs: START - 991 })[0], "Unknown");
+  assertEquals(judge({ ...QUIET, watchedSinceMs: START - 500, toldAtMs: START - 121 })[0], "Unknown");
+});
+
+Deno.test("an operator that was away does not start a quiet device's interval over", () => {
+  assertEquals(judge({ ...QUIET, watchedSinceMs: START - 200, heartbeatAtMs: START - 990 })[0], "Online");
+  assertEquals(judge({ ...QUIET, watchedSinceMs: START - 200, heartbeatAtMs: START - 991 })[0], "Stale");
+});
+
+Deno.test("liveness follows the announced interval while no operator judges it", () => {
+  const judged = (liveness: Liveness, sinceMs: number, nowMs: number) => {
+    const status = { liveness, livenessSince: new Date(sinceMs).toISOString() };
+    return overdueLiveness(status, { atMs: START, heartbeatIntervalMs: 900_000 }, START + nowMs);
+  };
+  assertEquals([judged("Online", 0, 1_012_000), judged("Online", 0, 1_012_001)], [undefined, "Stale"]);
+  assertEquals([judged("Stale", START - 1, 540_000), judged("Stale", START + 1, 540_000)], ["Online", undefined]);
 });

@@ -6,11 +6,34 @@
  *
  * @module
  */
-import type { Liveness } from "../../contracts/device_resource.ts";
-import { HEARTBEAT_INTERVAL_MS, STALE_AFTER_MS } from "../../contracts/limits.ts";
+import type { DeviceStatus, Liveness } from "../contracts/device_resource.ts";
+import { HEARTBEAT_INTERVAL_MS, STALE_AFTER_MS } from "../contracts/limits.ts";
 
 /** Time that the operator has to judge a device's liveness before `fleetctl` does it by the newest heartbeat, in ms. */
 export const LIVENESS_OVERDUE_MS = 10_000;
+
+/** A device's pace, from its heartbeat or its status. */
+export interface Pace {
+  readonly heartbeatIntervalMs?: number | undefined;
+}
+
+/** When the broker received a device's newest heartbeat, and the pace that it announced. */
+export interface Heard extends Pace {
+  readonly atMs: number;
+}
+
+/**
+ * How much longer than usual a device may be silent, in ms. Every limit on silence grows by this much, so a heartbeat may
+ * be equally late at any pace.
+ */
+export function extraSilenceMs(pace: Pace | undefined, usualMs = HEARTBEAT_INTERVAL_MS): number {
+  return Math.max(0, (pace?.heartbeatIntervalMs ?? 0) - usualMs);
+}
+
+/** When a device turns `Stale` unless it is heard again. */
+export function staleAtMs(heard: Heard): number {
+  return heard.atMs + extraSilenceMs(heard) + STALE_AFTER_MS;
+}
 
 /** Time bounds of liveness, in ms. */
 export interface LivenessBounds {
@@ -22,12 +45,14 @@ export interface LivenessBounds {
 }
 
 /** What liveness is judged by; every time is the broker's, in ms since the epoch. */
-export interface LivenessFacts {
+export interface LivenessFacts extends Pace {
   readonly nowMs: number;
   /** Start of the operator's unbroken connection; null during an outage. */
   readonly watchedSinceMs: number | null;
   /** When the newest heartbeat arrived, if there is one. */
   readonly heartbeatAtMs: number | null;
+  /** When it was last sent a change that it has not answered. A device that gets one returns to the usual pace. */
+  readonly toldAtMs?: number | undefined;
   /** When the upgrade status arrived, if its phase is not terminal. */
   readonly openPhaseAtMs: number | null;
   /** From the stored status. */
@@ -47,7 +72,11 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
   const { nowMs, watchedSinceMs, heartbeatAtMs, previous } = facts;
   const unchanged = previous ?? { liveness: "Unknown" as const, sinceMs: nowMs };
   if (watchedSinceMs === null) return { ...unchanged, recheckAtMs: null };
-  const silentFromMs = watchedSinceMs + bounds.staleAfterMs;
+  const extraMs = extraSilenceMs(facts, bounds.heartbeatIntervalMs);
+  const { toldAtMs = -Infinity } = facts;
+  const heardAtMs = heartbeatAtMs ?? watchedSinceMs;
+  const quietUntilMs = Math.min(heardAtMs + extraMs, toldAtMs > heardAtMs ? toldAtMs : Infinity);
+  const silentFromMs = (heartbeatAtMs === null ? quietUntilMs : watchedSinceMs) + bounds.staleAfterMs;
   if (heartbeatAtMs === null) {
     // The bucket is in memory: a broker that restarted has lost it, and every device gets time to be heard again.
     if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
@@ -55,14 +84,15 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
     const sinceMs = unchanged.liveness === "Online" ? nowMs : unchanged.sinceMs;
     return { liveness: "Unknown", sinceMs, recheckAtMs: null };
   }
-  const silenceMs = nowMs - heartbeatAtMs;
+  const silenceMs = nowMs - quietUntilMs;
   // Hysteresis: a silent device needs a fresh heartbeat, so that operators with slightly different clocks agree.
   const silentBefore = previous?.liveness === "Stale" || previous?.liveness === "Lost";
-  if (silenceMs <= bounds.staleAfterMs - (silentBefore ? bounds.heartbeatIntervalMs : 0)) {
-    return { ...became("Online", heartbeatAtMs, previous), recheckAtMs: heartbeatAtMs + bounds.staleAfterMs + 1 };
+  const isFresh = silenceMs <= bounds.staleAfterMs - (silentBefore ? bounds.heartbeatIntervalMs : 0);
+  if (isFresh && !(silentBefore && isOldNews(heartbeatAtMs, extraMs, previous.sinceMs))) {
+    return { ...became("Online", heartbeatAtMs, previous), recheckAtMs: quietUntilMs + bounds.staleAfterMs + 1 };
   }
   if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
-  return judgeSilent(facts, bounds, Math.max(heartbeatAtMs, watchedSinceMs) + bounds.staleAfterMs);
+  return judgeSilent(facts, bounds, Math.max(quietUntilMs, watchedSinceMs) + bounds.staleAfterMs);
 }
 
 /**
@@ -71,22 +101,30 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
  *
  * @returns undefined if the stored value still holds
  */
-export function overdueLiveness(judged: Liveness, heartbeatAtMs: number, nowMs: number): Liveness | undefined {
-  const silenceMs = nowMs - heartbeatAtMs;
-  if (judged === "Online") return silenceMs > STALE_AFTER_MS + LIVENESS_OVERDUE_MS ? "Stale" : undefined;
-  const isHeard = silenceMs > LIVENESS_OVERDUE_MS && silenceMs <= STALE_AFTER_MS - HEARTBEAT_INTERVAL_MS;
-  return isHeard ? "Online" : undefined;
+export function overdueLiveness(
+  { liveness, livenessSince }: Pick<DeviceStatus, "liveness" | "livenessSince">,
+  heard: Heard,
+  nowMs: number,
+): Liveness | undefined {
+  if (liveness === "Online") return nowMs > staleAtMs(heard) + LIVENESS_OVERDUE_MS ? "Stale" : undefined;
+  const isHeard = nowMs > heard.atMs + LIVENESS_OVERDUE_MS && nowMs <= staleAtMs(heard) - HEARTBEAT_INTERVAL_MS;
+  return isHeard && !isOldNews(heard.atMs, extraSilenceMs(heard), Date.parse(livenessSince)) ? "Online" : undefined;
 }
 
-function judgeSilent(facts: LivenessFacts, bounds: LivenessBounds, staleAtMs: number): LivenessJudgement {
+/** A quiet device that has ignored a change turns silent before its next heartbeat is due. Only that one revives it. */
+function isOldNews(heartbeatAtMs: number, extraMs: number, silentSinceMs: number): boolean {
+  return extraMs > 0 && heartbeatAtMs <= silentSinceMs;
+}
+
+function judgeSilent(facts: LivenessFacts, bounds: LivenessBounds, sinceMs: number): LivenessJudgement {
   const { nowMs, watchedSinceMs, openPhaseAtMs, previous } = facts;
-  if (openPhaseAtMs === null) return { ...became("Stale", staleAtMs, previous), recheckAtMs: null };
+  if (openPhaseAtMs === null) return { ...became("Stale", sinceMs, previous), recheckAtMs: null };
   // A phase may have progressed unseen during an outage, so its timeout starts over.
   const lostAtMs = Math.max(openPhaseAtMs, watchedSinceMs ?? 0) + bounds.lostAfterMs;
   if (nowMs > lostAtMs || previous?.liveness === "Lost") {
     return { ...became("Lost", lostAtMs, previous), recheckAtMs: null };
   }
-  return { ...became("Stale", staleAtMs, previous), recheckAtMs: lostAtMs + 1 };
+  return { ...became("Stale", sinceMs, previous), recheckAtMs: lostAtMs + 1 };
 }
 
 function became(

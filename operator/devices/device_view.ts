@@ -1,0 +1,25 @@
+/**
+ * What a release's rollout gets to know about a device.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { DeviceView } from "../../fleet/releases/rollout.ts";
+import { isCanary } from "../../fleet/rollout/canaries.ts";
+import type { DeviceRecord } from "../cache/fleet_cache.ts";
+
+export function viewOf(documents: DeviceRecord["documents"], device: Device, status: DeviceStatus): DeviceView {
+  const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat, [BUCKETS.upgradeStatus]: report } = documents;
+  const [id, intent] = [info?.value?.process, documents[BUCKETS.upgradeIntent]];
+  return {
+    status,
+    hasCanaryLabel: isCanary(device.metadata),
+    process: id === undefined
+      ? undefined
+      : { id, boot: info?.value?.boot, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
+    heartbeatAtMs: beat?.receivedAtMs,
+    reportRevision: report?.revision,
+    intent: intent?.value ? { identity: intent.value.releaseIdentity, receivedAtMs: intent.receivedAtMs } : undefined,
+  };
+}
