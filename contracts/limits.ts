@@ -69,6 +69,8 @@ export const UPDATER_START_BOUND_MS: number = 4 * MINUTE_MS + 15 * SECOND_MS;
 export const SOCKET_READ_TIMEOUT_MS = 10 * SECOND_MS;
 /** Time to answer a status request, in ms. */
 export const SOCKET_STATUS_TIMEOUT_MS = 15 * SECOND_MS;
+/** How long a status request may wait for the state to change, in ms. */
+export const SOCKET_WATCH_MS = 10 * MINUTE_MS;
 /** Time to answer an upgrade request, in ms. */
 export const SOCKET_UPGRADE_TIMEOUT_MS = 20 * MINUTE_MS;
 /** Maximum size of one socket request or response, in bytes. */

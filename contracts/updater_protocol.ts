@@ -15,6 +15,7 @@ import {
   type UpgradePhase,
 } from "./agent_upgrade.ts";
 import { decodeError, type Decoder, flag, integer, list, nullable, object, oneOf, oneOfOr, optional } from "./codec.ts";
+import { defined } from "./defined.ts";
 import { type DeviceHold, deviceHold } from "./device.ts";
 import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import { absolutePath, detail, instant, reason, sha256Hex, shortText, uuid, version } from "./formats.ts";
@@ -76,7 +77,7 @@ export type UpdaterErrorCode = (typeof UPDATER_ERROR_CODES)[number];
 
 const REQUESTS = ["status", "upgrade", "system-upgrade"] as const;
 
-const statusRequest = object({ protocol: integer(1), request: oneOf(["status"]) });
+const statusRequest = object({ protocol: integer(1), request: oneOf(["status"]), knownDigest: optional(sha256Hex) });
 const systemUpgradeRequest = object({
   protocol: integer(1),
   request: oneOf(["system-upgrade"]),
@@ -92,7 +93,11 @@ const upgradeRequest = object({
 
 /** A request. Upgrade requests also carry the attempt as received, because its digest covers the whole document. */
 export type UpdaterRequest =
-  | { readonly request: "status" }
+  | {
+    readonly request: "status";
+    /** Digest of the state that the client has. The response then waits for a change. */
+    readonly knownDigest?: string;
+  }
   | {
     readonly request: "upgrade";
     readonly attempt: AgentUpgradeAttempt;
@@ -112,7 +117,10 @@ export const updaterRequest: Decoder<UpdaterRequest> = (value: unknown, path: st
   if (kind.protocol !== UPDATER_PROTOCOL) {
     throw decodeError("protocol", `is ${kind.protocol}, this updater speaks ${UPDATER_PROTOCOL}`);
   }
-  if (kind.request === "status") return { request: statusRequest(value, path).request };
+  if (kind.request === "status") {
+    const { request, knownDigest } = statusRequest(value, path);
+    return defined({ request, knownDigest });
+  }
   if (kind.request === "system-upgrade") {
     const { request, attempt } = systemUpgradeRequest(value, path);
     checkSchema(attempt.schema, SYSTEM_UPGRADE_SCHEMA);

@@ -4,6 +4,7 @@
  * {@link IntentLoop} polls the updater and passes its state to one {@link IntentReconciler} per kind of upgrade, which
  * publishes that state and then rejects, defers or sends each intent in its {@link IntentCache}. Every pass starts
  * from the current state, so nothing is lost to an outage, a restart or a reboot.
+ * When nothing is left to do, the loop polls rarely and has the updater tell it of a change.
  *
  * @module
  */
@@ -20,6 +21,9 @@ import type { Logger } from "../../lib/log.ts";
 import { type AgentBounds, NATS_RETRY } from "../config.ts";
 import type { Rereads } from "../reporting/rereads.ts";
 import { type Deferral, DEFERRALS, type UpdaterClient, type UpdaterMonitor } from "./updater_client.ts";
+
+/** At rest the loop polls this many times less often: once a minute, for faults that nothing announces. */
+const REST_FACTOR = 12;
 
 interface IntentHeader {
   /** Equal for intents that stand for the same attempt. */
@@ -77,6 +81,8 @@ interface IntentLoopOptions {
 export class IntentLoop {
   readonly #options: IntentLoopOptions;
   readonly #wakeUp: WakeUp;
+  #isWatching = false;
+  #nextWatchMs = -Infinity;
 
   constructor(options: IntentLoopOptions) {
     this.#options = options;
@@ -118,13 +124,38 @@ export class IntentLoop {
       const state = await updater.poll(signal);
       if (busy && state?.busy === false) reconcilers.forEach((reconciler) => reconciler.onUpdaterIdle());
       busy = state?.busy ?? busy;
-      await Promise.all(reconcilers.map((reconciler) => reconciler.reconcile(state, signal)));
+      const settled = await Promise.all(reconcilers.map((reconciler) => reconciler.reconcile(state, signal)));
       const report = JSON.stringify([this.deferred, updater.summary, updater.hold]);
       if (report !== reported) onChange();
       reported = report;
-      const active = busy || reconcilers.some(({ isActive }) => isActive);
-      await this.#wakeUp.pause(active ? bounds.updaterPollActiveMs : bounds.updaterPollIdleMs, signal);
+      onProgress();
+      let pauseMs = bounds.updaterPollIdleMs;
+      if (busy || reconcilers.some(({ isActive }) => isActive)) pauseMs = bounds.updaterPollActiveMs;
+      else if (state !== null && settled.every(Boolean) && this.#watch(signal)) pauseMs = this.#restMs;
+      await this.#wakeUp.pause(pauseMs, signal);
     }
+  }
+
+  get #restMs(): number {
+    const { loopStallMs, updaterPollIdleMs } = this.#options.bounds;
+    return Math.min(REST_FACTOR * updaterPollIdleMs, loopStallMs / 2);
+  }
+
+  /**
+   * Asks the updater to wake the loop. An older one does so at once, so it is asked only now and then.
+   *
+   * @returns whether such a request is open
+   */
+  #watch(signal: AbortSignal): boolean {
+    const { clock, updater } = this.#options;
+    if (this.#isWatching || clock.monotonicMs() < this.#nextWatchMs) return this.#isWatching;
+    this.#isWatching = true;
+    this.#nextWatchMs = clock.monotonicMs() + this.#restMs;
+    void updater.untilChange(signal).then(() => {
+      this.#isWatching = false;
+      this.wake();
+    });
+    return true;
   }
 }
 
@@ -187,19 +218,25 @@ export abstract class IntentReconciler<Attempt, Reason> {
     this.#holdOffs.clear();
   }
 
-  /** One pass. A NATS error pauses this kind of upgrade only. `state` is null while the updater is unreachable. */
-  async reconcile(state: UpdaterState | null, signal: AbortSignal): Promise<void> {
+  /**
+   * One pass. A NATS error pauses this kind of upgrade only. `state` is null while the updater is unreachable.
+   *
+   * @returns whether nothing is left to do until an intent or the updater's state changes
+   */
+  async reconcile(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
     const { bounds, bus, clock, log } = this.#options;
     const { bucket } = this.intents;
-    if (!bus.connected || clock.monotonicMs() < this.#pausedUntilMs) return;
+    if (!bus.connected || clock.monotonicMs() < this.#pausedUntilMs) return false;
     try {
-      if (await this.publish(state)) await this.#handleIntents(state, signal);
+      const isSettled = await this.publish(state) && await this.#handleIntents(state, signal);
       log.state(`${bucket} status`, "upgrade status is up to date", { bucket }, "debug");
+      return isSettled && this.isReady && this.intents.informer.hasSynced;
     } catch (error) {
-      if (signal.aborted) return;
+      if (signal.aborted) return false;
       if (!isFleetError(error)) throw error;
       this.#pausedUntilMs = clock.monotonicMs() + bounds.updaterPollIdleMs;
       log.state(`${bucket} status`, "cannot publish the upgrade status", { bucket, error: errorText(error) }, "warn");
+      return false;
     }
   }
 
@@ -213,7 +250,8 @@ export abstract class IntentReconciler<Attempt, Reason> {
     return holdOff !== undefined && this.#options.clock.monotonicMs() < holdOff.untilMs ? holdOff : undefined;
   }
 
-  async #handleIntents(state: UpdaterState | null, signal: AbortSignal): Promise<void> {
+  /** @returns whether every intent had been dealt with before */
+  async #handleIntents(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
     const intents = this.intents.all;
     const present = new Set(intents.map(({ identity }) => identity));
     for (const map of [this.#deferrals, this.#holdOffs]) {
@@ -221,8 +259,10 @@ export abstract class IntentReconciler<Attempt, Reason> {
     }
     let hasSent = false;
     let hasDeferred = false;
+    let isSettled = true;
     for (const intent of intents) {
       const decision = await this.decide(intent, state, this.#deferrals.get(intent.identity));
+      isSettled &&= decision.kind === "known" || decision.kind === "answered";
       let deferral = decision.kind === "defer" ? decision : undefined;
       if (decision.kind === "reject") await this.reject(intent, decision.rejection);
       if (decision.kind === "forward") {
@@ -240,6 +280,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
       hasDeferred = true;
     }
     if (!hasDeferred) this.#deferred = undefined;
+    return isSettled;
   }
 
   #report({ attemptId, revision }: IntentHeader, { reason, detail }: Deferral): void {

@@ -70,6 +70,11 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
     for (const { status } of this.#runs.values()) status.invalidate();
   }
 
+  /** A run whose intent is still there may yet need its first heartbeat. */
+  override async reconcile(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
+    return await super.reconcile(state, signal) && this.intents.all.length === 0;
+  }
+
   protected async publish(state: UpdaterState | null): Promise<boolean> {
     const status = state?.systemUpgrade;
     const wanted = new Set([status?.runId, ...this.intents.all.map(({ identity }) => identity)]);

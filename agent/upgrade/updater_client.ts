@@ -7,8 +7,9 @@
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceHold, DeviceInfo } from "../../contracts/device.ts";
 import type { DeferReason } from "../../contracts/device_blockers.ts";
+import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
+import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, SOCKET_STATUS_TIMEOUT_MS, SOCKET_WATCH_MS } from "../../contracts/limits.ts";
 import {
   UPDATER_PROTOCOL,
   type UpdaterRefusal,
@@ -26,6 +27,11 @@ type Exchange = (document: unknown, timeoutMs: number, signal: AbortSignal) => P
 export interface UpdaterClient {
   /** @throws {FleetError} transient if the updater is unreachable or refuses; `E_DECODE` if the response is invalid */
   status(timeoutMs: number, signal: AbortSignal): Promise<UpdaterState>;
+  /**
+   * Resolves when the state may differ from the last {@link status}, or the updater has gone. An older updater does not
+   * wait. Never rejects.
+   */
+  untilChange(signal: AbortSignal): Promise<void>;
   /**
    * Resolves when the attempt has finished, or immediately if it is refused or has run before. Closing the connection
    * cancels nothing.
@@ -47,12 +53,23 @@ function refusalError({ code, message }: UpdaterRefusal): FleetError {
 
 /** @param agentVersion Sent with each attempt, to tell the updater which version is READY */
 export function updaterClient(exchange: Exchange, agentVersion?: string): UpdaterClient {
+  /** As received, since a newer updater may have added fields. */
+  let known: unknown = null;
   return {
     async status(timeoutMs, signal) {
       const answer = await exchange({ protocol: UPDATER_PROTOCOL, request: "status" }, timeoutMs, signal);
       const response = updaterResponse(answer, "");
       if (!response.ok) throw refusalError(response.error);
+      known = (answer as { state: unknown }).state;
       return response.state;
+    },
+    async untilChange(signal) {
+      try {
+        const request = { protocol: UPDATER_PROTOCOL, request: "status", knownDigest: canonicalDigest(known) };
+        await exchange(request, SOCKET_WATCH_MS + SOCKET_STATUS_TIMEOUT_MS, signal);
+      } catch {
+        // The next status request reports what is wrong.
+      }
     },
     async upgrade(document, timeoutMs, signal) {
       const request = { protocol: UPDATER_PROTOCOL, request: "upgrade", attempt: document, agentVersion };
@@ -124,6 +141,12 @@ export class UpdaterMonitor {
       this.#reportUnreachable(errorText(error));
       return null;
     }
+  }
+
+  /** See {@link UpdaterClient.untilChange}. An updater that holds the request does not count as silent. */
+  async untilChange(signal: AbortSignal): Promise<void> {
+    await this.#options.client.untilChange(signal);
+    this.#answeredMs = this.#options.clock.monotonicMs();
   }
 
   /** A mere restart of the updater is too short to be reported. */

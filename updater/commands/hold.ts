@@ -17,6 +17,7 @@ import type { Logger } from "../../lib/log.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES, usageError } from "../../lib/program.ts";
 import { EXIT_ACTIVE, idleCommand } from "./idle.ts";
+import { askState } from "./socket_client.ts";
 
 /** Maximum size of a device's hold file, in bytes: the longest reason, with room for fields added later. */
 const HOLD_FILE_MAX_BYTES = 4_096;
@@ -64,15 +65,17 @@ export async function holdCommand(options: HoldOptions, context: CommandContext)
   }
   await asRoot(() => replaceFile(fs, holdPath(paths), new TextEncoder().encode(JSON.stringify(hold)), { mode: 0o600 }));
   print(printable(`on hold until ${hold.until}: ${hold.reason}`));
-  // Asked after the write, so that no upgrade can start in between.
+  // Asked after the write, so that no upgrade can start in between. It also tells an agent that waits for a change.
   if (await idleCommand(paths, fs, () => {}, signal) !== EXIT_ACTIVE) return EXIT_CODES.ok;
   print("an upgrade is already under way and will finish, possibly with a reboot; see fleet-updater status");
   return EXIT_ACTIVE;
 }
 
-export async function unholdCommand({ fs, paths, print }: CommandContext): Promise<number> {
+export async function unholdCommand({ fs, paths, print, signal }: CommandContext): Promise<number> {
   const wasThere = await asRoot(() => fs.remove(holdPath(paths)));
   if (wasThere) await fs.syncDirectory(paths.stateDirectory);
+  // This tells an agent that waits for a change. It would also find out by itself within a minute.
+  await askState(paths.updaterSocket, signal).catch(() => {});
   print(wasThere ? "hold ended" : "no hold was set on this device");
   return EXIT_CODES.ok;
 }

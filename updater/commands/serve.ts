@@ -36,10 +36,10 @@ import type { BootFacts } from "../system_upgrade/transitions.ts";
 import { readHold } from "./hold.ts";
 import { readPackageProblem, trialEnded } from "./takeover.ts";
 
-/**
- * Interval between checks of the journal's reserve, in ms: slots used on a full disk are recreated once there is room.
- */
-const RESERVE_REFILL_INTERVAL_MS = 10_000;
+/** Interval between checks of the journal and the reserves, in ms. Slots are recreated once there is room. */
+const STORE_CHECK_MS = 10_000;
+/** Interval between checks that a healthy journal is still writable, in ms. An attempt finds out by writing to it. */
+const WRITABLE_CHECK_MS = 60_000;
 /** How long a stopping updater waits for work in progress, in ms; the journal makes a longer wait unnecessary. */
 export const UPDATER_SHUTDOWN_MS = 5_000;
 
@@ -228,7 +228,7 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
     paths,
     deviceId: config.deviceId ?? UNJOINED_ID,
     arch: Deno.build.arch,
-    state: () => upgrades.status(),
+    state: socket.readState,
   });
   const repairSocket = serveRepairSocket(paths.repairSocket, repairs, log, closing.signal);
   const notifier = notifierFromEnvironment();
@@ -274,11 +274,11 @@ async function maintainStores(
   log: Logger,
   signal: AbortSignal,
 ): Promise<void> {
-  while (!signal.aborted) {
+  for (let elapsedMs = 0; !signal.aborted; elapsedMs += STORE_CHECK_MS) {
     try {
       await systemUpgrades.refillReserve();
       await machine.idle(signal);
-      await machine.checkJournal();
+      if (store.problem !== undefined || elapsedMs % WRITABLE_CHECK_MS === 0) await machine.checkJournal();
       if (!store.reserveComplete) {
         const complete = await store.refillReserve();
         log.state("reserve", complete ? "journal reserve complete" : "journal reserve incomplete: the disk is full");
@@ -286,6 +286,6 @@ async function maintainStores(
     } catch (error) {
       if (!signal.aborted) log.state("reserve", "journal reserve not filled", { error: errorText(error) }, "warn");
     }
-    await pause(systemClock, RESERVE_REFILL_INTERVAL_MS, signal);
+    await pause(systemClock, STORE_CHECK_MS, signal);
   }
 }

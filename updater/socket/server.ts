@@ -31,6 +31,7 @@ import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { refuse } from "../machine/refusal.ts";
 import { type RequestServer, serveRequests, type UnixSocketPlace } from "./request_server.ts";
+import { StateWatch } from "./state_watch.ts";
 
 /** Maximum number of waiting upgrade requests, which leaves half of the handlers for status. */
 export const SOCKET_UPGRADE_WAITERS_MAX = SOCKET_HANDLERS_MAX / 2;
@@ -69,21 +70,27 @@ export interface UpdaterSocketOptions extends UnixSocketPlace {
   readonly clock?: Clock;
 }
 
+interface UpdaterSocket extends RequestServer {
+  /** Reads the state after a change that did not come through this socket, so that waiting clients hear of it. */
+  readonly readState: () => Promise<UpdaterState>;
+}
+
 /**
  * Creates the updater's socket and serves it until the signal aborts.
  *
  * @throws {FleetError} `E_SOCKET` if the socket cannot be created
  */
-export function serveUpdaterSocket(options: UpdaterSocketOptions): RequestServer {
+export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket {
   const { handlers, bounds, signal, clock = systemClock } = options;
   const statusTimeoutMs = loweredBound(SOCKET_STATUS_TIMEOUT_MS, bounds?.statusTimeoutMs);
   const upgradeTimeoutMs = loweredBound(SOCKET_UPGRADE_TIMEOUT_MS, bounds?.upgradeTimeoutMs);
+  const watch = new StateWatch(() => handlers.status(), clock);
   let waiters = 0;
 
   async function handle(request: UpdaterRequest, deadline: AbortSignal): Promise<UpdaterResponse> {
     switch (request.request) {
       case "status":
-        return { ok: true, state: await handlers.status() };
+        return { ok: true, state: await watch.read() };
       case "upgrade":
         return await handlers.upgrade(request.attempt, request.document, deadline, request.agentVersion);
       case "system-upgrade":
@@ -111,6 +118,8 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): RequestServer
       if (!isFleetError(error)) throw error;
       return refusal("E_REQUEST_INVALID", errorText(error), shownField(error.field));
     }
+    if (request.request !== "status") watch.wakeAll();
+    else if (request.knownDigest !== undefined) await watch.untilChange(request.knownDigest, signal);
     if (request.request !== "upgrade") return await handleWithin(statusTimeoutMs, request);
     if (waiters >= SOCKET_UPGRADE_WAITERS_MAX) {
       return refusal("E_TOO_MANY_CLIENTS", `${waiters} clients are already waiting for an upgrade; check the status`);
@@ -119,12 +128,13 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): RequestServer
     return await handleWithin(upgradeTimeoutMs, request).finally(() => waiters--);
   }
 
-  return serveRequests({
+  const { finished } = serveRequests({
     ...options,
     readTimeoutMs: bounds?.readTimeoutMs,
     answer: async (bytes) => encodeUpdaterResponse(await answer(bytes)),
     refuse: (code, message) => encodeUpdaterResponse(refusal(code, message)),
   });
+  return { finished, readState: () => watch.read() };
 }
 
 const LATE = {

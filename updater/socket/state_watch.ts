@@ -1,0 +1,52 @@
+/**
+ * Lets a client wait for the updater's state to change, so that an idle agent need not keep asking.
+ *
+ * Nothing here polls. Whoever changes the state, such as `fleet-updater hold`, reads it afterwards, and every read is
+ * compared with what the waiting clients know.
+ *
+ * @module
+ */
+import { canonicalDigest } from "../../contracts/digest.ts";
+import { SOCKET_WATCH_MS } from "../../contracts/limits.ts";
+import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import { WakeUp } from "../../lib/async.ts";
+import type { Clock } from "../../lib/deadline.ts";
+
+/** A client that has gone looks like one that waits, so the oldest makes room for a new one. */
+export const STATE_WATCHERS_MAX = 4;
+
+export class StateWatch {
+  readonly #readState: () => Promise<UpdaterState>;
+  readonly #clock: Clock;
+  /** With the digest that each knows, oldest first. */
+  readonly #watchers = new Map<WakeUp, string>();
+
+  constructor(readState: () => Promise<UpdaterState>, clock: Clock) {
+    this.#readState = readState;
+    this.#clock = clock;
+  }
+
+  /** Reads the state, and wakes the clients that know another. */
+  async read(): Promise<UpdaterState> {
+    const state = await this.#readState();
+    const digest = canonicalDigest(JSON.parse(JSON.stringify(state)));
+    for (const [watcher, known] of this.#watchers) if (known !== digest) watcher.wake();
+    return state;
+  }
+
+  /** For a change that is only beginning. */
+  wakeAll(): void {
+    for (const watcher of this.#watchers.keys()) watcher.wake();
+  }
+
+  /** Resolves when the state may differ from the known one, after {@link SOCKET_WATCH_MS}, or when the signal aborts. */
+  async untilChange(knownDigest: string, signal: AbortSignal): Promise<void> {
+    const watcher = new WakeUp(this.#clock);
+    [...this.#watchers.keys()].at(-STATE_WATCHERS_MAX)?.wake();
+    this.#watchers.set(watcher, knownDigest);
+    // The state may have changed already. If it cannot be read, the client's own read will say why.
+    this.read().catch(() => watcher.wake());
+    await watcher.pause(SOCKET_WATCH_MS, signal);
+    this.#watchers.delete(watcher);
+  }
+}
