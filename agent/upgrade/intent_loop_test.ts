@@ -1,7 +1,8 @@
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals, assertGreater } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { BusEntry, KvBucket, WatchEvent } from "../../lib/bus/port.ts";
 import { silentLogger } from "../../lib/log.ts";
+import { type FakeDevice, onDevice } from "../../testing/agent/upgrade_loop.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { attemptOf, DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
@@ -142,4 +143,42 @@ Deno.test("IntentCache restarts a broken watch", () =>
     bucket.yield({ kind: "current" });
     await clock.advance(60_000);
     assertEquals(idOf(watch), uuidOf(1));
+  }));
+
+const MINUTE_MS = 60_000;
+
+/** Runs the clock for some minutes, and returns how many status requests the updater answered per minute. */
+async function pollsPerMinute({ clock, script }: FakeDevice, minutes: number): Promise<number> {
+  const before = script.polls;
+  await clock.advance(minutes * MINUTE_MS);
+  return (script.polls - before) / minutes;
+}
+
+Deno.test("IntentLoop polls once a minute at rest, and at once when the updater announces a change or goes", () =>
+  onDevice(async (device, life) => {
+    const change = Promise.withResolvers<void>();
+    device.change = change.promise;
+    await device.clock.advance(2 * MINUTE_MS);
+    assertEquals(await pollsPerMinute(device, 3), 1);
+    device.updaterAway = true;
+    change.resolve();
+    await device.clock.advance(10_000);
+    assertEquals(life.blockers.text(), undefined, "a restart is not reported");
+    await device.clock.advance(6_000);
+    assertEquals(life.updater.summary, undefined);
+  }));
+
+Deno.test("IntentLoop keeps polling every 5 s when the updater cannot announce changes", () =>
+  onDevice(async (device) => {
+    const polls = await pollsPerMinute(device, 4);
+    assert(polls >= 12 && polls <= 15, `${polls} polls a minute`);
+  }));
+
+Deno.test("IntentLoop does not rest while an intent is deferred", () =>
+  onDevice(async (device, life) => {
+    device.change = new Promise(() => {});
+    device.freeBytes = 0;
+    await device.intend(attemptOf(1));
+    await device.until("the deferral", () => life.loop.deferred !== undefined);
+    assertGreater(await pollsPerMinute(device, 2), 11);
   }));

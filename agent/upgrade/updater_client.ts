@@ -9,7 +9,12 @@ import type { DeviceHold, DeviceInfo } from "../../contracts/device.ts";
 import type { DeferReason } from "../../contracts/device_blockers.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, SOCKET_STATUS_TIMEOUT_MS, SOCKET_WATCH_MS } from "../../contracts/limits.ts";
+import {
+  CLOCK_EARLIEST_MS,
+  CLOCK_SKEW_MAX_MS,
+  SOCKET_STATUS_TIMEOUT_MS,
+  SOCKET_WATCH_MS,
+} from "../../contracts/limits.ts";
 import {
   UPDATER_PROTOCOL,
   type UpdaterRefusal,

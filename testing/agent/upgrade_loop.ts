@@ -42,6 +42,8 @@ export class FakeDevice {
   delay: Promise<void> | null = null;
   /** When set, upgrade requests reach the updater when it resolves. */
   hold: Promise<void> | null = null;
+  /** When set, a request for a change is answered when it resolves. Otherwise at once, as by an older updater. */
+  change: Promise<void> | null = null;
   readonly client: UpdaterClient = updaterClient(async (document, _timeoutMs, signal) => {
     // A real answer comes after the turn that asked.
     await Promise.resolve();
@@ -53,6 +55,7 @@ export class FakeDevice {
     aborted.catch(() => {});
     const isStatus = JSON.stringify(document).includes('"request":"status"');
     if (!isStatus) await this.hold;
+    if (JSON.stringify(document).includes("knownDigest")) await this.change;
     const answer = this.script.answer(document);
     if (isStatus) await this.delay;
     return await Promise.race([answer, aborted]);

@@ -264,6 +264,7 @@ Deno.test("an agent exits when one of its loops hits a bug", () =>
         status: () => polls++ === 0 ? Promise.resolve(fixture.updater.state) : Promise.reject(new RangeError("defect")),
         upgrade: () => Promise.reject(new RangeError("defect")),
         systemUpgrade: () => Promise.reject(new RangeError("defect")),
+        untilChange: () => Promise.resolve(),
       },
     });
     const error = await assertRejects(() => life.ended, RangeError);
