@@ -15,20 +15,22 @@ import { measureLogins } from "./logins.ts";
 import { type Readings, renderSizes } from "./report.ts";
 import type { FleetRun } from "./processes.ts";
 import { measureScripted } from "./scripted_fleet.ts";
+import { measureWatched } from "./watched_fleet.ts";
 
 const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;
 
 const USAGE = `usage: ./dev bench fleet [OPTIONS]
 
   --agents N,...     fleets of real agents: at rest, a server restart, one release
-  --scripted N,...   fleets of devices that only report: one release
+  --scripted N,...   fleets of devices that only report: one release, against an earlier operator
+  --watched N,...    the same devices: a release and a deployment, with status and the dashboard open
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --joins N,...      fleets that join with one token at once, then log in by key and by token
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
   --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}
 
-Without sizes: --agents 1000,10000 --scripted 2000,20000. Ends with one line of JSON.
+Without sizes: --agents 1000,10000 --scripted 2000,20000 --watched 2000,10000. Ends with one line of JSON.
 `;
 
 const REST_MAX_S = 86_400;
@@ -36,6 +38,7 @@ const REST_MAX_S = 86_400;
 interface FleetRequest {
   readonly agents: readonly number[];
   readonly scripted: readonly number[];
+  readonly watched: readonly number[];
   readonly logins: readonly number[];
   readonly joins: readonly number[];
   readonly hawkbitJar: string | undefined;
@@ -60,6 +63,7 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
     const options = {
       agents: text,
       scripted: text,
+      watched: text,
       logins: text,
       joins: text,
       hawkbit: text,
@@ -67,17 +71,19 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
       heartbeat: text,
     };
     const { values } = parseArgs({ args: [...args], options });
-    const lists: typeof values = (values.agents ?? values.scripted ?? values.logins ?? values.joins) === undefined
-      ? { agents: "1000,10000", scripted: "2000,20000" }
-      : values;
+    const lists: typeof values =
+      (values.agents ?? values.scripted ?? values.watched ?? values.logins ?? values.joins) === undefined
+        ? { agents: "1000,10000", scripted: "2000,20000", watched: "2000,10000" }
+        : values;
     if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
-    const sizes = (option: "agents" | "scripted" | "logins" | "joins") =>
+    const sizes = (option: "agents" | "scripted" | "watched" | "logins" | "joins") =>
       lists[option]?.split(",").map((size) => wholeNumber(option, size, FLEET_SIZE_MAX)) ?? [];
     const restS = wholeNumber("rest", values.rest ?? "60", REST_MAX_S);
     const heartbeatS = wholeNumber("heartbeat", values.heartbeat ?? `${HEARTBEAT_S}`, HEARTBEAT_S);
     return {
       agents: sizes("agents"),
       scripted: sizes("scripted"),
+      watched: sizes("watched"),
       logins: sizes("logins"),
       joins: sizes("joins"),
       hawkbitJar: values.hawkbit,
@@ -95,7 +101,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { agents, hawkbitJar, heartbeatS, joins, logins, restS, scripted } = request;
+  const { agents, hawkbitJar, heartbeatS, joins, logins, restS, scripted, watched } = request;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
@@ -121,9 +127,16 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   write(`machine: ${await describeMachine(directory)}; load ${loadPerProcessor().toFixed(2)} per processor\n`);
   await series("agents", agents, measureAgents);
   await series("scripted", scripted, measureScripted);
+  await series("watched", watched, measureWatched);
   await series("logins", logins, measureLogins);
   await series("joins", joins, measureJoins);
-  if (hawkbitJar !== undefined) await series("hawkbit", scripted.slice(0, 1), (run) => measureHawkbit(run, hawkbitJar));
+  if (hawkbitJar !== undefined) {
+    await series(
+      "hawkbit",
+      scripted.slice(0, 1),
+      (run) => measureHawkbit(run, hawkbitJar, results.scripted?.[run.size]),
+    );
+  }
   write(`\n${JSON.stringify(results)}\n`);
   return exitCode;
 }

@@ -6,13 +6,15 @@
  */
 import type { Readings } from "./report.ts";
 import { type FleetRun, until } from "./processes.ts";
-import { measureServerSide } from "./scripted_fleet.ts";
+import { measureChange, SERVER_SIDE_CPU } from "./scripted_fleet.ts";
 import { deviceIds } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";
 import { startChild } from "../../testing/child_process.ts";
 
 /** A first rollout to at most this many devices warms up the JVM. */
 const WARM_UP_DEVICES = 500;
+/** For 2,000 devices. */
+const CPU_AIM = 0.02;
 
 type Api = <T>(method: string, path: string, body?: unknown) => Promise<T>;
 
@@ -40,7 +42,8 @@ function api(base: string, authorization: string): Api {
   };
 }
 
-export async function measureHawkbit({ directory, size }: FleetRun, jar: string): Promise<Readings> {
+/** @param ours The readings of a release to as many scripted devices */
+export async function measureHawkbit({ directory, size }: FleetRun, jar: string, ours?: Readings): Promise<Readings> {
   const home = await Deno.makeTempDir({ dir: directory });
   const logFile = await Deno.makeTempFile({ dir: home });
   const javaHome = Deno.env.get("JAVA_HOME");
@@ -65,7 +68,9 @@ export async function measureHawkbit({ directory, size }: FleetRun, jar: string)
   await hawkbit.management("PUT", "system/configs/authentication.gatewaytoken.enabled", { value: true });
   const warmUp = await prepareRollout(hawkbit, "warm", Math.min(size, WARM_UP_DEVICES));
   await warmUp();
-  return await measureServerSide([server.pid], await prepareRollout(hawkbit, "timed", size));
+  const theirs = await measureChange({ hawkBit: server.pid }, await prepareRollout(hawkbit, "timed", size));
+  const ratio = (ours?.[SERVER_SIDE_CPU] ?? NaN) / (theirs[SERVER_SIDE_CPU] ?? NaN);
+  return { ...theirs, [`our server-side CPU against hawkBit's (aim ${CPU_AIM})`]: ratio };
 }
 
 /** Registers devices and software. The returned function rolls it out and waits until every device is counted. */

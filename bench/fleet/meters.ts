@@ -101,6 +101,12 @@ export async function serverCounts(server: NatsServer): Promise<ServerCounts> {
   };
 }
 
+/** Messages that the connections with this name have sent. Nearly all are requests. */
+export async function messagesFrom(server: NatsServer, name: string): Promise<number> {
+  const all: { name?: string; in_msgs: number }[] = JSON.parse(await ask(server, "monitoring", "/connz")).connections;
+  return sum(all.filter((connection) => connection.name === name).map((connection) => connection.in_msgs));
+}
+
 /** Messages that the connected devices have sent. Pings are not messages. */
 export async function deviceMessages(server: NatsServer): Promise<number> {
   const connections = await ask(server, "monitoring", `/connz?acc=DEVICES&limit=${FLEET_SIZE_MAX}`);

@@ -9,7 +9,7 @@ import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { release } from "../../testing/samples/operator_samples.ts";
+import { deployment, release } from "../../testing/samples/operator_samples.ts";
 import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { fleetAccountsConfig } from "../../testing/servers/nats/server_config.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
@@ -17,7 +17,7 @@ import { type LineServer, startLineServer } from "../measure/line_server.ts";
 import { memoryOf, MONITORING_CONFIG } from "./meters.ts";
 import { deviceIds, PASSWORD } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";
-import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
+import { FleetOperator, type OperatorSetup } from "../../testing/operator/fleet_operator.ts";
 import { startTlsNatsServer } from "../../testing/servers/nats/tls_server.ts";
 
 /** Keeps each host within V8's default heap and its garbage collection pauses short. */
@@ -68,11 +68,23 @@ export interface Operator {
   readonly store: ResourceStore;
 }
 
+export type OperatorChoice = Pick<OperatorSetup, "program" | "metrics">;
+
+/** What the operator and `fleetctl` are configured with. */
+export function loginOf({ caFile, server: { directory }, url }: Broker) {
+  return { directory, servers: [url], user: "operator", password: PASSWORD, caFile };
+}
+
 /** Resolves when the buckets exist. */
-export async function startOperator(stack: AsyncDisposableStack, broker: Broker, fleetSize: number): Promise<Operator> {
-  const { caFile, server: { directory }, url } = broker;
-  const login = { servers: [url], user: "operator", password: PASSWORD, caFile };
-  const operator = await FleetOperator.create({ ...login, directory, fleetSize, bounds: {} });
+export async function startOperator(
+  stack: AsyncDisposableStack,
+  broker: Broker,
+  fleetSize: number,
+  choice?: OperatorChoice,
+): Promise<Operator> {
+  const { caFile, url } = broker;
+  const login = loginOf(broker);
+  const operator = await FleetOperator.create({ ...login, ...choice, fleetSize, bounds: {} });
   const child = stack.adopt(operator.start(), () => operator.kill9());
   const auth = { kind: "password", user: login.user, password: { value: PASSWORD } } as const;
   const bus = await connectBus({ servers: [url], name: "bench", auth, tls: { caFile } });
@@ -84,14 +96,18 @@ export async function startOperator(stack: AsyncDisposableStack, broker: Broker,
   return { pid: child.pid, bus, store };
 }
 
-export async function registerDevices({ store }: Operator, size: number): Promise<void> {
-  const spec = { groups: RELEASE.spec.allowedGroups };
-  await forEachInTurn(deviceIds(size), (name) => store.create("Device", { name, labels: {}, spec }));
+export async function registerDevice({ store }: Operator, name: string): Promise<void> {
+  await store.create("Device", { name, labels: {}, spec: { groups: RELEASE.spec.allowedGroups } });
 }
 
-export async function untilOnline({ store }: Operator, size: number): Promise<void> {
+export async function registerDevices(operator: Operator, size: number): Promise<void> {
+  await forEachInTurn(deviceIds(size), (name) => registerDevice(operator, name));
+}
+
+/** With `count`, only the last devices are read. That will do if they came last, because the operator works in order. */
+export async function untilOnline({ store }: Operator, size: number, count = size): Promise<void> {
   await forEachInTurn(
-    deviceIds(size),
+    deviceIds(size).slice(-count),
     (name) =>
       until(
         `${name} to be online`,
@@ -114,8 +130,21 @@ export async function releaseToAll(
     for (const { pid } of hosts) memoryOf(pid);
     // An overloaded server may not answer in time.
     const status = (await store.get("AgentRelease", name).catch(() => null))?.status;
-    if (status?.lastError !== undefined) throw new Error(`Cannot upgrade every device: ${status.lastError}`);
+    const problem = status?.lastError ?? status?.rollout?.hold?.message;
+    if (problem !== undefined) throw new Error(`Cannot upgrade every device: ${problem}`);
     return status?.current === size;
+  });
+}
+
+/** Creates a deployment and resolves when its status counts every device as ready. */
+export async function deployToAll({ store }: Operator, size: number): Promise<void> {
+  const { metadata: { name }, spec } = deployment({ name: "app", soakSeconds: 0 });
+  await store.create("FleetDeployment", { name, labels: {}, spec });
+  await until("the deployment to be counted", async () => {
+    const status = (await store.get("FleetDeployment", name).catch(() => null))?.status;
+    const problem = status?.lastError ?? status?.rollout?.hold?.message;
+    if (problem !== undefined) throw new Error(`Cannot deploy to every device: ${problem}`);
+    return status?.ready === size;
   });
 }
 

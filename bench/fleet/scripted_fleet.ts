@@ -1,86 +1,121 @@
 /**
- * One release to devices that only report: the work that `hawkbit.ts` gives hawkBit. They share a connection and cost this
- * machine little, so the server and the operator set the pace.
+ * One release to scripted devices, with today's operator and an earlier one: the work that `hawkbit.ts` gives hawkBit.
  *
  * @module
  */
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { BUCKETS } from "../../contracts/buckets.ts";
-import { DEVICE_SCHEMA } from "../../contracts/device.ts";
-import { bytesOf } from "../../testing/bytes.ts";
-import { statusOf } from "../../testing/samples/agent_samples.ts";
-import { cpuS, memoryOf, nowS, sum } from "./meters.ts";
-import { type FleetRun, registerDevices, releaseToAll, startBroker, startOperator, untilOnline } from "./processes.ts";
+import { buildRelease, missingHistory, nameOf } from "../../testing/builds/earlier_release.ts";
+import { cpuS, memoryOf, messagesFrom, nowS, sum } from "./meters.ts";
+import {
+  type Broker,
+  type FleetRun,
+  type Operator,
+  type OperatorChoice,
+  registerDevice,
+  releaseToAll,
+  startBroker,
+  startOperator,
+  untilOnline,
+} from "./processes.ts";
 import type { Readings } from "./report.ts";
-import { deviceFacts, deviceIds, FIRST_VERSION } from "./simulated_device.ts";
-import { forEachInTurn, IN_FLIGHT, turns } from "./turns.ts";
+import { ScriptedDevices } from "./scripted_devices.ts";
+import { deviceIds } from "./simulated_device.ts";
+import { forEachInTurn, IN_FLIGHT } from "./turns.ts";
 
-/** Times a release, and adds up what the processes of the server side use. */
-export async function measureServerSide(pids: readonly number[], release: () => Promise<unknown>): Promise<Readings> {
-  const [startedS, cpuBeforeS] = [nowS(), sum(pids.map(cpuS))];
-  await release();
+/** The last release before rollouts had waves. */
+const BASELINE = "8843483531e575f64fe0fda716fb7c549c3f0119";
+const TIME_AIM = 0.6;
+const CPU_AIM = 0.5;
+
+export const TIME = "until all are counted, s";
+export const SERVER_SIDE_CPU = "server-side CPU, s";
+
+/** A server, an operator, and scripted devices that are online. */
+export interface ScriptedFleet {
+  readonly broker: Broker;
+  readonly operator: Operator;
+  readonly devices: ScriptedDevices;
+  /** Aborts when the fleet is disposed of, or a heartbeat fails. */
+  readonly signal: AbortSignal;
+}
+
+export async function startScriptedFleet(
+  stack: AsyncDisposableStack,
+  { directory, size }: FleetRun,
+  choice?: OperatorChoice,
+): Promise<ScriptedFleet> {
+  const broker = await startBroker(stack, directory, 0);
+  const operator = await startOperator(stack, broker, size, choice);
+  const devices = new ScriptedDevices(operator.bus, size);
+  const ending = new AbortController();
+  const alive = devices.keepAlive(ending.signal).catch((error) => ending.abort(error));
+  stack.defer(() => (ending.abort(), alive));
+  await forEachInTurn(deviceIds(size), async (deviceId) => {
+    await registerDevice(operator, deviceId);
+    await devices.boot(deviceId);
+  });
+  await untilOnline(operator, size, IN_FLIGHT);
+  return { broker, operator, devices, signal: ending.signal };
+}
+
+/** Times a change, and adds up what the named processes use. */
+export async function measureChange(
+  pids: Readonly<Record<string, number>>,
+  change: () => Promise<unknown>,
+): Promise<Readings> {
+  const processes = Object.entries(pids).map(([name, pid]) => ({ name, pid, beforeS: cpuS(pid) }));
+  const startedS = nowS();
+  await change();
+  const used = processes.map(({ beforeS, name, pid }) => ({ name, usedS: cpuS(pid) - beforeS, ...memoryOf(pid) }));
+  return Object.fromEntries([
+    [TIME, nowS() - startedS],
+    [SERVER_SIDE_CPU, sum(used.map(({ usedS }) => usedS))],
+    ...used.flatMap(({ name, privateMib, residentMib, usedS }) => [
+      [`${name} CPU, s`, usedS],
+      [`${name} RSS, MiB`, residentMib],
+      [`${name} private memory, MiB`, privateMib],
+    ]),
+  ]);
+}
+
+/** Also counts the operator's requests and the devices' heartbeats. */
+export async function measureOnFleet(
+  { broker: { server }, devices, operator, signal }: ScriptedFleet,
+  change: () => Promise<unknown>,
+): Promise<Readings> {
+  const [requests, heartbeats] = [await messagesFrom(server, "fleet-operator"), devices.heartbeats];
+  const readings = await measureChange({ server: server.pid, operator: operator.pid }, change);
+  signal.throwIfAborted();
   return {
-    "until all are counted, s": nowS() - startedS,
-    "server-side CPU, s": sum(pids.map(cpuS)) - cpuBeforeS,
-    "server-side RSS, MiB": sum(pids.map((pid) => memoryOf(pid).residentMib)),
+    ...readings,
+    "operator requests per device": (await messagesFrom(server, "fleet-operator") - requests) / devices.size,
+    "heartbeats per device": (devices.heartbeats - heartbeats) / devices.size,
   };
 }
 
-function infoOf(deviceId: string, agentVersion: string): Uint8Array {
-  const { version: _, ...facts } = deviceFacts(agentVersion);
-  const at = new Date().toISOString();
-  const updater = { version: FIRST_VERSION, capabilities: ["https"] };
-  const state = { updater, step: "ready", startedAt: at, updatedAt: at };
-  return bytesOf({ schema: DEVICE_SCHEMA, deviceId, agentVersion, ...facts, ...state });
-}
-
-function heartbeatOf(deviceId: string): Uint8Array {
-  const { bootId, version } = deviceFacts(FIRST_VERSION);
-  const state = { sequence: 1, at: new Date().toISOString(), uptimeMs: 0, vitals: { freeBytes: {} } };
-  return bytesOf({ schema: DEVICE_SCHEMA, deviceId, agentVersion: version, bootId, ...state });
-}
-
-export async function measureScripted({ directory, size }: FleetRun): Promise<Readings> {
+async function measureRelease(run: FleetRun, choice?: OperatorChoice): Promise<Readings> {
   await using stack = new AsyncDisposableStack();
-  const broker = await startBroker(stack, directory, 0);
-  const operator = await startOperator(stack, broker, size);
-  const infos = await operator.bus.bucket(BUCKETS.deviceInfo);
-  const heartbeats = await operator.bus.bucket(BUCKETS.deviceHeartbeat);
-  const intents = await operator.bus.bucket(BUCKETS.upgradeIntent);
-  const statuses = await operator.bus.bucket(BUCKETS.upgradeStatus);
-  await registerDevices(operator, size);
-  await forEachInTurn(deviceIds(size), async (deviceId) => {
-    await infos.put(deviceId, infoOf(deviceId, FIRST_VERSION));
-    await heartbeats.put(deviceId, heartbeatOf(deviceId));
-  });
-  await untilOnline(operator, size);
+  const fleet = await startScriptedFleet(stack, run, choice);
+  const { devices, operator, signal } = fleet;
+  return await measureOnFleet(fleet, () => Promise.all([devices.upgrade(signal), releaseToAll(operator, run.size)]));
+}
 
-  async function upgrade(attempt: AgentUpgradeAttempt): Promise<void> {
-    const { artifact, deviceId, releaseIdentity, targetVersion } = attempt;
-    const at = new Date().toISOString();
-    const first = statusOf(attempt, "preparing", { startedAt: at, updatedAt: at, artifactSha256: artifact.sha256 });
-    const transitions = [];
-    for (const phase of ["preparing", "starting", "complete"]) {
-      if (phase === "complete") await infos.put(deviceId, infoOf(deviceId, targetVersion));
-      transitions.push({ phase, at });
-      await statuses.put(deviceId, bytesOf({ ...first, releaseIdentity, phase, transitions }));
-    }
-  }
+export function prefixed(prefix: string, readings: Readings): Readings {
+  return Object.fromEntries(Object.entries(readings).map(([name, value]) => [`${prefix}: ${name}`, value]));
+}
 
-  async function upgradeAll(signal: AbortSignal): Promise<void> {
-    const inTurn = turns(IN_FLIGHT);
-    const upgrades = new Map<string, Promise<void>>();
-    for await (const event of intents.watch("*", signal)) {
-      if (event.kind !== "entry" || upgrades.has(event.entry.key)) continue;
-      const upgrading = inTurn(() => upgrade(JSON.parse(new TextDecoder().decode(event.entry.value))));
-      // A failure is thrown below.
-      upgrading.catch(() => {});
-      if (upgrades.set(event.entry.key, upgrading).size === size) break;
-    }
-    await Promise.all(upgrades.values());
-  }
-
-  const { signal } = stack.adopt(new AbortController(), (watching) => watching.abort());
-  const release = () => Promise.all([upgradeAll(signal), releaseToAll(operator, size)]);
-  return await measureServerSide([broker.server.pid, operator.pid], release);
+/** Each operator is built by its own release, with that release's V8 flags, and gets a server of its own. */
+export async function measureScripted(run: FleetRun): Promise<Readings> {
+  const [name, missing] = [nameOf(BASELINE), await missingHistory(BASELINE)];
+  const today = await measureRelease(run);
+  if (missing !== null) return run.report(missing), today;
+  run.report(`repeating it with the operator of ${name}`);
+  const { programs } = await buildRelease(BASELINE);
+  const earlier = await measureRelease(run, { program: programs["fleet-operator"].path });
+  const ratio = (figure: string) => (today[figure] ?? NaN) / (earlier[figure] ?? NaN);
+  return {
+    ...today,
+    ...prefixed(name, earlier),
+    [`time against ${name} (aim ${TIME_AIM})`]: ratio(TIME),
+    [`server-side CPU against ${name} (aim ${CPU_AIM})`]: ratio(SERVER_SIDE_CPU),
+  };
 }

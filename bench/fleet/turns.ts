@@ -18,7 +18,16 @@ export function turns(limit: number): (job: () => Promise<unknown>) => Promise<v
 /** Enough requests in flight to keep a server on this machine busy. */
 export const IN_FLIGHT = 32;
 
-export async function forEachInTurn<T>(items: readonly T[], job: (item: T) => Promise<unknown>): Promise<void> {
-  const inTurn = turns(IN_FLIGHT);
-  await Promise.all(items.map((item) => inTurn(() => job(item))));
+/** Takes the next item only when fewer than {@link IN_FLIGHT} jobs run. */
+export async function forEachInTurn<T>(
+  items: Iterable<T> | AsyncIterable<T>,
+  job: (item: T) => Promise<unknown>,
+): Promise<void> {
+  const shared = (async function* () {
+    yield* items;
+  })();
+  const work = async () => {
+    for await (const item of shared) await job(item);
+  };
+  await Promise.all(Array.from({ length: IN_FLIGHT }, work));
 }

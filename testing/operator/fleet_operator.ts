@@ -34,6 +34,8 @@ export interface OperatorSetup {
   readonly version?: string;
   /** A program that is built already. Default one of today's sources */
   readonly program?: string;
+  /** Where it serves its health and metrics. Default nowhere */
+  readonly metrics?: { readonly host: string; readonly port: number };
   readonly bounds?: Readonly<Record<string, number>>;
 }
 
@@ -67,6 +69,7 @@ export class FleetOperator implements AsyncDisposable {
       nats: { servers, user, passwordFile, caFile: setup.caFile },
       kubernetes,
       fleetSize,
+      metrics: setup.metrics,
       bounds: setup.bounds ?? FAST_OPERATOR,
     };
     await Deno.writeTextFile(configFile, `${JSON.stringify(config, null, 2)}\n`, { mode: 0o640 });
