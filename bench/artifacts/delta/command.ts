@@ -15,8 +15,9 @@ import { makeBenchDirectory, removeBenchDirectory } from "../../measure/bench_di
 import { missingProgram } from "../../../testing/find_program.ts";
 import { describeMachine, loadPerProcessor } from "../../measure/machine.ts";
 import { runProgram } from "../../../testing/run_program.ts";
-import { LINK_BYTES_PER_MS, startSlowLink } from "./slow_link.ts";
+import { type Link, startSlowLink } from "../../measure/slow_link.ts";
 
+const LINK: Link = { bytesPerMs: 125, roundTripMs: 100 };
 const ROUNDS = 5;
 const SEED = "device/fleet-agent-v1.0.0";
 const TARGET = "device/fleet-agent-v2.0.0";
@@ -87,8 +88,8 @@ async function compare(directory: string, program: string, write: (text: string)
   await Deno.writeTextFile(`${directory}/ca.pem`, authority.caCert);
   const ports = freePorts();
   await using _ = await startNginx({ program, directory, certificate: await authority.issue(), ports });
-  using https = await startSlowLink(ports.https);
-  using http = await startSlowLink(ports.http);
+  using https = await startSlowLink(ports.https, LINK);
+  using http = await startSlowLink(ports.http, LINK);
   const build = (path: string, version: string, prelude = "") => {
     const outPath = `${directory}/${path}`;
     return buildLabProgram({ program: "fleet-agent", form: "compiled", version, prelude, outPath, denoPath: "" });
@@ -115,7 +116,7 @@ async function compare(directory: string, program: string, write: (text: string)
         runs.map((run) => run[name]).sort((a, b) => a - b)[ROUNDS >> 1] ?? NaN;
       const seconds = (ms: number) => `${(ms / 1_000).toPrecision(3)} s`;
       const slow = method === "whole"
-        ? `${seconds(median("sentBytes") / LINK_BYTES_PER_MS)} (computed)`
+        ? `${seconds(median("sentBytes") / LINK.bytesPerMs)} (computed)`
         : seconds((await measure(directory, release, method, { https: https.port, http: http.port })).ms);
       const memory = method in TOOLS ? "" : `${median("growthMib").toFixed(0)} MiB`;
       write(row([release, method, (median("sentBytes") / 1_024).toFixed(0), seconds(median("ms")), slow, memory]));

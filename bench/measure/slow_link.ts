@@ -6,17 +6,19 @@
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
-export const LINK_BYTES_PER_MS = 125;
-const ROUND_TRIP_MS = 100;
+export interface Link {
+  readonly bytesPerMs: number;
+  readonly roundTripMs: number;
+}
 
-export async function startSlowLink(targetPort: number): Promise<{ readonly port: number } & Disposable> {
+export async function startSlowLink(targetPort: number, { bytesPerMs, roundTripMs }: Link): Promise<{ readonly port: number } & Disposable> {
   // All connections share the bandwidth of each direction.
   const [up, down] = [{ freeAtMs: 0 }, { freeAtMs: 0 }];
   const forward = (from: Socket, to: Socket, line: { freeAtMs: number }, openAtMs: number) => {
     let delivered: Promise<unknown> = Promise.resolve();
     from.on("data", (bytes) => {
-      line.freeAtMs = Math.max(line.freeAtMs, openAtMs, performance.now()) + bytes.length / LINK_BYTES_PER_MS;
-      const arrival = sleep(line.freeAtMs + ROUND_TRIP_MS / 2 - performance.now());
+      line.freeAtMs = Math.max(line.freeAtMs, openAtMs, performance.now()) + bytes.length / bytesPerMs;
+      const arrival = sleep(line.freeAtMs + roundTripMs / 2 - performance.now());
       delivered = Promise.all([delivered, arrival]).then(() => to.write(bytes));
     });
     from.on("close", () => delivered.then(() => to.end())).on("error", () => to.destroy()).setNoDelay();
@@ -24,7 +26,7 @@ export async function startSlowLink(targetPort: number): Promise<{ readonly port
   const server = createServer((client) => {
     const target = connect(targetPort, "127.0.0.1");
     // The TCP handshake takes a round trip.
-    forward(client, target, up, performance.now() + ROUND_TRIP_MS);
+    forward(client, target, up, performance.now() + roundTripMs);
     forward(target, client, down, 0);
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
