@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
@@ -19,6 +20,7 @@ import {
   type OciDescriptor,
   ociDocument,
 } from "../../contracts/oci_artifact.ts";
+import { type OciReference, ociReferenceText } from "../../contracts/oci_reference.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../lib/fetch/block_index.ts";
@@ -161,6 +163,18 @@ export function pushPlan(files: readonly PushFile[], version: string, arches: re
   if (only !== undefined && manifests.length === 1) return { ...common, manifests: [], top: only };
   const entries = built.map(({ arch, manifest }) => [arch, descriptorOf(manifest)] as const);
   return { ...common, manifests, top: documentOf(OCI_INDEX_TYPE, agentIndex(entries)) };
+}
+
+/** Where devices find the plan's agents once they are pushed, even if the tag moves. */
+export function pinnedUrl(reference: OciReference, { top: { digest } }: PushPlan): string {
+  return ociReferenceText({ ...reference, target: { kind: "digest", digest } });
+}
+
+/** The plan's agents, as entries of a release. */
+export function plannedArtifacts({ agents }: PushPlan, urlOf: (file: PushFile) => string): ReleaseArtifact[] {
+  return agents.map(({ arch, form, file }) => (
+    { arch, form, url: urlOf(file), sha256: file.sha256, maxBytes: file.sizeBytes }
+  ));
 }
 
 /** @throws {FleetError} `E_USAGE` when the file is unreadable or too large for an artifact */

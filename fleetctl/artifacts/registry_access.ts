@@ -37,13 +37,17 @@ async function readSecretFile(file: string, decode: (bytes: Uint8Array) => strin
   }
 }
 
+export function registryCaFile(flag: string | undefined, environment: Environment): string | undefined {
+  return (flag ?? environment("FLEETCTL_REGISTRY_CA_FILE")) || undefined;
+}
+
 /** @throws {FleetError} `E_USAGE` */
 export async function registryAccess(
   flags: RegistryFlags,
   environment: Environment,
   host: string,
 ): Promise<RegistryAccess> {
-  const caFile = (flags.caFile ?? environment("FLEETCTL_REGISTRY_CA_FILE")) || undefined;
+  const caFile = registryCaFile(flags.caFile, environment);
   return defined({ caFile, login: await resolveLogin(flags, environment, host) });
 }
 

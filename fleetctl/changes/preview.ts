@@ -115,6 +115,15 @@ export function renderPreview(
   } ${GROUPS_CAVEAT}\n`;
 }
 
+/** The body of {@link renderPreview} for a single release. */
+export function releasePreviewLines({ changes, kind, name }: ApplyResult, impact: FleetImpact, paint: Paint): string[] {
+  return [
+    ...changes.map((change) => changeLine(change, paint)),
+    ...impact.releases.flatMap((release) => [...releaseLines(release)]),
+    ...startLines(impact.rollouts, paint, qualifiedName(kind, name)),
+  ];
+}
+
 /** How many devices or causes one line names. */
 const NAMED_MAX = 5;
 

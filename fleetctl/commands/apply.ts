@@ -130,6 +130,16 @@ async function refuseLongHolds(inputs: readonly ManifestInput[], { fleet }: Comm
 
 async function printPreview({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {
   const { terminal } = context;
+  const { impact, results, schedules, tasks } = await readPreview(inputs, context);
+  if (output === "json") {
+    await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
+  } else await terminal.out(renderPreview(results, impact, terminal.paint, tasks, schedules));
+  for (const result of results) await printWarnings(result, terminal);
+}
+
+/** @throws {FleetError} `E_CONFLICT` wherever applying would */
+export async function readPreview(inputs: readonly ManifestInput[], context: CommandContext) {
+  const { terminal } = context;
   const unreadable = new Map<string, UnreadableResource>();
   const notes: string[] = [];
   const before = await readFleet(RESOURCE_KINDS, context, ({ name, problem, remains }) => {
@@ -149,10 +159,7 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
     const result = mended[index]?.result ?? planned;
     return { ...result, warnings: [...result.warnings, ...unset[index] ?? []] };
   });
-  if (output === "json") {
-    await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
-  } else await terminal.out(renderPreview(results, impact, terminal.paint, tasks, schedules));
-  for (const result of results) await printWarnings(result, terminal);
+  return { results, impact, tasks, schedules };
 }
 
 async function predictApply(inputs: readonly ManifestInput[], before: FleetState, { fleet }: CommandContext) {

@@ -4,14 +4,11 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { defined } from "../../contracts/defined.ts";
 import { type Architecture, ARCHITECTURES, version } from "../../contracts/formats.ts";
 import { type OciReference, ociReferenceText, parseOciReference } from "../../contracts/oci_reference.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
-import { inspectArtifact } from "../artifacts/inspect_artifact.ts";
-import { fetchOptions, pushArtifact } from "../artifacts/push_artifact.ts";
-import { pushPlan, readPushFile } from "../artifacts/push_plan.ts";
-import { registryAccess } from "../artifacts/registry_access.ts";
+import { inspectAsDevice, pushAgents, type RegistryOptions } from "../artifacts/publish.ts";
+import { pinnedUrl, plannedArtifacts, pushPlan, readPushFile } from "../artifacts/push_plan.ts";
 import {
   inspectionProblem,
   type Pushed,
@@ -20,7 +17,7 @@ import {
   renderPushed,
 } from "../artifacts/render_artifact.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { note, type Report, withProgress } from "../render/terminal.ts";
+import { note, withProgress } from "../render/terminal.ts";
 import { checked, outputOption, type OutputOptions } from "../arguments.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 
@@ -45,7 +42,7 @@ Files that the registry already has are skipped, so you can safely repeat an int
 existing tag requires --force, because it breaks every release that refers to that tag.
 
 The output ends with the artifacts list for a release, pinned by digest. Devices pull anonymously over HTTPS,
-so the repository must allow that.
+so the repository must allow that. For a release folder, 'fleetctl release create' does all of this in one step.
 
 Variables: FLEETCTL_REGISTRY_USER, FLEETCTL_REGISTRY_PASSWORD or FLEETCTL_REGISTRY_PASSWORD_FILE,
 FLEETCTL_REGISTRY_AUTH_FILE, FLEETCTL_REGISTRY_CA_FILE, HTTPS_PROXY, NO_PROXY.`;
@@ -64,16 +61,11 @@ interface InspectOptions extends OutputOptions {
   readonly registryCaFile?: string;
 }
 
-interface PushOptions extends OutputOptions {
+interface PushOptions extends OutputOptions, RegistryOptions {
   readonly files: readonly string[];
   readonly reference: OciReference;
   readonly agentVersion: string;
   readonly arch?: readonly Architecture[];
-  readonly force?: boolean;
-  readonly registryCaFile?: string;
-  readonly registryUser?: string;
-  readonly registryPasswordFile?: string;
-  readonly registryAuthFile?: string;
 }
 
 export function addArtifact(root: Command, runner: CommandRunner): void {
@@ -93,11 +85,8 @@ function addPush(artifact: Command, runner: CommandRunner): void {
     .usage("[options] FILE... oci://HOST[:PORT]/REPOSITORY:TAG")
     .argument("<files...>", "one binary per architecture, or one script; then the destination")
     .requiredOption("--agent-version <version>", "the version built into the files; required")
-    .option("--arch <arch>", "limit a script to this architecture; repeatable", collectArch)
-    .option("--force", "move the tag if it points to another artifact")
-    .option("--registry-user <name>", "log in as this user")
-    .option("--registry-password-file <file>", "read the user's password from this file")
-    .option("--registry-auth-file <file>", "use the login saved by 'docker login' or 'podman login'");
+    .option("--arch <arch>", "limit a script to this architecture; repeatable", collectArch);
+  addPushOptions(push);
   addCommonOptions(push).addHelpText("after", PUSH_HELP).action((args: string[], options: PushOptions) => {
     const reference = destination(push, args.at(-1) ?? "");
     const files = args.slice(0, -1);
@@ -107,6 +96,14 @@ function addPush(artifact: Command, runner: CommandRunner): void {
     const agentVersion = checked(push, () => version(options.agentVersion, "--agent-version"));
     return runner.standalone(pushCommand, { ...options, files, reference, agentVersion });
   });
+}
+
+/** The options of {@link RegistryOptions}, except for the CA file. */
+export function addPushOptions(command: Command): Command {
+  return command.option("--force", "move the tag if it points to another artifact")
+    .option("--registry-user <name>", "log in as this user")
+    .option("--registry-password-file <file>", "read the user's password from this file")
+    .option("--registry-auth-file <file>", "use the login saved by 'docker login' or 'podman login'");
 }
 
 function addCommonOptions(command: Command): Command {
@@ -128,32 +125,15 @@ function destination(push: Command, text: string): OciReference {
   return reference;
 }
 
-async function pushCommand(options: PushOptions, { terminal, environment, signal }: FleetctlWorld): Promise<ExitCode> {
-  const { reference, agentVersion: version, arch = [], force = false, output } = options;
+async function pushCommand(options: PushOptions, world: FleetctlWorld): Promise<ExitCode> {
+  const { terminal } = world;
+  const { reference, agentVersion: version, arch = [], output } = options;
   const files = await withProgress(terminal, "reading", () => Promise.all(options.files.map(readPushFile)));
   const plan = pushPlan(files, version, arch);
-  const flags = defined({
-    caFile: options.registryCaFile,
-    user: options.registryUser,
-    passwordFile: options.registryPasswordFile,
-    authFile: options.registryAuthFile,
-  });
-  const access = await registryAccess(flags, environment, reference.host);
-  const shown = ociReferenceText(reference);
-  const push = (report: Report) => pushArtifact(reference, plan, { access, force, report, signal });
-  const result = await withProgress(terminal, `pushing to ${shown}`, push);
-  const url = ociReferenceText({ ...reference, target: { kind: "digest", digest: result.digest } });
-  const artifacts = plan.agents.map(({ arch, form, file: { sha256, sizeBytes } }) => (
-    { arch, form, url, sha256, maxBytes: sizeBytes }
-  ));
-  const pushed: Pushed = { reference: shown, version, plan, result, artifacts };
+  const result = await pushAgents(reference, plan, options, world);
+  const artifacts = plannedArtifacts(plan, () => pinnedUrl(reference, plan));
+  const pushed: Pushed = { reference: ociReferenceText(reference), version, plan, result, artifacts };
   await terminal.out(output === "json" ? printableJson(pushedJson(pushed)) : renderPushed(pushed, terminal));
-  if (result.indexProblem !== undefined) {
-    await note(
-      terminal,
-      `The block index was not stored, so devices will download whole files: ${result.indexProblem}`,
-    );
-  }
   return EXIT.ok;
 }
 
@@ -162,19 +142,10 @@ function pushedJson({ reference, version, plan, result: { digest, unchanged, sen
   return { reference, digest, mediaType: plan.top.mediaType, version, unchanged, sent: [...paths], artifacts };
 }
 
-async function inspectCommand(
-  { reference, registryCaFile, output }: InspectOptions,
-  { terminal, environment, signal }: FleetctlWorld,
-): Promise<ExitCode> {
-  const parsed = parseOciReference(reference);
-  // Ignore any login in the environment: devices have none, and this must see what they see.
-  const access = await registryAccess(
-    defined({ caFile: registryCaFile }),
-    (name) => name === "FLEETCTL_REGISTRY_CA_FILE" ? environment(name) : undefined,
-    "problem" in parsed ? "" : parsed.host,
-  );
-  const inspect = (report: Report) => inspectArtifact(reference, { fetching: fetchOptions(access), report, signal });
-  const inspection = await withProgress(terminal, `fetching ${reference.replace(/[?#].*$/s, "")}`, inspect);
+async function inspectCommand(options: InspectOptions, world: FleetctlWorld): Promise<ExitCode> {
+  const { terminal } = world;
+  const { reference, output } = options;
+  const inspection = await inspectAsDevice(reference, options, world);
   const problem = inspectionProblem(inspection);
   if (output === "json") {
     const artifacts = releaseArtifacts(inspection.agents);

@@ -11,10 +11,12 @@ import { listEnvelope } from "../render/output.ts";
 import { withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { notFound, printTargets } from "./listing.ts";
+import { addReleaseCreate } from "./release_create.ts";
 import { addRolloutCommands } from "./rollout.ts";
 
 const HELP = `
 Examples:
+  fleetctl release create agent-1-5 --from dist/release --to oci://registry.example/fleet/agent --group edge
   fleetctl release status agent-1-5
   fleetctl release pause agent-1-5
   fleetctl release resume agent-1-5
@@ -30,8 +32,9 @@ Examples:
   fleetctl release devices agent-1-5 --phase lost -o name | xargs fleetctl describe`;
 
 export function addRelease(root: Command, runner: CommandRunner): void {
-  const release = root.command("release").description("follow, pause, retry or undo a release")
+  const release = root.command("release").description("create, follow, pause, retry or undo a release")
     .addHelpText("after", HELP);
+  addReleaseCreate(release, runner);
   addRolloutCommands(release, "AgentRelease", runner);
   addDevicesCommand(release, "AgentRelease", RELEASE_PHASE_NAMES)
     .addHelpText("after", DEVICES_HELP)

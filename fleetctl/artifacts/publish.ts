@@ -1,0 +1,82 @@
+/**
+ * Pushing and inspecting as commands do them: with the registry's options, and with progress.
+ *
+ * @module
+ */
+import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
+import { defined } from "../../contracts/defined.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { type OciReference, ociReferenceText } from "../../contracts/oci_reference.ts";
+import { note, type Report, withProgress } from "../render/terminal.ts";
+import type { FleetctlWorld } from "../runner.ts";
+import { inspectArtifact, type Inspection } from "./inspect_artifact.ts";
+import { fetchOptions, pushArtifact, type PushResult } from "./push_artifact.ts";
+import type { PushPlan } from "./push_plan.ts";
+import { registryAccess, registryCaFile } from "./registry_access.ts";
+
+export interface RegistryOptions {
+  readonly force?: boolean;
+  readonly registryCaFile?: string;
+  readonly registryUser?: string;
+  readonly registryPasswordFile?: string;
+  readonly registryAuthFile?: string;
+}
+
+/** @throws {FleetError} as {@link pushArtifact} and {@link registryAccess} */
+export async function pushAgents(
+  reference: OciReference,
+  plan: PushPlan,
+  options: RegistryOptions,
+  { environment, signal, terminal }: FleetctlWorld,
+): Promise<PushResult> {
+  const flags = defined({
+    caFile: options.registryCaFile,
+    user: options.registryUser,
+    passwordFile: options.registryPasswordFile,
+    authFile: options.registryAuthFile,
+  });
+  const access = await registryAccess(flags, environment, reference.host);
+  const force = options.force ?? false;
+  const push = (report: Report) => pushArtifact(reference, plan, { access, force, report, signal });
+  const result = await withProgress(terminal, `pushing to ${ociReferenceText(reference)}`, push);
+  if (result.indexProblem !== undefined) {
+    await note(terminal, `The block index was not stored, so devices will download whole files: ${result.indexProblem}`);
+  }
+  return result;
+}
+
+/** Uses no login: devices have none, and this must see what they see. */
+export function inspectAsDevice(
+  url: string,
+  options: RegistryOptions,
+  { environment, signal, terminal }: FleetctlWorld,
+): Promise<Inspection> {
+  const fetching = fetchOptions(defined({ caFile: registryCaFile(options.registryCaFile, environment) }));
+  const inspect = (report: Report) => inspectArtifact(url, { fetching, report, signal });
+  return withProgress(terminal, `fetching ${withoutQuery(url)}`, inspect);
+}
+
+/** @throws {FleetError} `E_FETCH_*` unless a device would download exactly these artifacts */
+export async function checkPublished(
+  artifacts: readonly ReleaseArtifact[],
+  options: RegistryOptions,
+  world: FleetctlWorld,
+): Promise<void> {
+  for (const [url, expected] of Map.groupBy(artifacts, ({ url }) => url)) {
+    const { agents } = await inspectAsDevice(url, options, world);
+    for (const { arch, sha256 } of expected) {
+      const found = agents.find((agent) => agent.arch === arch);
+      const differs = found?.sha256 === sha256 ? undefined : "what is served there differs from the release folder";
+      const problem = found?.problem ?? differs;
+      if (problem === undefined) continue;
+      const message = `Cannot release ${withoutQuery(url)}: ${problem}`;
+      throw new FleetError(message, { code: "E_FETCH_REJECTED", failureClass: "policy" });
+    }
+    await note(world.terminal, `checked ${withoutQuery(url)}`);
+  }
+}
+
+/** The query may hold a token. */
+function withoutQuery(url: string): string {
+  return url.replace(/[?#].*$/s, "");
+}

@@ -1,0 +1,81 @@
+/**
+ * Reads the agents of a release folder (docs/decisions/0008-release-folder.md), and checks that they are as built.
+ *
+ * @module
+ */
+import { join } from "node:path";
+import { list, object, text } from "../../contracts/codec.ts";
+import { sha256Hex as digestOf } from "../../contracts/digest.ts";
+import { errorText } from "../../contracts/errors.ts";
+import { architecture, ARCHITECTURES, binaryForm, sha256Hex, shortText, version } from "../../contracts/formats.ts";
+import { writtenText } from "../../lib/config/written_text.ts";
+import { inputError } from "../../lib/program.ts";
+import { type PushFile, type PushPlan, pushPlan, readPushFile } from "./push_plan.ts";
+
+/** Far more than every program in every build type. */
+const ARTIFACTS_MAX = 100;
+
+const releaseJson = object({
+  version,
+  artifacts: list(
+    object({
+      program: shortText,
+      form: binaryForm,
+      architectures: list(architecture, ARCHITECTURES.length, 1),
+      path: text({ what: "a path inside the folder", maxChars: 255, pattern: /^\w[\w.-]*(?:\/\w[\w.-]*)*$/ }),
+      sha256: sha256Hex,
+    }),
+    ARTIFACTS_MAX,
+  ),
+});
+type Listed = ReturnType<typeof releaseJson>["artifacts"][number];
+
+export interface ReleaseFolder {
+  readonly path: string;
+  readonly version: string;
+  /** One for each build type. */
+  readonly builds: readonly { readonly form: Listed["form"]; readonly plan: PushPlan }[];
+}
+
+/** @throws {FleetError} `E_USAGE` if it is no release folder, is incomplete, or has changed since it was built */
+export async function readReleaseFolder(path: string): Promise<ReleaseFolder> {
+  try {
+    const { artifacts, version } = await readListing(path);
+    const agents = artifacts.filter(({ program }) => program === "fleet-agent");
+    if (agents.length === 0) throw new Error("it was built without fleet-agent");
+    const builds = [];
+    for (const [form, listed] of Map.groupBy(agents, ({ form }) => form)) {
+      const files = await Promise.all(listed.map((agent) => readAgent(path, agent)));
+      builds.push({ form, plan: pushPlan(files, version, listed.flatMap(({ architectures }) => architectures)) });
+    }
+    return { path, version, builds: builds.sort((a, b) => a.form.localeCompare(b.form)) };
+  } catch (error) {
+    throw inputError(`Cannot release ${path}: ${errorText(error)}`, error);
+  }
+}
+
+async function readListing(folder: string) {
+  const bytes = await Deno.readFile(join(folder, "release.json")).catch(unlessMissing);
+  if (bytes === null) throw new Error("it has no release.json; --from takes a release folder, such as dist/release");
+  const sums = await Deno.readTextFile(join(folder, "SHA256SUMS")).catch(unlessMissing);
+  if (sums?.includes(`${digestOf(bytes)}  release.json`) === false) {
+    throw new Error("release.json does not match SHA256SUMS; copy or build the folder again");
+  }
+  try {
+    return releaseJson(JSON.parse(writtenText(bytes)), "");
+  } catch (error) {
+    throw new Error(`release.json: ${errorText(error)}`);
+  }
+}
+
+async function readAgent(folder: string, { path, sha256 }: Listed): Promise<PushFile> {
+  const isThere = await Deno.stat(join(folder, path)).catch(unlessMissing) !== null;
+  const file = isThere ? await readPushFile(join(folder, path)) : undefined;
+  if (file?.sha256 === sha256) return file;
+  throw new Error(`${path} ${isThere ? "does not match release.json" : "is missing"}; copy or build the folder again`);
+}
+
+function unlessMissing(error: unknown): null {
+  if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory) return null;
+  throw error;
+}
