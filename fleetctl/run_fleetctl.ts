@@ -67,8 +67,9 @@ Getting started:
   fleetctl get devices                            list the devices and their health
   fleetctl apply -f device-1.yaml                 put a device in a group
   fleetctl label device device-1 canary=true      let it go first in every rollout
-  fleetctl apply -f release.yaml --dry-run        preview a release or a deployment
-  fleetctl apply -f release.yaml                  roll it out
+  fleetctl release create --help                  see how to roll out a new agent
+  fleetctl apply -f shop.yaml --dry-run           preview a deployment, or any manifest
+  fleetctl apply -f shop.yaml                     roll it out
   fleetctl watch devices                          follow the rollout
   fleetctl release devices NAME --phase failed    list the devices where it failed
   fleetctl describe device NAME                   see why, and what to do next

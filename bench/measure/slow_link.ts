@@ -11,7 +11,10 @@ export interface Link {
   readonly roundTripMs: number;
 }
 
-export async function startSlowLink(targetPort: number, { bytesPerMs, roundTripMs }: Link): Promise<{ readonly port: number } & Disposable> {
+export async function startSlowLink(
+  targetPort: number,
+  { bytesPerMs, roundTripMs }: Link,
+): Promise<{ readonly port: number } & Disposable> {
   // All connections share the bandwidth of each direction.
   const [up, down] = [{ freeAtMs: 0 }, { freeAtMs: 0 }];
   const forward = (from: Socket, to: Socket, line: { freeAtMs: number }, openAtMs: number) => {

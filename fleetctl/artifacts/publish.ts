@@ -40,7 +40,10 @@ export async function pushAgents(
   const push = (report: Report) => pushArtifact(reference, plan, { access, force, report, signal });
   const result = await withProgress(terminal, `pushing to ${ociReferenceText(reference)}`, push);
   if (result.indexProblem !== undefined) {
-    await note(terminal, `The block index was not stored, so devices will download whole files: ${result.indexProblem}`);
+    await note(
+      terminal,
+      `The block index was not stored, so devices will download whole files: ${result.indexProblem}`,
+    );
   }
   return result;
 }

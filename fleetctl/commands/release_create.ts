@@ -108,9 +108,13 @@ function parseSoak(text: string): number {
 /** A tag in the address replaces the version. It names the compiled agents, if the folder has both build types. */
 function inRegistry({ builds, version }: ReleaseFolder, address: string): Publication {
   const [, repository, tag] = /^(oci:\/\/[^/]*\/[^:@]+?)\/*(?::([^/]+))?$/.exec(address) ?? [];
-  if (repository === undefined) throw inputError("Cannot use --to: it must be oci://HOST/REPOSITORY, with or without a tag");
+  if (repository === undefined) {
+    throw inputError("Cannot use --to: it must be oci://HOST/REPOSITORY, with or without a tag");
+  }
   const pushes = builds.map(({ form, plan }) => {
-    const reference = parseOciReference(`${repository}:${tag && builds.length === 1 ? tag : ociTag(tag ?? version, form)}`);
+    const reference = parseOciReference(
+      `${repository}:${tag && builds.length === 1 ? tag : ociTag(tag ?? version, form)}`,
+    );
     if ("problem" in reference) throw inputError(`Cannot use --to: it ${reference.problem}`);
     return { reference, plan };
   });
