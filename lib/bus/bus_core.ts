@@ -191,9 +191,9 @@ export class BusCore {
     return answer;
   }
 
-  /** Reads the newest value or deletion under a key or a filter from any replica; null if there is none. */
-  async directGet(bucket: BucketName, filter: string): Promise<{ message: Msg; revision: number } | null> {
-    const what = `read ${bucket}/${filter}`;
+  /** Reads the newest value or deletion from any replica; null if there is none. See {@link searchSubject}. */
+  async directGet(bucket: BucketName, filter: string | undefined): Promise<{ message: Msg; revision: number } | null> {
+    const what = `read ${bucket}/${filter ?? ">"}`;
     const message = await this.request({ subject: directGetSubject(await this.apiPrefix(), bucket, filter), what });
     const code = message.headers?.code ?? 0;
     if (code === 404) return null;
@@ -239,8 +239,13 @@ export class BusCore {
   }
 }
 
-function directGetSubject(apiPrefix: string, bucket: BucketName, key: string): string {
-  return `${apiPrefix}.DIRECT.GET.${streamName(bucket)}.${keySubject(bucket, key)}`;
+/** Matches a key, a filter, or else the whole bucket. The server answers a bare `>` without searching its keys. */
+export function searchSubject(bucket: BucketName, filter: string | undefined): string {
+  return filter === undefined ? ">" : keySubject(bucket, filter);
+}
+
+function directGetSubject(apiPrefix: string, bucket: BucketName, filter: string | undefined): string {
+  return `${apiPrefix}.DIRECT.GET.${streamName(bucket)}.${searchSubject(bucket, filter)}`;
 }
 
 /** @throws {FleetError} `E_BUS_REJECTED` unless the message is a JSON object */

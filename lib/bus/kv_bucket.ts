@@ -39,6 +39,11 @@ export class NatsBucket implements KvBucket {
     return entry === null || entry.deleted ? null : entry;
   }
 
+  async last(filter?: string): Promise<BusEntry | null> {
+    if (filter !== undefined) checkFilter(filter);
+    return await readNewest(this.#core, this.name, filter);
+  }
+
   async put(key: string, value: Uint8Array): Promise<number> {
     const result = await this.#write(key, value, null, false);
     if (result.ok && this.name === BUCKETS.deviceHeartbeat) this.#core.pace.onHeartbeat(result.revision);
@@ -84,7 +89,7 @@ export class NatsBucket implements KvBucket {
   /** The newest value or deletion of a key. For a filter, the newest of all its keys, with the filter as its key. */
   async #newest(key: string): Promise<BusEntry | null> {
     const newest = await readNewest(this.#core, this.name, key);
-    return newest === null ? null : { key, ...newest };
+    return newest === null ? null : { ...newest, key };
   }
 
   async #write(key: string, value: Uint8Array, expected: number | null, isDeletion: boolean): Promise<WriteResult> {

@@ -8,7 +8,7 @@ import { Buffer } from "node:buffer";
 import type { BucketName } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
-import { type BusCore, jsonAnswer } from "./bus_core.ts";
+import { type BusCore, jsonAnswer, searchSubject } from "./bus_core.ts";
 import { API_ERROR, apiError, busError } from "./bus_error.ts";
 import { acrossFailover } from "./failover.ts";
 import type { BusEntry } from "./port.ts";
@@ -17,10 +17,8 @@ import type { BusEntry } from "./port.ts";
 export const OPERATION_HEADER = "KV-Operation";
 const EMPTY = new Uint8Array(0);
 
-type Newest = Omit<BusEntry, "key">;
-
-/** The newest value or deletion; null if there is none. */
-export async function readNewest(core: BusCore, bucket: BucketName, filter: string): Promise<Newest | null> {
+/** The newest value or deletion, of the whole bucket if there is no filter; null if there is none. */
+export async function readNewest(core: BusCore, bucket: BucketName, filter?: string): Promise<BusEntry | null> {
   const { bounds, deviceId } = core.options;
   // A leader read names its key in the body, where permissions cannot confine a device to its own keys.
   if (core.clustered && deviceId === undefined && !core.leaderReadsDenied.has(bucket)) {
@@ -37,8 +35,14 @@ export async function readNewest(core: BusCore, bucket: BucketName, filter: stri
   if (found === null) return null;
   const { message: { data, headers }, revision } = found;
   const deleted = (headers?.get(OPERATION_HEADER) ?? "") !== "";
-  const receivedAtMs = parseTime(headers?.get("Nats-Time-Stamp"), `read ${bucket}/${filter}`);
-  return { value: deleted ? EMPTY : data, revision, receivedAtMs, deleted };
+  const receivedAtMs = parseTime(headers?.get("Nats-Time-Stamp"), `read ${bucket}/${filter ?? ">"}`);
+  return {
+    key: keyOf(bucket, headers?.get("Nats-Subject")),
+    value: deleted ? EMPTY : data,
+    revision,
+    receivedAtMs,
+    deleted,
+  };
 }
 
 function leaderSubject(bucket: BucketName): string {
@@ -48,23 +52,27 @@ function leaderSubject(bucket: BucketName): string {
 async function readFromLeader(
   core: BusCore,
   bucket: BucketName,
-  filter: string,
+  filter: string | undefined,
   timeoutMs: number,
-): Promise<Newest | null> {
-  const what = `read ${bucket}/${filter}`;
-  const body = JSON.stringify({ last_by_subj: keySubject(bucket, filter) });
+): Promise<BusEntry | null> {
+  const what = `read ${bucket}/${filter ?? ">"}`;
+  const body = JSON.stringify({ last_by_subj: searchSubject(bucket, filter) });
   const answer = await core.request({ subject: leaderSubject(bucket), what, data: body, timeoutMs });
   const { error, message } = jsonAnswer(answer, what);
   if (error?.err_code === API_ERROR.messageNotFound) return null;
   if (error) throw apiError(error, what);
-  const { seq, time, data = "", hdrs = "" } = (message ?? {}) as Record<string, unknown>;
+  const { seq, subject, time, data = "", hdrs = "" } = (message ?? {}) as Record<string, unknown>;
   if (typeof seq !== "number" || typeof data !== "string" || typeof hdrs !== "string") {
     throw busError("E_BUS_REJECTED", `Cannot ${what}: the answer has no message`);
   }
   const deleted = Buffer.from(hdrs, "base64").includes(`\r\n${OPERATION_HEADER}:`);
   // Copied, because a small buffer is a view that pins a shared pool.
   const value = deleted ? EMPTY : new Uint8Array(Buffer.from(data, "base64"));
-  return { value, revision: seq, receivedAtMs: parseTime(time, what), deleted };
+  return { key: keyOf(bucket, subject), value, revision: seq, receivedAtMs: parseTime(time, what), deleted };
+}
+
+function keyOf(bucket: BucketName, subject: unknown): string {
+  return String(subject).slice(keySubject(bucket, "").length);
 }
 
 function parseTime(time: unknown, what: string): number {

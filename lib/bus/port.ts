@@ -49,6 +49,12 @@ export interface KvBucket {
    * or a login that may not ask the leader, gets the answer of any replica, which may lag.
    */
   get(key: string): Promise<BusEntry | null>;
+  /**
+   * The last write or deletion, from the same server as {@link get}; null if there is none. Devices may not ask.
+   *
+   * @param filter Makes the server search its keys, which takes milliseconds. Default the whole bucket
+   */
+  last?(filter?: string): Promise<BusEntry | null>;
   /** Writes unconditionally, for documents with a single writer. @returns the revision */
   put(key: string, value: Uint8Array): Promise<number>;
   /** Writes if there is no value or it is deleted. */

@@ -57,8 +57,10 @@ export class DyingBus implements Bus, BusAdmin {
   async bucket(name: BucketName): Promise<KvBucket> {
     const bucket = await this.#alive(() => this.#bus.bucket(name));
     const write = <T>(key: string, work: () => Promise<T>) => this.#write(name, key, work);
+    const last = bucket.last?.bind(bucket);
     return {
       name,
+      ...last && { last: (filter) => this.#alive(() => last(filter)) },
       get: (key) => this.#alive(() => bucket.get(key)),
       put: (key, value) => write(key, () => bucket.put(key, value)),
       create: (key, value) => write(key, () => bucket.create(key, value)),

@@ -50,6 +50,15 @@ export class MemoryBucket implements KvBucket {
     });
   }
 
+  async last(filter = ">"): Promise<BusEntry | null> {
+    checkFilter(filter);
+    const what = `read ${this.name}/${filter}`;
+    return await this.#bus.answer(what, "read", () => {
+      const entry = this.#bus.stream(this.name, what).matching(filter).at(-1);
+      return entry === undefined ? null : copied(entry);
+    });
+  }
+
   async put(key: string, value: Uint8Array): Promise<number> {
     const result = await this.#write(key, value, () => null, false);
     if (!result.ok) throw new Error("a write without a condition cannot conflict");

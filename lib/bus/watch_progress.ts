@@ -1,0 +1,112 @@
+/**
+ * Tells whether a cache that follows a watch is as fresh as a read would be, at one request for any number of keys and
+ * callers. A watch delivers writes in order, so once it has delivered the bucket's last one, it has delivered the newest
+ * value of every key. docs/decisions/0059-freshness-checks.md has the argument.
+ *
+ * @module
+ */
+import { pause } from "../async.ts";
+import { type Clock, systemClock } from "../deadline.ts";
+import { matchesFilter } from "./key.ts";
+import type { BusEntry, KvBucket, WatchEvent } from "./port.ts";
+
+/** How long a watch may take to catch up, in ms. One that is further behind may be dead, and reading is quicker. */
+const CATCH_UP_MS = 250;
+
+/** A write. Its time tells it from one with the same revision in a recreated bucket. */
+type Position = Pick<BusEntry, "revision" | "receivedAtMs">;
+
+const EMPTY_BUCKET: Position = { revision: 0, receivedAtMs: 0 };
+
+/** A watch from one listing until its loss. */
+interface Run {
+  readonly bucket: KvBucket;
+  readonly filter: string;
+  isCurrent: boolean;
+  /** The last write that the reader has finished with. */
+  position: Position;
+  /** The bucket's last write when the watch last caught up. It may lie outside the filter. */
+  caughtUpTo?: Position;
+  onAdvance?: (() => void) | undefined;
+}
+
+/** Follows one watch at a time. */
+export class WatchProgress {
+  readonly #clock: Clock;
+  #run: Run | undefined;
+  #lastCheck: Promise<boolean> = Promise.resolve(false);
+  /** The check that has not sent its request yet. One that has may miss a write that precedes a new call. */
+  #nextCheck: Promise<boolean> | undefined;
+
+  constructor(clock: Clock = systemClock) {
+    this.#clock = clock;
+  }
+
+  /** {@link KvBucket.watch}. The reader must have cached an event by the time it asks for the next. */
+  async *watch(bucket: KvBucket, filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent> {
+    const start = (): Run => this.#run = { bucket, filter, isCurrent: false, position: EMPTY_BUCKET };
+    let run = start();
+    const lose = () => {
+      run.isCurrent = false;
+      run.onAdvance?.();
+    };
+    try {
+      for await (const event of bucket.watch(filter, signal, () => (lose(), onLoss?.()))) {
+        if (event.kind === "restarted") {
+          lose();
+          run = start();
+        }
+        yield event;
+        if (event.kind === "entry") run.position = event.entry;
+        if (event.kind === "current") run.isCurrent = true;
+        run.onAdvance?.();
+      }
+    } finally {
+      lose();
+    }
+  }
+
+  /**
+   * Waits a moment for the watch to deliver every write that was made before this call.
+   *
+   * @returns false if it has not, or if that is unknown; the caller must then read what it needs. Never rejects
+   */
+  catchUp(): Promise<boolean> {
+    if (!this.#run?.isCurrent) return Promise.resolve(false);
+    return this.#nextCheck ??= this.#lastCheck = this.#lastCheck.then(() => {
+      this.#nextCheck = undefined;
+      // The caller's own read reports an outage.
+      return this.#check().catch(() => false);
+    });
+  }
+
+  async #check(): Promise<boolean> {
+    const run = this.#run;
+    if (!run?.isCurrent || run.bucket.last === undefined) return false;
+    const { bucket, filter, position, caughtUpTo } = run;
+    const last = await bucket.last?.();
+    if (last && caughtUpTo && isAtOrPast(last, caughtUpTo) && isAtOrPast(caughtUpTo, last)) {
+      return run.isCurrent && isAtOrPast(last, position);
+    }
+    const target = (last && !matchesFilter(filter, last.key) ? await bucket.last?.(filter) : last) ?? EMPTY_BUCKET;
+    // The watch had seen more before we asked: a stale replica has answered, or the bucket was restored or recreated.
+    if (!isAtOrPast(target, position)) return false;
+    if (!isAtOrPast(run.position, target)) await this.#until(run, target);
+    if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
+    run.caughtUpTo = last ?? EMPTY_BUCKET;
+    return true;
+  }
+
+  async #until(run: Run, target: Position): Promise<void> {
+    const waiting = new AbortController();
+    run.onAdvance = () => {
+      if (!run.isCurrent || isAtOrPast(run.position, target)) waiting.abort("over");
+    };
+    await pause(this.#clock, CATCH_UP_MS, waiting.signal);
+    run.onAdvance = undefined;
+  }
+}
+
+function isAtOrPast(position: Position, other: Position): boolean {
+  return position.revision >= other.revision && position.receivedAtMs >= other.receivedAtMs;
+}
