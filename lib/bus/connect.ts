@@ -12,7 +12,7 @@ import { createAuthenticator } from "./authenticator.ts";
 import { BusCore, isLoginRefusal } from "./bus_core.ts";
 import { BusConnectError, CONNECT_STEPS, type ConnectStep } from "./bus_error.ts";
 import { hostOf } from "./dial.ts";
-import { keepAlive } from "./keepalive.ts";
+import { Keepalive } from "./keepalive.ts";
 import { NatsBus } from "./nats_bus.ts";
 import { errors, isOlderVersion, NatsClient } from "./nats_core.ts";
 import { type BusBounds, type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
@@ -201,13 +201,21 @@ async function connectTo(
 function keepDeviceAlive(client: NatsClient, core: BusCore): void {
   const closed = new AbortController();
   void client.connection.closed().then(() => closed.abort());
+  // While the package reconnects, its transport is that of the next attempt.
+  let transport = client.transport as BusTransport;
   const link = {
-    heardAtMs: () => client.connected && client.transport instanceof BusTransport ? client.transport.heardAtMs : null,
+    isConnected: () => client.connected && client.transport === transport,
+    heardAtMs: () => transport.heardAtMs,
     isMetered: () => core.options.isMetered,
     ping: () => void client.connection.flush().catch(() => {}),
-    drop: () => client.transport.disconnect(),
+    drop: () => transport.disconnect(),
   };
-  void keepAlive(link, core.options.bounds, systemClock, closed.signal);
+  const keepalive = new Keepalive(link, core.options.bounds, systemClock);
+  core.onStatus(({ kind }) => {
+    if (kind === "connected") transport = client.transport as BusTransport;
+    if (kind === "disconnected") keepalive.onDisconnected();
+  });
+  void keepalive.run(closed.signal);
 }
 
 function endCause(error: unknown, step: ConnectStep, tookMs: number, bounds: BusBounds): EndCause {

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { pause } from "../async.ts";
+import { pause, WakeUp } from "../async.ts";
 import type { Clock } from "../deadline.ts";
 import type { BusBounds } from "./nats_settings.ts";
 
@@ -12,34 +12,70 @@ import type { BusBounds } from "./nats_settings.ts";
 const QUIET_INTERVALS = 1.75;
 /** The same on a metered link: 150 s, just above the time between the server's own pings. */
 const METERED_QUIET_INTERVALS = 7.5;
+/** Connections in a row that must be closed after the same silence, give or take a second, to show an idle timeout. */
+const IDLE_TIMEOUT_PROOF = { closings: 3, toleranceMs: 1_000 };
+/** The part of such a timeout after which a device pings. */
+const IDLE_TIMEOUT_SHARE = 0.8;
 
 export interface KeptLink {
-  /** When the server last sent anything, by the monotonic clock; null while disconnected. */
-  heardAtMs(): number | null;
+  isConnected(): boolean;
   isMetered(): boolean;
+  /** When the server last sent anything, by the monotonic clock. */
+  heardAtMs(): number;
   ping(): void;
   /** Ends the connection, which then reconnects. */
   drop(): void;
 }
 
-/** Drops a link after as long a silence as the client would: 60 s. On a metered link it is 175 s. */
-export async function keepAlive(
-  link: KeptLink,
-  { maxPingsOut, pingIntervalMs }: Pick<BusBounds, "maxPingsOut" | "pingIntervalMs">,
-  clock: Clock,
-  signal: AbortSignal,
-): Promise<void> {
-  const answerMs = (maxPingsOut + 1 - QUIET_INTERVALS) * pingIntervalMs;
-  while (!signal.aborted) {
-    const heardAtMs = link.heardAtMs();
-    const quietMs = (link.isMetered() ? METERED_QUIET_INTERVALS : QUIET_INTERVALS) * pingIntervalMs;
-    const leftMs = heardAtMs === null ? quietMs : heardAtMs + quietMs - clock.monotonicMs();
-    if (leftMs > 0) {
-      await pause(clock, leftMs, signal);
-      continue;
+type PingBounds = Pick<BusBounds, "maxPingsOut" | "pingIntervalMs">;
+
+export class Keepalive {
+  readonly #link: KeptLink;
+  readonly #bounds: PingBounds;
+  readonly #clock: Clock;
+  readonly #wakeUp: WakeUp;
+  /** How long each of the last connections had been silent when it ended. */
+  #silencesMs: number[] = [];
+  #idleTimeoutMs = Infinity;
+
+  constructor(link: KeptLink, bounds: PingBounds, clock: Clock) {
+    this.#link = link;
+    this.#bounds = bounds;
+    this.#clock = clock;
+    this.#wakeUp = new WakeUp(clock);
+  }
+
+  /** Drops a link after as long a silence as the client would: 60 s. On a metered link it is 175 s. */
+  async run(signal: AbortSignal): Promise<void> {
+    const [link, clock] = [this.#link, this.#clock];
+    const answerMs = (this.#bounds.maxPingsOut + 1 - QUIET_INTERVALS) * this.#bounds.pingIntervalMs;
+    while (!signal.aborted) {
+      const heardAtMs = link.heardAtMs();
+      const leftMs = this.#quietMs() - (link.isConnected() ? clock.monotonicMs() - heardAtMs : 0);
+      if (leftMs > 0) {
+        await this.#wakeUp.pause(leftMs, signal);
+        continue;
+      }
+      link.ping();
+      await pause(clock, Math.min(answerMs, this.#quietMs()), signal);
+      if (!signal.aborted && link.isConnected() && link.heardAtMs() === heardAtMs) link.drop();
     }
-    link.ping();
-    await pause(clock, answerMs, signal);
-    if (!signal.aborted && link.heardAtMs() === heardAtMs) link.drop();
+  }
+
+  /** Learns of a proxy that closes idle connections. A reconnect costs as much as 80 pings. */
+  onDisconnected(): void {
+    const { closings, toleranceMs } = IDLE_TIMEOUT_PROOF;
+    this.#silencesMs = [...this.#silencesMs, this.#clock.monotonicMs() - this.#link.heardAtMs()].slice(-closings);
+    const [shortestMs, longestMs] = [Math.min(...this.#silencesMs), Math.max(...this.#silencesMs)];
+    const isRegular = this.#silencesMs.length === closings && longestMs - shortestMs <= toleranceMs;
+    if (isRegular && shortestMs > this.#bounds.pingIntervalMs && longestMs < this.#quietMs()) {
+      this.#idleTimeoutMs = shortestMs;
+      this.#wakeUp.wake();
+    }
+  }
+
+  #quietMs(): number {
+    const intervals = this.#link.isMetered() ? METERED_QUIET_INTERVALS : QUIET_INTERVALS;
+    return Math.min(intervals * this.#bounds.pingIntervalMs, this.#idleTimeoutMs * IDLE_TIMEOUT_SHARE);
   }
 }

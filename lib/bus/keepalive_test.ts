@@ -1,30 +1,39 @@
 import { assertEquals } from "@std/assert";
 import { HEARTBEAT_INTERVAL_MS, HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { keepAlive } from "./keepalive.ts";
+import { Keepalive } from "./keepalive.ts";
 import { NATS_MAX_PINGS_OUT, NATS_PING_INTERVAL_MS } from "./nats_settings.ts";
 
 const BOUNDS = { pingIntervalMs: NATS_PING_INTERVAL_MS, maxPingsOut: NATS_MAX_PINGS_OUT };
 
-/** The server speaks after each of the gaps, and is then silent. @returns what the device did, with the second */
-async function after(gapsMs: readonly number[], isMetered = false): Promise<string[]> {
+/**
+ * The server speaks after each of the gaps, and is then silent.
+ *
+ * @param isClosed Whether each gap ends with a reconnect
+ * @returns what the device did, with the second
+ */
+async function after(gapsMs: readonly number[], { isMetered = false, isClosed = false } = {}): Promise<string[]> {
   const clock = new FakeClock();
   const startMs = clock.monotonicMs();
   const events: string[] = [];
   const note = (event: string) => void events.push(`${event} ${(clock.monotonicMs() - startMs) / 1_000}`);
-  let heardAtMs: number | null = startMs;
+  let heardAtMs = startMs;
+  let isConnected = true;
   const link = {
+    isConnected: () => isConnected,
     heardAtMs: () => heardAtMs,
     isMetered: () => isMetered,
     ping: () => note("ping"),
     drop() {
       note("drop");
-      heardAtMs = null;
+      isConnected = false;
     },
   };
-  void keepAlive(link, BOUNDS, clock, new AbortController().signal);
+  const keepalive = new Keepalive(link, BOUNDS, clock);
+  void keepalive.run(new AbortController().signal);
   for (const gapMs of gapsMs) {
     await clock.advance(gapMs);
+    if (isClosed) keepalive.onDisconnected();
     heardAtMs = clock.monotonicMs();
   }
   await clock.advance(1_000_000);
@@ -42,5 +51,11 @@ Deno.test("a device keeps a link that answers its ping late", async () => {
 });
 
 Deno.test("a metered device leaves the pings to the server, and drops a link after 175 s of silence", async () => {
-  assertEquals(await after([120_000, 120_000], true), ["ping 390", "drop 415"]);
+  assertEquals(await after([120_000, 120_000], { isMetered: true }), ["ping 390", "drop 415"]);
+});
+
+Deno.test("a device pings sooner once three connections in a row have been closed after the same silence", async () => {
+  const options = { isMetered: true, isClosed: true };
+  assertEquals(await after([60_000, 60_000, 60_000], options), ["ping 228", "drop 253"]);
+  assertEquals(await after([60_000, 30_000, 60_000], options), ["ping 300", "drop 325"]);
 });

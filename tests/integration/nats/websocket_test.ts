@@ -69,7 +69,7 @@ Deno.test("the bus works by WebSocket, and names a wrong CA, port or password", 
   assertEquals((await server.assertFails(url, "nats", "Cannot log in", { auth })).code, "E_BUS_AUTH");
 });
 
-Deno.test("the bus closes a silent WebSocket, and skips a blocked tls:// then and after a restart", async () => {
+Deno.test("a device closes a silent WebSocket, and skips a blocked tls:// then and after a restart", async () => {
   await using server = await startServer();
   const target = { hostname: "127.0.0.1", port: server.port };
   await using blocked = startFaultProxy(target);
@@ -77,7 +77,8 @@ Deno.test("the bus closes a silent WebSocket, and skips a blocked tls:// then an
   await using link = startFaultProxy(target);
   link.plan = (connection) => connection === 1 ? { kind: "stall", afterBytes: 50_000 } : { kind: "none" };
   const servers = [`wss://localhost:${link.port}`, `tls://localhost:${blocked.port}`];
-  const options = () => ({ servers, lastRoute: storedRoute(server.directory), bounds: { pingIntervalMs: 200 } });
+  const device = { servers, deviceId: "a", bounds: { pingIntervalMs: 200 } };
+  const options = () => ({ ...device, lastRoute: storedRoute(server.directory) });
   await using bus = await server.connect("", options());
   const again = reconnected(bus);
   bus.core.connection.subscribe("fill", { callback: () => {} });
