@@ -327,9 +327,10 @@ function judgeWaves(record: RolloutRecord, rolloutFacts: RolloutFacts): RolloutR
   if ((stopsAttempts(record) && !isOwnHold) || (record.dying ?? 0) >= BRAKE_FAILURES_MIN) {
     return { ...record, cohorts: followed };
   }
+  // The soak comes first: the search for a device that waits may pass all those whose statuses lag behind.
+  const soak = failedSoak(followed, facts);
   const failed = record.hold === undefined || isOwnHold
-    ? failedWave(followed, facts) ??
-      (isOwnHold || !isAwaited(followed, facts) ? failedSoak(followed, facts) : undefined)
+    ? failedWave(followed, facts) ?? (soak && (isOwnHold || !isAwaited(followed, facts)) ? soak : undefined)
     : undefined;
   if (failed === undefined) return { ...isOwnHold ? unheld(record) : record, cohorts: advanceWaves(followed, facts) };
   const { cohorts, devices, number, places, reason } = failed;

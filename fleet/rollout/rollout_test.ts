@@ -9,12 +9,13 @@ import {
   SOAK_MAX_S,
 } from "../../contracts/limits.ts";
 import { identityAnnotations } from "../../contracts/resource_identity.ts";
-import { rolloutRecord } from "../../contracts/rollout.ts";
+import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
 import { brakeApplies } from "./brake.ts";
 import type { Target } from "./canaries.ts";
+import { resumedCohort } from "./waves.ts";
 import { currentRollout, nextRollout, type RolloutFacts, rolloutSummary } from "./rollout.ts";
 
 const RELEASE = release({ name: "r", maxInFlight: IN_FLIGHT_MAX, soakSeconds: SOAK_MAX_S });
@@ -24,7 +25,7 @@ function longIds(count: number): string[] {
 }
 
 /** The rollout of a fleet in which every device is a canary, and soaks. */
-function soaking(fleetSize: number, facts: Partial<RolloutFacts> = {}) {
+function soaking(fleetSize: number, facts: Partial<RolloutFacts> = {}, record: Partial<RolloutRecord> = {}) {
   const target: Target = {
     stage: "done",
     slot: undefined,
@@ -38,7 +39,7 @@ function soaking(fleetSize: number, facts: Partial<RolloutFacts> = {}) {
     deferral: undefined,
     reportRevision: 1,
   };
-  return nextRollout(currentRollout(releaseChange(RELEASE), undefined, 0), {
+  return nextRollout({ ...currentRollout(releaseChange(RELEASE), undefined, 0), ...record }, {
     nowMs: 0,
     change: releaseChange(RELEASE),
     defaultSoakMs: 0,
@@ -66,6 +67,14 @@ Deno.test("a step of a paused rollout does not go through the devices that wait"
     target: (id) => void asked.push(id),
   });
   assertEquals([cohorts?.length, asked], [1, []]);
+});
+
+Deno.test("a step of the last wave does not go through the devices whose statuses still say that they wait", () => {
+  const asked: string[] = [];
+  const last = resumedCohort({ cohort: "x86_64 compiled", number: 4 });
+  const facts = { inLine: () => ["upgraded"], target: (id: string) => void asked.push(id) };
+  const { cohorts } = soaking(0, facts, { cohorts: [last] });
+  assertEquals([cohorts, asked], [[last], []]);
 });
 
 Deno.test("the brake needs three failures, and a failure rate above 10%", () => {

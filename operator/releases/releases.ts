@@ -175,7 +175,8 @@ export class Releases {
     const hadEnded = status?.conditions?.some(({ type, status }) =>
       type === "Stalled" || (status === "False" && (type === "Progressing" || type === "Reconciling"))
     );
-    const isRecounted = status?.observedGeneration === generation && status.targets === targets;
+    // Losing targets to another release needs no search, which would walk the fleet at every write until all have gone.
+    const isRecounted = status?.observedGeneration === generation && status.targets >= targets;
     if (isRecounted && (hadEnded || conditionOf(release, "Progressing")?.reason === "Soaking")) return false;
     // Just after a start, devices have not been looked at yet.
     if (!this.#devices().hasSeenAll) return true;

@@ -1,10 +1,16 @@
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { agentReleaseStatus } from "../../contracts/agent_release.ts";
+import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
+import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
-import { release } from "../../testing/samples/operator_samples.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
+import { deviceWith, release } from "../../testing/samples/operator_samples.ts";
 import type { TargetCounts } from "../../fleet/releases/release_counts.ts";
-import { nextReleaseStatus, type ReleaseStatusFacts } from "./releases.ts";
+import { type DeviceAccess, nextReleaseStatus, Releases, type ReleaseStatusFacts } from "./releases.ts";
 
 const NOW = Date.UTC(2026, 5, 1);
 const NONE = { current: 0, upgrading: 0, failed: 0, rolledBack: 0, quarantined: 0, lost: 0, ineligible: 0, pending: 0 };
@@ -83,4 +89,39 @@ for (const length of [DETAIL_MAX_CHARS - 5, DETAIL_MAX_CHARS - 4, DETAIL_MAX_CHA
 Deno.test("the same facts give the same status at a later time", () => {
   const first = nextReleaseStatus(undefined, facts({ current: 1 }));
   assertEquals(nextReleaseStatus(first, facts({ current: 1 }, { nowMs: NOW + 9 })), first);
+});
+
+Deno.test("a finished release that loses its targets to another does not walk the fleet at each write", async () => {
+  const [bus, clock] = [new MemoryBroker().connect(), new FakeClock()];
+  await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
+  const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
+  const operator = new FakeOperatorContext({ clock, store, bucket: (name) => bus.bucket(name) });
+  const { fleet } = operator.context;
+  const devices = { hasSeenAll: true, heartbeatIntervalMs: 1_000, enqueue: () => {}, view: () => undefined };
+  const releases = new Releases(operator.context, () => devices as unknown as DeviceAccess);
+  const { spec } = release({ name: "old" });
+  const upToDateWith = (desiredRelease: string, id: string) => {
+    const status = { desiredRelease, desiredReason: "UpToDate", agentVersion: spec.version, liveness: "Online" };
+    fleet.dropDevice(id, null);
+    fleet.putDevice(deviceWith(id, status as DeviceStatus));
+    fleet.putGroups(id, spec.allowedGroups);
+  };
+  for (const id of ["a", "b", "c"]) upToDateWith("old", id);
+  const created = await store.create("AgentRelease", { name: "old", labels: {}, spec });
+  assert(created.ok);
+  fleet.putRelease(created.resource);
+  await releases.reconcile("old");
+
+  let walks = 0;
+  const targetsOf = fleet.targetsOf.bind(fleet);
+  fleet.targetsOf = (wanted) => (walks++, targetsOf(wanted));
+  fleet.putRelease(release({ name: "new", priority: 1 }));
+  const targets = [];
+  for (const id of ["a", "b", "c"]) {
+    upToDateWith("new", id);
+    await clock.advance(1_000);
+    await releases.reconcile("old");
+    targets.push(fleet.release("old")?.status?.targets);
+  }
+  assertEquals([targets, walks], [[2, 1, 0], 0]);
 });
