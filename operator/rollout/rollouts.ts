@@ -163,8 +163,8 @@ export class Rollouts<R extends Resource> {
     const isPolling = next.members.length + next.inFlight.length > 0 || next.hold?.reason === "NoCanaryOnline";
     const pollMs = Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS);
     const unfinished = next.cohorts?.flatMap(({ offered, started }) => [...offered, ...started]).length ?? 0;
-    // A step plans every unfinished device of a wave, so a large wave gets fewer steps.
-    const pauseMs = isPolling ? pollMs : Math.max(ROLLOUT_STEP_MS, unfinished);
+    // A step plans every unfinished device of a wave, so a large wave gets fewer steps: four a second for 1,000.
+    const pauseMs = isPolling ? pollMs : Math.max(ROLLOUT_STEP_MS, Math.ceil(unfinished / 4));
     this.#steps.set(name, { generation: resource.metadata.generation, nextMs: clock.monotonicMs() + pauseMs });
     const isSettling = next.rule === "Undecided" && this.#awaitsLabels(next, beganAtMs);
     return isPolling || isSettling || dependsOnTime(next.cohorts ?? []) || next.doubtedAt !== undefined ? pollMs : null;
