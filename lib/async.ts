@@ -42,7 +42,8 @@ export class WakeUp {
     await Promise.race([pause(this.#clock, ms, waiting.signal), this.#woken.promise]);
     listening[Symbol.dispose]();
     this.#woken = Promise.withResolvers();
-    waiting.abort();
+    // Without a reason, the runtime builds an exception with a stack trace for each pause.
+    waiting.abort("the pause is over");
   }
 }
 

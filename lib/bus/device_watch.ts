@@ -104,6 +104,8 @@ export class DeviceWatch {
 
   /** @returns null if a consumer is needed */
   async #repeatListing(signal: AbortSignal): Promise<BusEntry[] | null> {
+    const { backoff, bounds } = this.#core.options;
+    const retries = new Backoff(systemClock, { ...backoff, minMs: bounds.requestTimeoutMs });
     while (this.#republishes && !this.#isDenied && !signal.aborted) {
       try {
         return await this.#follower.repeatListing();
@@ -112,7 +114,7 @@ export class DeviceWatch {
         if (!isFleetError(error) || error.code !== "E_BUS_TIMEOUT") break;
         // A server too busy for a read never recovers if a whole fleet then asks it for consumers.
         this.#core.emit({ kind: "error", message: error.message });
-        await pause(systemClock, backoffMs(Infinity, this.#core.options.backoff), signal);
+        await retries.pause(signal);
       }
     }
     return null;
