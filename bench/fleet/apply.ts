@@ -5,9 +5,8 @@
  */
 import { API_VERSION } from "../../contracts/resource.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { type Link, startSlowLink } from "../measure/slow_link.ts";
-import { nowS } from "./meters.ts";
+import { closedConnectionMessages, nowS } from "./meters.ts";
 import { type FleetRun, startBroker, startOperator, until } from "./processes.ts";
 import type { Readings } from "./report.ts";
 import { deviceIds, PASSWORD } from "./simulated_device.ts";
@@ -26,14 +25,6 @@ metadata:
 spec:
   groups: [${group}]
 `;
-}
-
-/** The messages that the server has received from each `fleetctl` that has ended. */
-async function requestsOfRuns({ portsFile }: NatsServer): Promise<number[]> {
-  const { monitoring: [origin] } = JSON.parse(await Deno.readTextFile(portsFile));
-  const response = await fetch(`${origin}/connz?state=closed`);
-  const { connections }: { connections: { name?: string; in_msgs: number }[] } = await response.json();
-  return connections.filter(({ name }) => name === "fleetctl").map((connection) => connection.in_msgs);
 }
 
 export async function measureApply({ directory: parent, report, size }: FleetRun): Promise<Readings> {
@@ -56,7 +47,7 @@ export async function measureApply({ directory: parent, report, size }: FleetRun
     const stored = (await store.list("Device")).filter(({ spec }) => spec.groups.includes(group));
     if (code !== 0 || !isPrinted || stored.length !== size) throw new Error(`Not all were ${action}: ${err}`);
     const run = runs++;
-    const requests = await until("its count", async () => (await requestsOfRuns(server))[run]);
+    const requests = await until("its count", async () => (await closedConnectionMessages(server, "fleetctl"))[run]);
     return { tookS, requests };
   }
 

@@ -9,6 +9,7 @@ import { FLEET_SIZE_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts
 import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_directory.ts";
 import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
 import { measureAgents } from "./agent_fleet.ts";
+import { measureApply } from "./apply.ts";
 import { measureHawkbit } from "./hawkbit.ts";
 import { measureJoins } from "./joins.ts";
 import { measureLogins } from "./logins.ts";
@@ -26,11 +27,12 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --watched N,...    the same devices: a release and a deployment, with status and the dashboard open
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --joins N,...      fleets that join with one token at once, then log in by key and by token
+  --apply N,...      fleetctl apply of up to 10000 Devices over a link of 50 ms: new, unchanged, all changed
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
   --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}
 
-Without sizes: --agents 1000,10000 --scripted 2000,20000 --watched 2000,10000. Ends with one line of JSON.
+Without sizes: --agents 1000,10000 --scripted 2000,20000 --watched 2000,10000 --apply 10000. Ends with one line of JSON.
 `;
 
 const REST_MAX_S = 86_400;
@@ -41,6 +43,7 @@ interface FleetRequest {
   readonly watched: readonly number[];
   readonly logins: readonly number[];
   readonly joins: readonly number[];
+  readonly apply: readonly number[];
   readonly hawkbitJar: string | undefined;
   readonly restS: number;
   readonly heartbeatS: number;
@@ -66,17 +69,19 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
       watched: text,
       logins: text,
       joins: text,
+      apply: text,
       hawkbit: text,
       rest: text,
       heartbeat: text,
     };
     const { values } = parseArgs({ args: [...args], options });
     const lists: typeof values =
-      (values.agents ?? values.scripted ?? values.watched ?? values.logins ?? values.joins) === undefined
-        ? { agents: "1000,10000", scripted: "2000,20000", watched: "2000,10000" }
+      (values.agents ?? values.scripted ?? values.watched ?? values.logins ?? values.joins ?? values.apply) ===
+          undefined
+        ? { agents: "1000,10000", scripted: "2000,20000", watched: "2000,10000", apply: "10000" }
         : values;
     if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
-    const sizes = (option: "agents" | "scripted" | "watched" | "logins" | "joins") =>
+    const sizes = (option: "agents" | "scripted" | "watched" | "logins" | "joins" | "apply") =>
       lists[option]?.split(",").map((size) => wholeNumber(option, size, FLEET_SIZE_MAX)) ?? [];
     const restS = wholeNumber("rest", values.rest ?? "60", REST_MAX_S);
     const heartbeatS = wholeNumber("heartbeat", values.heartbeat ?? `${HEARTBEAT_S}`, HEARTBEAT_S);
@@ -86,6 +91,7 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
       watched: sizes("watched"),
       logins: sizes("logins"),
       joins: sizes("joins"),
+      apply: sizes("apply"),
       hawkbitJar: values.hawkbit,
       restS,
       heartbeatS,
@@ -101,7 +107,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { agents, hawkbitJar, heartbeatS, joins, logins, restS, scripted, watched } = request;
+  const { agents, apply, hawkbitJar, heartbeatS, joins, logins, restS, scripted, watched } = request;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
@@ -130,6 +136,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   await series("watched", watched, measureWatched);
   await series("logins", logins, measureLogins);
   await series("joins", joins, measureJoins);
+  await series("apply", apply, measureApply);
   if (hawkbitJar !== undefined) {
     await series(
       "hawkbit",

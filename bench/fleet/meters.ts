@@ -107,6 +107,13 @@ export async function messagesFrom(server: NatsServer, name: string): Promise<nu
   return sum(all.filter((connection) => connection.name === name).map((connection) => connection.in_msgs));
 }
 
+/** Messages that each closed connection of this name has sent, oldest first. */
+export async function closedConnectionMessages(server: NatsServer, name: string): Promise<number[]> {
+  const closed: { name?: string; in_msgs: number }[] =
+    JSON.parse(await ask(server, "monitoring", "/connz?state=closed")).connections;
+  return closed.filter((connection) => connection.name === name).map((connection) => connection.in_msgs);
+}
+
 /** Messages that the connected devices have sent. Pings are not messages. */
 export async function deviceMessages(server: NatsServer): Promise<number> {
   const connections = await ask(server, "monitoring", `/connz?acc=DEVICES&limit=${FLEET_SIZE_MAX}`);
