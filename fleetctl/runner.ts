@@ -8,6 +8,7 @@ import { defined } from "../contracts/defined.ts";
 import { bounded } from "../contracts/formats.ts";
 import type { ChangeAuthor } from "../contracts/history.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
+import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import { storeName } from "../fleet/access/open_store.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
@@ -16,6 +17,7 @@ import { recordingStore } from "../fleet/rollout/changes.ts";
 import { onAbort } from "../lib/async.ts";
 import type { BusCore } from "../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/clear_login.ts";
+import { NatsBus } from "../lib/bus/nats_bus.ts";
 import { printable } from "../lib/printable.ts";
 import { openBus } from "./connection/open_fleet.ts";
 import {
@@ -99,6 +101,13 @@ export class CommandRunner {
         await bus.close();
       }
     });
+  }
+
+  /** Opens the fleet within {@link onServer}. Disposing it leaves the connection open. */
+  async fleetOn(core: BusCore): Promise<FleetAccess & Disposable> {
+    if (this.settings === undefined) throw new Error("The fleet needs the settings of a connection");
+    const fleet = await fleetOnBus(new NatsBus(core), this.settings);
+    return { ...fleet, [Symbol.dispose]: () => fleet.store.close?.() };
   }
 
   /** On an interrupt, abandons the work and throws the signal's reason. */

@@ -6,7 +6,6 @@
 import type { Command } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
@@ -15,7 +14,6 @@ import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { approve } from "../../fleet/logins/admission.ts";
 import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
-import { NatsBus } from "../../lib/bus/nats_bus.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { checkedName, outputOption, type OutputOptions, suggestion } from "../arguments.ts";
 import { EXIT } from "../errors.ts";
@@ -59,8 +57,7 @@ export function addApprove(device: Command, runner: CommandRunner): void {
 
 async function approveCommand(core: BusCore, options: ApproveOptions, runner: CommandRunner): Promise<void> {
   const { all, as, group: groups, label: labels, names } = options;
-  const { settings, world: { terminal } } = runner;
-  if (settings === undefined) throw new Error("An approval needs the settings of a connection");
+  const { terminal } = runner.world;
   const bucket = await loginsBucket(core);
   const keys = await KEYS.list(bucket);
   const waiting = keys.filter(({ record }) => needsApproval(record));
@@ -69,32 +66,28 @@ async function approveCommand(core: BusCore, options: ApproveOptions, runner: Co
   const admittedIds = new Set(
     keys.flatMap(({ record: { deviceId, state } }) => state === "joined" || state === "admitted" ? [deviceId] : []),
   );
-  const fleet = await fleetOnBus(new NatsBus(core), settings);
-  try {
-    if (fleet.isStoreUnused) {
-      const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`;
-      throw new FleetError(`Cannot approve: ${problem}`, { code: "E_STATE" });
-    }
-    for (const name of all ? waitingById.keys() : names) {
-      const [key] = waitingById.get(name) ?? [];
-      if (key === undefined && admittedIds.has(name)) {
-        await terminal.out(`${qualifiedName("Device", name)} unchanged\n`);
-      } else if (key === undefined) {
-        await note(terminal, `no device "${name}" waits for approval${suggestion(name, [...waitingById.keys()])}`);
-        runner.exitCode = EXIT.notFound;
-      } else {
-        try {
-          const id = await approve({ bucket, store: fleet.store }, key, defined({ as, groups, labels }), admittedIds);
-          await terminal.out(`${qualifiedName("Device", id)} approved\n`);
-        } catch (error) {
-          if (!isFleetError(error, "E_STATE")) throw error;
-          await note(terminal, error.message);
-          runner.exitCode = EXIT.conflict;
-        }
+  using fleet = await runner.fleetOn(core);
+  if (fleet.isStoreUnused) {
+    const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`;
+    throw new FleetError(`Cannot approve: ${problem}`, { code: "E_STATE" });
+  }
+  for (const name of all ? waitingById.keys() : names) {
+    const [key] = waitingById.get(name) ?? [];
+    if (key === undefined && admittedIds.has(name)) {
+      await terminal.out(`${qualifiedName("Device", name)} unchanged\n`);
+    } else if (key === undefined) {
+      await note(terminal, `no device "${name}" waits for approval${suggestion(name, [...waitingById.keys()])}`);
+      runner.exitCode = EXIT.notFound;
+    } else {
+      try {
+        const id = await approve({ bucket, store: fleet.store }, key, defined({ as, groups, labels }), admittedIds);
+        await terminal.out(`${qualifiedName("Device", id)} approved\n`);
+      } catch (error) {
+        if (!isFleetError(error, "E_STATE")) throw error;
+        await note(terminal, error.message);
+        runner.exitCode = EXIT.conflict;
       }
     }
-  } finally {
-    await fleet.close();
   }
 }
 

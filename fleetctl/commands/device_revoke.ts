@@ -8,7 +8,6 @@ import { defined } from "../../contracts/defined.ts";
 import { reasonText } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
 import { heldSecrets } from "../../fleet/deployments/held_secrets.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
@@ -113,16 +112,12 @@ function inContext(runner: CommandRunner, command: (context: Context) => Promise
     const logins = core.gotNonce ? await loginsBucket(core) : null;
     const keys = Map.groupBy(logins === null ? [] : await KEYS.list(logins), ({ record }) => record.deviceId);
     const keysOf = (deviceId: string) => keys.get(deviceId) ?? [];
-    const fleet = await fleetOnBus(bus, settings);
-    try {
-      if (fleet.isStoreUnused) {
-        const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}, whose Devices stay as they are`;
-        await note(terminal, `warning: ${problem}; --namespace selects the store`);
-      }
-      runner.exitCode = await command({ bus, fleet, keysOf, logins, settings, signal, terminal });
-    } finally {
-      await fleet.close();
+    using fleet = await runner.fleetOn(core);
+    if (fleet.isStoreUnused) {
+      const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}, whose Devices stay as they are`;
+      await note(terminal, `warning: ${problem}; --namespace selects the store`);
     }
+    runner.exitCode = await command({ bus, fleet, keysOf, logins, settings, signal, terminal });
   });
 }
 

@@ -164,7 +164,7 @@ async function resumeCommand(
   await requireWholeData(core, "resume");
   const restoredAt = await restoreHoldSince(core);
   if (restoredAt === undefined) return await terminal.out("The operators are not on hold\n");
-  await reviewTakeover("Resume", options, terminal, () => preview(restoredAt, runner));
+  await reviewTakeover("Resume", options, terminal, () => preview(core, restoredAt, runner));
   if (options.dryRun) return await terminal.out("The operators stay on hold (dry run)\n");
   try {
     const bus = new NatsBus(core);
@@ -179,20 +179,15 @@ async function resumeCommand(
   await terminal.out("The operators resume within seconds\n");
 }
 
-async function preview(restoredAt: string, { settings, world }: CommandRunner) {
-  const { signal, terminal } = world;
-  if (settings === undefined) throw new Error("The preview needs the settings of a connection");
-  // The operator leaves the devices of an unreadable resource alone.
-  const fleet = await world.openFleet(settings, () => {});
-  try {
-    if (fleet.isStoreUnused) {
-      const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`;
-      throw new FleetError(problem, { code: "E_STATE" });
-    }
-    const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
-    const deleted = await deletedDeployments(fleet.store, signal);
-    return await previewTakeover(fleet, { before: [], after, deleted, restoredAt });
-  } finally {
-    await fleet.close();
+async function preview(core: BusCore, restoredAt: string, runner: CommandRunner) {
+  const { signal, terminal } = runner.world;
+  using fleet = await runner.fleetOn(core);
+  if (fleet.isStoreUnused) {
+    const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`;
+    throw new FleetError(problem, { code: "E_STATE" });
   }
+  // This skips unreadable resources, whose devices the operator leaves alone.
+  const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
+  const deleted = await deletedDeployments(fleet.store, signal);
+  return await previewTakeover(fleet, { before: [], after, deleted, restoredAt });
 }

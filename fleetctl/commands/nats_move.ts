@@ -9,7 +9,6 @@ import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buck
 import { defined } from "../../contracts/defined.ts";
 import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
 import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
@@ -92,9 +91,7 @@ function documentOf(change: Change, before: ServerMove | undefined, nowMs: numbe
 async function moveCommand(core: BusCore, change: Change, options: MoveOptions, runner: CommandRunner): Promise<void> {
   const { terminal } = runner.world;
   const bus = new NatsBus(core);
-  if (runner.settings === undefined) throw new Error("The move needs the settings of a connection");
-  const fleet = await fleetOnBus(bus, { ...runner.settings, onMalformed: () => {} });
-  using _ = { [Symbol.dispose]: () => fleet.store.close?.() };
+  using fleet = await runner.fleetOn(core);
   const bucket = await settingsBucket(bus);
   const entry = await bucket.get(SERVER_MOVE_KEY);
   const before = reportedValue(decodeEntry(entry, serverMove, documentMaxBytes(bucket.name)));
