@@ -12,6 +12,7 @@ import type { FleetDeployment } from "../contracts/fleet_deployment.ts";
 import type { Annotations, ResourceKind, StoredResource } from "../contracts/resource.ts";
 import type { TaskRun } from "../contracts/task_run.ts";
 import type { TaskSchedule } from "../contracts/task_schedule.ts";
+import type { WatchProgress } from "../lib/bus/watch_progress.ts";
 
 /**
  * Maximum number of times `fleetctl` retries a change after a conflict. Each conflict means that another writer
@@ -154,8 +155,13 @@ export interface ResourceStore {
   ): Promise<StoreWrite<K>>;
   /** Deletes if `resourceVersion` is the newest or omitted. Works on malformed documents too. */
   delete(kind: ResourceKind, name: string, resourceVersion?: string): Promise<StoreDelete>;
-  /** Existing resources, `current`, then changes, until the signal aborts. */
-  watch<K extends ResourceKind>(kind: K, signal: AbortSignal): AsyncIterable<StoreEvent<K>>;
+  /**
+   * Existing resources, `current`, then changes, until the signal aborts.
+   *
+   * @param progress For the one watch whose reader caches the resources and writes their statuses. A store whose
+   *   versions have no order leaves it alone, so that it never catches up.
+   */
+  watch<K extends ResourceKind>(kind: K, signal: AbortSignal, progress?: WatchProgress): AsyncIterable<StoreEvent<K>>;
   /** Releases the store's own connections, if it has any. */
   close?(): void;
 }

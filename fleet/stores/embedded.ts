@@ -9,6 +9,7 @@ import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import { KINDS } from "../kinds/registry.ts";
 import type {
   ChangesSpan,
@@ -40,6 +41,7 @@ import {
   readable,
   remainsOf,
 } from "./unreadable.ts";
+import { WatchedResources } from "./watched_resources.ts";
 import {
   checkInput,
   labelChange,
@@ -70,6 +72,7 @@ export class EmbeddedStore implements ResourceStore {
   readonly #onMalformed: OnMalformed;
   readonly #nowMs: () => number;
   readonly #newUid: () => string;
+  readonly #watched = new WatchedResources();
 
   constructor(bucket: KvBucket, options: EmbeddedStoreOptions = {}) {
     this.#bucket = bucket;
@@ -195,6 +198,12 @@ export class EmbeddedStore implements ResourceStore {
     resourceVersion: string,
   ): Promise<StoreWrite<K>> {
     const decoded = KINDS[kind].status(status, "status");
+    const key = resourceKey(kind, name);
+    const write = this.#watched.withStatus<K>(key, resourceVersion, decoded);
+    if (write !== undefined) {
+      const result = await this.#bucket.update(key, write.bytes, Number(resourceVersion));
+      if (result.ok) return { ok: true, resource: write.at(result.revision) };
+    }
     const current = await this.#read(kind, name);
     if (current === null) return { ok: false, why: "not-found" };
     if (current.resource.metadata.resourceVersion !== resourceVersion) return { ok: false, why: "conflict" };
@@ -213,9 +222,24 @@ export class EmbeddedStore implements ResourceStore {
     return result.ok ? { ok: true } : { ok: false, why: "conflict" };
   }
 
-  async *watch<K extends ResourceKind>(kind: K, signal: AbortSignal): AsyncIterable<StoreEvent<K>> {
-    for await (const event of this.#bucket.watch(kindFilter(kind), signal)) {
-      yield event.kind === "entry" ? changeOf(kind, event.entry) : event;
+  async *watch<K extends ResourceKind>(
+    kind: K,
+    signal: AbortSignal,
+    progress?: WatchProgress,
+  ): AsyncIterable<StoreEvent<K>> {
+    const filter = kindFilter(kind);
+    const watched = progress && this.#watched;
+    // After a loss the bucket may be another one, in which the same revision holds something else.
+    const forget = () => watched?.clear();
+    try {
+      for await (
+        const event of progress?.watch(this.#bucket, filter, signal, forget) ?? this.#bucket.watch(filter, signal)
+      ) {
+        if (event.kind === "restarted") forget();
+        yield event.kind === "entry" ? changeOf(kind, event.entry, watched) : event;
+      }
+    } finally {
+      forget();
     }
   }
 
@@ -245,16 +269,21 @@ export class EmbeddedStore implements ResourceStore {
   }
 }
 
-function changeOf<K extends ResourceKind>(kind: K, entry: BusEntry): StoreChange<K> {
-  return entry.deleted ? { kind: "delete", name: nameOfKey(kind, entry.key) } : readEntry(kind, entry);
+function changeOf<K extends ResourceKind>(kind: K, entry: BusEntry, watched?: WatchedResources): StoreChange<K> {
+  if (!entry.deleted) return readEntry(kind, entry, watched);
+  watched?.forget(entry.key);
+  return { kind: "delete", name: nameOfKey(kind, entry.key) };
 }
 
 function readEntry<K extends ResourceKind>(
   kind: K,
   entry: BusEntry,
+  watched?: WatchedResources,
 ): Exclude<StoreChange<K>, { kind: "delete" }> {
   try {
-    return { kind: "put", resource: decodeDocument(kind, entry.key, entry.value, entry.revision).resource };
+    const resource = watched?.decode(kind, entry) ??
+      decodeDocument(kind, entry.key, entry.value, entry.revision).resource;
+    return { kind: "put", resource };
   } catch (error) {
     if (!isFleetError(error)) throw error;
     return malformedChange(nameOfKey(kind, entry.key), error);

@@ -1,4 +1,5 @@
 import type { ResourceKind } from "../../contracts/resource.ts";
+import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import { type Source, type SourceEvent, VanishedKeys } from "../../lib/informer.ts";
 import type { ResourceOf, ResourceStore, StoreChange, StoreEvent, UnreadableResource } from "../resource_store.ts";
 
@@ -14,11 +15,12 @@ export type StoreEntry<K extends ResourceKind> =
 export function storeSource<K extends ResourceKind>(
   store: Pick<ResourceStore, "watch">,
   kind: K,
+  progress?: WatchProgress,
 ): Source<StoreEntry<K>> {
   return {
     name: kind,
     async *open(signal) {
-      for await (const event of store.watch(kind, signal)) yield sourceEvent(event);
+      for await (const event of store.watch(kind, signal, progress)) yield sourceEvent(event);
     },
   };
 }

@@ -18,6 +18,7 @@ import { isCanary } from "../../fleet/rollout/canaries.ts";
 import { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
+import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { Deletions } from "./deletions.ts";
 import { DEVICE_BUCKETS, type DeviceBucket, type HeldDocument } from "./device_documents.ts";
@@ -26,6 +27,8 @@ import { DEVICE_BUCKETS, type DeviceBucket, type HeldDocument } from "./device_d
 export interface DeviceRecord {
   readonly id: string;
   device: Device | null;
+  /** The resource as the watch delivered it last. The answer to a write may put an older one in `device`. */
+  watched: Device | null;
   /** Why the resource cannot be read; then `device` is null. */
   deviceProblem: string | null;
   documents: { [B in DeviceBucket]: HeldDocument<B> | null };
@@ -47,6 +50,8 @@ export class FleetCache {
   readonly #byGroup = new Map<string, Set<string>>();
   /** The `resourceVersion` that the device informer reported last. */
   watchedVersion: string | null = null;
+  /** How far that informer has got. */
+  readonly deviceWatch: WatchProgress;
   readonly deletions: Deletions;
   /**
    * The devices whose resource went missing although nobody deleted it, and whether each had groups. One that had
@@ -61,6 +66,7 @@ export class FleetCache {
 
   constructor(clock?: Clock) {
     this.deletions = new Deletions(clock);
+    this.deviceWatch = new WatchProgress(clock);
   }
 
   /** Devices with a resource or any document. */
@@ -102,6 +108,11 @@ export class FleetCache {
   putDevice(device: Device): { change: ResourceChange; releases: string[] } {
     const record = this.#record(device.metadata.name);
     const change = resourceChange(record.device, device);
+    // The echo of our own write, which is counted and indexed already.
+    if (change === "none" && device.status !== undefined && record.device?.status === device.status) {
+      record.device = device;
+      return { change, releases: [] };
+    }
     this.deletions.delete(record.id);
     if (device.spec.groups.length > 0 || this.lost.get(record.id) === false) this.lost.delete(record.id);
     // A person has confirmed the device, so earlier heartbeats no longer count against it.
@@ -126,7 +137,7 @@ export class FleetCache {
     this.#index(record, false);
     const isLoss = problem === null && !this.isDeleted(id) && !this.lost.has(id);
     if (isLoss && record.device !== null) this.lost.set(id, record.device.spec.groups.length > 0);
-    record.device = null;
+    record.device = record.watched = null;
     record.deviceProblem = problem;
     if (problem !== null) {
       this.deletions.delete(id);
@@ -233,6 +244,7 @@ export class FleetCache {
       record = {
         id,
         device: null,
+        watched: null,
         deviceProblem: null,
         documents: {
           [BUCKETS.deviceInfo]: null,

@@ -20,7 +20,7 @@ import type { Logger } from "../../lib/log.ts";
 import { Interner, MalformedLog, tryDecode } from "../runtime/documents.ts";
 import { bindOnce } from "../runtime/recent_reads.ts";
 import { PACING } from "../runtime/work_queue.ts";
-import { isSameSpec } from "./fleet_cache.ts";
+import { type FleetCache, isSameSpec } from "./fleet_cache.ts";
 
 /** Maximum wait for the groups bucket to sync after a start or an outage, in ms. Planning waits that long too. */
 const GROUPS_CATCH_UP_MS = 10_000;
@@ -63,6 +63,18 @@ export const deviceSpecGroups: GroupSource = {
   onChange: () => () => {},
 };
 
+interface DeviceStores {
+  readonly store: Pick<ResourceStore, "get">;
+  readonly fleet: Pick<FleetCache, "device" | "deviceWatch">;
+  readonly groups: Pick<GroupSource, "read">;
+}
+
+/** The stored resource: from its watch if that proves to be current, which callers find out together, or else by a read. */
+export async function readDevice({ fleet, store }: DeviceStores, id: string): Promise<Device | null> {
+  const watched = await fleet.deviceWatch.catchUp() ? fleet.device(id)?.watched : null;
+  return watched ?? await store.get("Device", id);
+}
+
 /**
  * Re-reads a device and its groups and compares them with the cached ones. A lagging or dead watch still shows revoked
  * groups, so the cache alone never authorizes a write.
@@ -70,12 +82,12 @@ export const deviceSpecGroups: GroupSource = {
  * @throws {FleetError} if either cannot be read
  */
 export async function deviceMatchesStore(
-  stores: { readonly store: Pick<ResourceStore, "get">; readonly groups: Pick<GroupSource, "read"> },
+  stores: DeviceStores,
   id: string,
   device: Device | null,
   groups: readonly string[] | null,
 ): Promise<boolean> {
-  const stored = await stores.store.get("Device", id);
+  const stored = await readDevice(stores, id);
   if (!isSameSpec(device, stored)) return false;
   if (stored === null || groups === null) return true;
   const answers = await stores.groups.read([id]);

@@ -16,26 +16,19 @@ import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded, deviceId } from "../../contracts/formats.ts";
 import { type DeviceFacts, type DevicePlan, planDevice } from "../../fleet/devices/device_plan.ts";
-import type { LivenessBounds } from "../../fleet/liveness.ts";
 import { isShared } from "../../fleet/devices/shared_id.ts";
+import type { LivenessBounds } from "../../fleet/liveness.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
 import { attemptIdOf, type DeviceView } from "../../fleet/releases/rollout.ts";
 import { gateOf } from "../../fleet/rollout/gate.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
-import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import {
-  affectsStatus,
-  DEVICE_BUCKETS,
-  type DeviceBucket,
-  type HeldDocument,
-  holdDocument,
-} from "../cache/device_documents.ts";
+import { affectsStatus, DEVICE_BUCKETS, type DeviceBucket, type HeldDocument, holdDocument } from "../cache/device_documents.ts";
 import type { DeviceRecord, ResourceChange } from "../cache/fleet_cache.ts";
-import { deviceMatchesStore, deviceSpecGroups } from "../cache/group_source.ts";
+import { deviceMatchesStore, deviceSpecGroups, readDevice } from "../cache/group_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { WriteThrottle } from "../controller/status_write.ts";
 import type { DeviceAccess, Releases } from "../releases/releases.ts";
@@ -43,6 +36,7 @@ import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { viewOf } from "./device_view.ts";
+import { DocumentReader } from "./document_reader.ts";
 import type { Joins } from "./joins.ts";
 
 /** The operator's context, and the controllers that depend on devices. */
@@ -71,22 +65,26 @@ export class Devices implements DeviceAccess {
   readonly #context: DevicesContext;
   readonly #queue: Queue;
   readonly #throttle: WriteThrottle;
+  readonly #documents: DocumentReader;
+  /** Devices whose last write of an intent lost a race. The cause may be one that no watch reports, such as a purge. */
+  readonly #outrun = new Set<string>();
   /** Devices whose spec has changed since their last reconcile. */
   readonly #unseen = new Set<string>();
   /** When the broker last lost its heartbeats. Silence counts anew from then, as after an outage. */
   #heartbeatsLostAtMs = 0;
 
   constructor(context: DevicesContext) {
-    const { bucket, clock, fleet, inform, queue, statusWriteIntervalMs, store } = this.#context = context;
+    const { clock, fleet, inform, queue, statusWriteIntervalMs, store } = this.#context = context;
     this.#throttle = new WriteThrottle(statusWriteIntervalMs, clock);
+    this.#documents = new DocumentReader(context);
     this.#queue = queue("device", (id) => this.reconcile(id));
-    inform(storeSource(store, "Device"), {
+    inform(storeSource(store, "Device", fleet.deviceWatch), {
       cachedKeys: () => fleet.idsWhere(({ device, deviceProblem }) => device !== null || deviceProblem !== null),
       onPut: (entry) => this.#onDevice(entry),
       onDelete: (id, how) => this.#onDeviceGone(id, how),
     });
     for (const name of DEVICE_BUCKETS) {
-      inform(bucketSource(name, () => bucket(name), "*"), {
+      inform(this.#documents.source(name), {
         cachedKeys: () => fleet.idsWhere(({ documents }) => documents[name] !== null),
         onPut: (entry) => this.#onDocument(name, entry),
         onDelete: (key, how) => this.#onDocumentGone(name, key, how),
@@ -117,13 +115,11 @@ export class Devices implements DeviceAccess {
   }
 
   async readView(id: string): Promise<DeviceView | undefined> {
-    const { groups, store } = this.#context;
-    const device = await store.get("Device", id);
+    const { groups } = this.#context;
+    const device = await readDevice(this.#context, id);
     if (device === null) return undefined;
     const names = await (await groups.read([id])).groupsOf(device);
-    // Heartbeat first: if a new process sent it, the info shows that.
-    const heartbeat = await this.#read(BUCKETS.deviceHeartbeat, id);
-    return this.#view({ [BUCKETS.deviceHeartbeat]: heartbeat, ...await this.#reread(id) }, device, names);
+    return this.#view(await this.#documents.all(id), device, names);
   }
 
   #view(documents: DeviceRecord["documents"], device: Device, names: Groups["names"]): DeviceView {
@@ -138,6 +134,8 @@ export class Devices implements DeviceAccess {
     }
     fleet.watchedVersion = resource.metadata.resourceVersion;
     const change = this.#cache(resource);
+    const record = fleet.device(id);
+    if (record !== undefined) record.watched = resource;
     if (change === "spec") this.#unseen.add(id);
     if (change === "spec") this.enqueue(id);
     if (change === "status") this.#queue.addAfter(id, foreignWriteSettleMs);
@@ -206,6 +204,8 @@ export class Devices implements DeviceAccess {
       // Writing the status gave the device a new version.
       device = record.device ?? device;
       if (!await this.#changeIntent(record, device, groups, first.observed === true)) return LOST_RACE_PAUSE_MS;
+      // A device that is online answers within a moment, and one write then shows both the attempt and the answer.
+      if (plan.attempt !== null) this.#throttle.mark(id);
       plan = this.#plan(record.documents, device, groups);
     }
     const { retryMs = null } = plan.statusChanged ? await this.#writeStatus(device, plan.status) : {};
@@ -292,7 +292,7 @@ export class Devices implements DeviceAccess {
   async #changeIntent(record: DeviceRecord, device: Device, groups: Groups, statusObserved: boolean): Promise<boolean> {
     const { fleet, releases } = this.#context;
     const [documents, isAuthorized] = await Promise.all([
-      this.#reread(record.id).then((fresh) => ({ ...record.documents, ...fresh })),
+      this.#documents.forAttempt(record, this.#outrun.delete(record.id)),
       deviceMatchesStore(this.#context, record.id, device, groups.names),
     ]);
     const { attempt, gate, releaseName = "", status, statusFirst, withdraw } = this.#plan(documents, device, groups);
@@ -311,29 +311,12 @@ export class Devices implements DeviceAccess {
     return await this.#writeAttempt(attemptId, attempt, revision, releaseName);
   }
 
-  /** The result is not cached: the cache must receive documents in the order of their watch. */
-  async #reread(id: string): Promise<Omit<DeviceRecord["documents"], typeof BUCKETS.deviceHeartbeat>> {
-    // Status first: a device writes its info before any status that depends on it.
-    const status = await this.#read(BUCKETS.upgradeStatus, id);
-    const [info, intent] = await Promise.all([
-      this.#read(BUCKETS.deviceInfo, id),
-      this.#read(BUCKETS.upgradeIntent, id),
-    ]);
-    return { [BUCKETS.upgradeStatus]: status, [BUCKETS.deviceInfo]: info, [BUCKETS.upgradeIntent]: intent };
-  }
-
-  async #read<B extends DeviceBucket>(name: B, id: string): Promise<HeldDocument<B> | null> {
-    const { bucket, interner } = this.#context;
-    const entry = await (await bucket(name)).get(deviceKey(id));
-    return entry === null ? null : holdDocument(name, entry, interner);
-  }
-
   async #withdraw(id: string, revision: number): Promise<boolean> {
-    const { bucket, fleet, log } = this.#context;
+    const { bucket, log } = this.#context;
     const result = await (await bucket(BUCKETS.upgradeIntent)).delete(deviceKey(id), revision);
-    if (!result.ok) return wasObserved(result);
+    if (!result.ok) return this.#onRefused(id, result);
     log.info("attempt withdrawn", { device: id });
-    fleet.putDocument(BUCKETS.upgradeIntent, id, null);
+    this.#cacheIntent(id, null, revision);
     return true;
   }
 
@@ -343,18 +326,30 @@ export class Devices implements DeviceAccess {
     revision: number | null,
     release: string,
   ): Promise<boolean> {
-    const { bucket, fleet, log, time } = this.#context;
+    const { bucket, log, time } = this.#context;
     const { artifact, deviceId: id, releaseIdentity, releaseRevision, targetVersion } = content;
     const bytes = documentBytes({ schema: AGENT_UPGRADE_SCHEMA, attemptId, ...content } satisfies AgentUpgradeAttempt);
     const result = await compareAndSet(await bucket(BUCKETS.upgradeIntent), deviceKey(id), bytes, revision);
-    if (!result.ok) return wasObserved(result);
+    if (!result.ok) return this.#onRefused(id, result);
     log.info("attempt written", { device: id, release, version: targetVersion, attempt: attemptId });
-    fleet.putDocument(BUCKETS.upgradeIntent, id, {
+    this.#cacheIntent(id, {
       revision: result.revision,
       receivedAtMs: time.nowMs(),
       value: { attemptId, targetVersion, artifactSha256: artifact.sha256, releaseIdentity, releaseRevision },
-    });
+    }, result.revision);
     return true;
+  }
+
+  /** The watch may have been quicker than the answer to our write, and what it delivered since must stay. */
+  #cacheIntent(id: string, intent: HeldDocument<typeof BUCKETS.upgradeIntent> | null, revision: number): void {
+    const { fleet } = this.#context;
+    const cached = fleet.device(id)?.documents[BUCKETS.upgradeIntent];
+    if ((cached?.revision ?? 0) <= revision) fleet.putDocument(BUCKETS.upgradeIntent, id, intent);
+  }
+
+  #onRefused(id: string, result: { readonly ok: false }): boolean {
+    if (!wasObserved(result)) this.#outrun.add(id);
+    return wasObserved(result);
   }
 
   /** @returns `retryMs` if the write was throttled or lost a race */

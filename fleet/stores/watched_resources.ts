@@ -1,0 +1,77 @@
+/**
+ * What a watch of the embedded store has delivered last. A status can be written over it without reading the document
+ * first, and that write need not be decoded when the watch brings it back.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { ResourceOf } from "../resource_store.ts";
+import { sameJson } from "../same_json.ts";
+import { decodeDocument, encodeDocument } from "./resource_document.ts";
+import type { DocumentParts } from "./unreadable.ts";
+
+/** A document with a new status, and the resource that it becomes once it has a revision. */
+interface StatusWrite<K extends ResourceKind> {
+  readonly bytes: Uint8Array;
+  readonly at: (revision: number) => ResourceOf[K];
+}
+
+/** By key. It shares the resources with the watch's reader, who must not change them. */
+export class WatchedResources {
+  readonly #resources = new Map<string, ResourceOf[ResourceKind]>();
+  readonly #writes = new Map<string, StatusWrite<ResourceKind>>();
+
+  /** @throws as {@link decodeDocument} */
+  decode<K extends ResourceKind>(kind: K, { key, revision, value }: BusEntry): ResourceOf[K] {
+    const write = this.#writes.get(key);
+    if (write !== undefined && Buffer.compare(write.bytes, value) === 0) {
+      const resource = write.at(revision);
+      this.#writes.delete(key);
+      this.#resources.set(key, resource);
+      return resource as ResourceOf[K];
+    }
+    this.forget(key);
+    const { parts, resource } = decodeDocument(kind, key, value, revision);
+    // A document that says more than its resource, such as members of a newer version, is read before each write.
+    const { metadata, spec } = partsOf(resource);
+    if (sameJson(parts.metadata, metadata) && sameJson(parts.spec, spec)) this.#resources.set(key, resource);
+    return resource;
+  }
+
+  /** Undefined unless the watch has delivered this version last. @param status Already validated */
+  withStatus<K extends ResourceKind>(
+    key: string,
+    resourceVersion: string,
+    status: NonNullable<ResourceOf[K]["status"]>,
+  ): StatusWrite<K> | undefined {
+    const resource = this.#resources.get(key) as ResourceOf[K] | undefined;
+    if (resource?.metadata.resourceVersion !== resourceVersion) return undefined;
+    const write: StatusWrite<K> = {
+      bytes: encodeDocument({ ...partsOf(resource), status }),
+      at: (revision) => ({ ...resource, metadata: { ...resource.metadata, resourceVersion: `${revision}` }, status }),
+    };
+    this.#writes.set(key, write);
+    return write;
+  }
+
+  forget(key: string): void {
+    this.#resources.delete(key);
+    this.#writes.delete(key);
+  }
+
+  clear(): void {
+    this.#resources.clear();
+    this.#writes.clear();
+  }
+}
+
+function partsOf({ kind, metadata, spec }: ResourceOf[ResourceKind]): DocumentParts<ResourceKind> {
+  const { name, labels = {}, annotations, uid, generation, creationTimestamp } = metadata;
+  return {
+    kind,
+    metadata: { name, labels, ...annotations && { annotations }, uid, generation, creationTimestamp },
+    spec,
+  };
+}

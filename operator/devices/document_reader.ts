@@ -1,0 +1,81 @@
+/**
+ * Reads a device's documents for a decision that must not rest on a lagging watch. Where the watches prove to be
+ * current the cache answers, which costs a few requests for a whole batch of devices.
+ *
+ * @module
+ */
+import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import { WatchProgress } from "../../lib/bus/watch_progress.ts";
+import type { Source } from "../../lib/informer.ts";
+import { type DeviceBucket, type HeldDocument, holdDocument } from "../cache/device_documents.ts";
+import type { DeviceRecord } from "../cache/fleet_cache.ts";
+import type { OperatorContext } from "../controller/context.ts";
+
+type Documents = DeviceRecord["documents"];
+
+/** What decides an attempt. */
+const UPGRADE_BUCKETS = [BUCKETS.upgradeStatus, BUCKETS.deviceInfo, BUCKETS.upgradeIntent] as const;
+
+/** Its results are not cached: the cache must receive documents in the order of their watch. */
+export class DocumentReader {
+  readonly #context: OperatorContext;
+  readonly #watches = new Map<DeviceBucket, WatchProgress>();
+
+  constructor(context: OperatorContext) {
+    this.#context = context;
+  }
+
+  /** For the informer that fills the cache. */
+  source(name: DeviceBucket): Source<BusEntry> {
+    const { bucket, clock } = this.#context;
+    const progress = new WatchProgress(clock);
+    this.#watches.set(name, progress);
+    return { name, open: async (signal, onLoss) => progress.watch(await bucket(name), "*", signal, onLoss) };
+  }
+
+  async all(id: string): Promise<Documents> {
+    return await this.#confirmed(id, [BUCKETS.deviceHeartbeat, ...UPGRADE_BUCKETS]) ??
+      // Heartbeat first: if a new process sent it, the info shows that.
+      { [BUCKETS.deviceHeartbeat]: await this.#read(BUCKETS.deviceHeartbeat, id), ...await this.#readUpgrade(id) };
+  }
+
+  /** The heartbeat is the cached one. @param distrustsCache Reads each document in any case */
+  async forAttempt(record: DeviceRecord, distrustsCache: boolean): Promise<Documents> {
+    const confirmed = distrustsCache ? undefined : await this.#confirmed(record.id, UPGRADE_BUCKETS);
+    if (confirmed !== undefined) return confirmed;
+    const read = await this.#readUpgrade(record.id);
+    return { ...record.documents, ...read };
+  }
+
+  /**
+   * The cached documents, if they were all the newest at the time of the call. One that arrives during the check may
+   * depend on another that was written after its own bucket was checked, so any change counts against them.
+   */
+  async #confirmed(id: string, buckets: readonly DeviceBucket[]): Promise<Documents | undefined> {
+    const { fleet } = this.#context;
+    const cached = fleet.device(id)?.documents;
+    if (cached === undefined) return undefined;
+    const before = buckets.map((name) => cached[name]);
+    const areCurrent = await Promise.all(buckets.map((name) => this.#watches.get(name)?.catchUp()));
+    const after = fleet.device(id)?.documents;
+    const isConfirmed = buckets.every((name, index) => areCurrent[index] && after?.[name] === before[index]);
+    return isConfirmed ? { ...cached } : undefined;
+  }
+
+  async #readUpgrade(id: string): Promise<Omit<Documents, typeof BUCKETS.deviceHeartbeat>> {
+    // Status first: a device writes its info before any status that depends on it.
+    const status = await this.#read(BUCKETS.upgradeStatus, id);
+    const [info, intent] = await Promise.all([
+      this.#read(BUCKETS.deviceInfo, id),
+      this.#read(BUCKETS.upgradeIntent, id),
+    ]);
+    return { [BUCKETS.upgradeStatus]: status, [BUCKETS.deviceInfo]: info, [BUCKETS.upgradeIntent]: intent };
+  }
+
+  async #read<B extends DeviceBucket>(name: B, id: string): Promise<HeldDocument<B> | null> {
+    const { bucket, interner } = this.#context;
+    const entry = await (await bucket(name)).get(deviceKey(id));
+    return entry === null ? null : holdDocument(name, entry, interner);
+  }
+}
