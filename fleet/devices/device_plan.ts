@@ -109,7 +109,10 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   const holdable = { spec: device.spec, status: { localHold: localHoldOf(facts.info, previous) } };
   const [hold] = activeHolds(holdable, nowMs);
   const release = desired?.kind === "release" ? desired.release : undefined;
-  const gate = (release && releases.gate?.(release, entrantOf(release, { ...previous, ...facts.info }))) ?? "open";
+  const { arch, form } = facts.info ?? previous ?? {};
+  const gate = (release &&
+    releases.gate?.(release, entrantOf(release, defined({ arch, form, goodBinaries: previous?.goodBinaries })))) ??
+    "open";
   const atGate = desired === null ? null : decideAtGate(gate, facts.heartbeat, {
     deviceId: device.metadata.name,
     nowMs,
@@ -147,7 +150,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     blocked: facts.heartbeat?.blocked,
     vitals,
     liveness,
-    upgrade: upgrade === null ? null : reportOf(upgrade),
+    upgrade,
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),
     failures,
     sharedIdSince,
@@ -169,6 +172,12 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     ),
     gate,
   };
+}
+
+/** Whether the next status says nothing new except that the device has been sent an attempt. */
+export function onlyAnnouncesAttempt(previous: DeviceStatus | undefined, { attempt, status }: DevicePlan): boolean {
+  if (attempt !== null || status.desiredReason !== "Pending") return false;
+  return sameJson({ ...previous, desiredReason: "Pending", desiredRelease: status.desiredRelease }, status);
 }
 
 /** Null if the attempt must wait for the rollout's rule. That takes a moment, which is not worth a status write. */
@@ -216,12 +225,6 @@ function desiredReport(facts: DeviceFacts, desired: DesiredRelease, { reason }: 
       return { reason, releaseName: desired.release.metadata.name, releaseIdentity: identity };
     }
   }
-}
-
-/** Only what a device's status shows: the rest of the facts is for the decision. */
-function reportOf(upgrade: UpgradeStatusReport): UpgradeReport {
-  const { rolledBack, rejectedRevision: _rejectedRevision, ...report } = upgrade;
-  return rolledBack ? { ...report, rolledBack } : report;
 }
 
 /** Problems that no other field shows. Each condition is present only while it applies. */
@@ -309,7 +312,7 @@ export interface DeviceStatusFacts {
 
 /** The next status. It changes only when something meaningful has happened, never for a routine heartbeat. */
 export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: DeviceStatusFacts): DeviceStatus {
-  const { desired, failures, info, liveness } = facts;
+  const { desired, failures, info, liveness, vitals } = facts;
   const conditions = nextConditions(previous?.conditions, facts.conditions, facts.nowMs, facts.generation);
   const installed = info ?? previous;
   const reported = info === null ? previous : reportedBy(info, facts.blocked, previous);
@@ -328,7 +331,12 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     blocked: reported?.blocked,
     liveness: liveness.liveness,
     livenessSince: new Date(liveness.sinceMs).toISOString(),
-    ...facts.vitals,
+    // Not spread: that would make this literal, which every plan builds, several times slower.
+    credentialsExpireAt: vitals?.credentialsExpireAt,
+    fullDisks: vitals?.fullDisks,
+    clockWrong: vitals?.clockWrong,
+    heartbeatIntervalMs: vitals?.heartbeatIntervalMs,
+    restartingSince: vitals?.restartingSince,
     upgrade: nextUpgrade(previous?.upgrade, facts),
     quarantined: nextQuarantined(previous, facts.upgrade),
     desiredRelease: desired === null ? previous?.desiredRelease : desired.releaseName,
@@ -377,23 +385,36 @@ export function nextQuarantined(
 function nextUpgrade(previous: DeviceUpgrade | undefined, facts: DeviceStatusFacts): DeviceUpgrade | undefined {
   const { upgrade, desired } = facts;
   if (upgrade === null) return previous;
-  const { startedAtMs, receivedAtMs, ...report } = upgrade;
   const sameAttempt = previous !== undefined && previous.attemptId === upgrade.attemptId;
   const decided = upgrade.releaseIdentity !== undefined && upgrade.releaseIdentity === desired?.releaseIdentity;
   const knownName = sameAttempt ? previous.releaseName : undefined;
   const releaseName = knownName ?? (decided ? desired?.releaseName : undefined);
-  const next: DeviceUpgrade = {
-    ...report,
-    ...(releaseName === undefined ? {} : { releaseName }),
+  // A republished status is not a change.
+  if (previous !== undefined && previous.releaseName === releaseName && isSameReport(previous, upgrade)) {
+    return previous;
+  }
+  const { receivedAtMs, startedAtMs } = upgrade;
+  return defined({
+    attemptId: upgrade.attemptId,
+    releaseName,
+    releaseIdentity: upgrade.releaseIdentity,
+    targetVersion: upgrade.targetVersion,
+    artifactSha256: upgrade.artifactSha256,
+    phase: upgrade.phase,
+    reason: upgrade.reason,
+    failureClass: upgrade.failureClass,
+    error: upgrade.error,
+    rolledBack: upgrade.rolledBack || undefined,
+    downloadedBytes: upgrade.downloadedBytes,
     // The device's clock may be fast, but an attempt cannot start after the broker heard of it.
     startedAt: sameAttempt ? previous.startedAt : new Date(Math.min(startedAtMs, receivedAtMs)).toISOString(),
     updatedAt: new Date(receivedAtMs).toISOString(),
-  };
-  // A republished status is not a change.
-  return previous !== undefined && sameUpgrade(previous, next) ? previous : next;
+  });
 }
 
-function sameUpgrade(a: DeviceUpgrade, b: DeviceUpgrade): boolean {
-  const names = ["attemptId", "releaseName", "releaseIdentity", "targetVersion", "phase", "reason", "failureClass"];
-  return [...names, "error", "downloadedBytes"].every((name) => Reflect.get(a, name) === Reflect.get(b, name));
+function isSameReport(a: DeviceUpgrade, b: UpgradeReport): boolean {
+  return a.attemptId === b.attemptId && a.releaseIdentity === b.releaseIdentity &&
+    a.targetVersion === b.targetVersion &&
+    a.phase === b.phase && a.reason === b.reason && a.failureClass === b.failureClass && a.error === b.error &&
+    a.downloadedBytes === b.downloadedBytes;
 }

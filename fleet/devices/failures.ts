@@ -56,8 +56,9 @@ export function nextFailures(
   const notRetried = previous?.notRetried ?? failedIdentities;
   const identity = upgrade?.releaseIdentity;
   if (upgrade === null || identity === undefined) return { failedIdentities, notRetried };
-  const candidate = candidateOf(upgrade, revision);
   if (upgrade.phase === "complete") {
+    // Most devices have no failure to clear, and a digest in every plan would be costly.
+    const candidate = notRetried.length === 0 ? undefined : candidateOf(upgrade, revision);
     return {
       failedIdentities: failedIdentities.filter((known) => known !== identity),
       notRetried: notRetried.filter((known) => known !== identity && known !== candidate),
@@ -66,6 +67,7 @@ export function nextFailures(
   if (upgrade.phase !== "failed" && upgrade.phase !== "rollback-failed") return { failedIdentities, notRetried };
   // The updater never saw the attempt, as when a hold overtakes it.
   if (upgrade.reason === "Withdrawn") return { failedIdentities, notRetried };
+  const candidate = candidateOf(upgrade, revision);
   const failed = candidate === undefined || isFetchFailure(upgrade.reason) ? identity : candidate;
   return {
     failedIdentities: failedIdentities.includes(identity)

@@ -15,7 +15,12 @@ import { defined } from "../../contracts/defined.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded, deviceId } from "../../contracts/formats.ts";
-import { type DeviceFacts, type DevicePlan, planDevice } from "../../fleet/devices/device_plan.ts";
+import {
+  type DeviceFacts,
+  type DevicePlan,
+  onlyAnnouncesAttempt,
+  planDevice,
+} from "../../fleet/devices/device_plan.ts";
 import { isShared } from "../../fleet/devices/shared_id.ts";
 import type { LivenessBounds } from "../../fleet/liveness.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
@@ -26,7 +31,13 @@ import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts
 import { soonest } from "../../lib/async.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import { affectsStatus, DEVICE_BUCKETS, type DeviceBucket, type HeldDocument, holdDocument } from "../cache/device_documents.ts";
+import {
+  affectsStatus,
+  DEVICE_BUCKETS,
+  type DeviceBucket,
+  type HeldDocument,
+  holdDocument,
+} from "../cache/device_documents.ts";
 import type { DeviceRecord, ResourceChange } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore, deviceSpecGroups, readDevice } from "../cache/group_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
@@ -204,9 +215,9 @@ export class Devices implements DeviceAccess {
       // Writing the status gave the device a new version.
       device = record.device ?? device;
       if (!await this.#changeIntent(record, device, groups, first.observed === true)) return LOST_RACE_PAUSE_MS;
-      // A device that is online answers within a moment, and one write then shows both the attempt and the answer.
-      if (plan.attempt !== null) this.#throttle.mark(id);
       plan = this.#plan(record.documents, device, groups);
+      // A device that is online answers within a moment, and one write then shows both the attempt and the answer.
+      if (plan.statusChanged && onlyAnnouncesAttempt(device.status, plan)) this.#throttle.mark(id);
     }
     const { retryMs = null } = plan.statusChanged ? await this.#writeStatus(device, plan.status) : {};
     // Thrown last: a failing group source blocks a device's release, but not its status.
@@ -259,7 +270,7 @@ export class Devices implements DeviceAccess {
       device,
       info: documents[BUCKETS.deviceInfo]?.value ?? null,
       // Even a malformed heartbeat shows that the device is alive.
-      heartbeat: heartbeat === null ? null : { ...heartbeat.value, receivedAtMs: heartbeat.receivedAtMs },
+      heartbeat: heartbeat === null ? null : { receivedAtMs: heartbeat.receivedAtMs, ...heartbeat.value },
       intent: intent === null
         ? null
         : { revision: intent.revision, attempt: intent.value, receivedAtMs: intent.receivedAtMs },

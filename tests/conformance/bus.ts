@@ -66,6 +66,20 @@ function testWrites(test: RegisterTest): void {
     assertEquals([text(await bucket.get("b.c")), (await bucket.get("b.c"))?.deleted], ["", false]);
   });
 
+  test("last() reads the last write or deletion, of the bucket or under a filter", async (world) => {
+    const bucket = await infoBucket(world);
+    assertEquals(await bucket.last?.(), null);
+    await bucket.put("a.1", bytes("1"));
+    await bucket.put("b.1", bytes("2"));
+    assertEquals([await bucket.last?.(), await bucket.last?.("a.>")], [
+      await bucket.get("b.1"),
+      await bucket.get("a.1"),
+    ]);
+    await bucket.delete("a.1");
+    const last = await bucket.last?.();
+    assertEquals([last?.key, last?.revision, last?.deleted], ["a.1", 3, true]);
+  });
+
   test("create() writes only if the key is missing or deleted", async (world) => {
     const bucket = await infoBucket(world);
     const created = await bucket.create("a", bytes("1"));
