@@ -3,6 +3,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
+import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
@@ -173,4 +174,27 @@ Deno.test("an unreadable spec takes a status and is overwritten, unless its stat
   assert((await store.replace("Device", input, remains?.metadata.resourceVersion ?? "")).ok);
   const mended = await store.get("Device", "d1");
   assertEquals([mended?.metadata.generation, mended?.spec, mended?.status], [2, input.spec, status]);
+});
+
+Deno.test("a status is written over a watched document without a read, unless that has unknown members", async () => {
+  for (const [unknown, requests] of [[{}, 1], [{ future: true }, 2]] as const) {
+    const bus = (await open()).broker.connect();
+    const bucket = await bus.bucket(BUCKETS.resources);
+    const store = new EmbeddedStore(bucket);
+    const document = { ...DOCUMENT, spec: { groups: ["edge"], ...unknown } };
+    const version = String(await bucket.put("device.d1", bytesOf(document)));
+    const watch = store.watch("Device", new AbortController().signal, new WatchProgress())[Symbol.asyncIterator]();
+    for (const _ of ["put", "current"]) await watch.next();
+    const [before, status] = [bus.requests, sampleDeviceStatus()];
+    const written = await store.replaceStatus("Device", "d1", status, version);
+    assertEquals(bus.requests - before, requests);
+    assertEquals(JSON.parse(new TextDecoder().decode((await bucket.get("device.d1"))?.value)), { ...document, status });
+    assertEquals(await store.replaceStatus("Device", "d1", status, version), { ok: false, why: "conflict" });
+    const resource = await store.get("Device", "d1");
+    assertEquals([written, (await watch.next()).value], [{ ok: true, resource }, { kind: "put", resource }]);
+    await bucket.delete("device.d1");
+    const late = await store.replaceStatus("Device", "d1", status, resource?.metadata.resourceVersion ?? "");
+    assertEquals(late, { ok: false, why: "not-found" });
+    await watch.return?.();
+  }
 });

@@ -91,6 +91,9 @@ export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
   #connected = true;
   #silent = false;
 
+  /** How many it has sent. */
+  requests = 0;
+
   constructor(broker: MemoryBroker, options: MemoryBusOptions) {
     this.broker = broker;
     this.#nowMs = options.nowMs ?? (() => broker.nowMs);
@@ -129,6 +132,7 @@ export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
   }
 
   async answer<T>(what: string, kind: "read" | "write", work: () => T): Promise<T> {
+    this.requests++;
     // Every answer of a real server comes later.
     await Promise.resolve();
     if (this.closing.aborted) throw busError("E_BUS_CLOSED", `Cannot ${what}: the connection is closed`);

@@ -38,7 +38,8 @@ export async function startOperator(
   { diesAt = Infinity, lagMs, latencyMs }: OperatorFaults,
 ) {
   const stopping = new AbortController();
-  const bus = new DyingBus(broker.connect(), diesAt, diesAt % 2 === 0);
+  const connection = broker.connect();
+  const bus = new DyingBus(connection, diesAt, diesAt % 2 === 0);
   const delay = async (ms = 0) => ms > 0 && await pause(clock, ms, stopping.signal);
   const bind = bus.bucket.bind(bus);
   bus.bucket = async (name): Promise<KvBucket> => {
@@ -73,5 +74,5 @@ export async function startOperator(
     await bus.close();
     await running;
   };
-  return { bus, stop };
+  return { bus, connection, stop };
 }
