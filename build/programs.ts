@@ -46,11 +46,9 @@ const UPDATER_PERMISSIONS = ["--allow-all"];
  * Measured under a NATS load: a young generation of 1 MiB saves 9 MiB of 67; a bounded old space halves the peak. Marking
  * in steps keeps all that is allocated meanwhile, and in a program that idles it takes very long: the updater grew by 45 MiB
  * within four upgrades after the tenth or so, and stayed there; marking at once it has 80 MiB resident after thirty.
+ * The threads on which V8 compiles and collects in the background cost 4 of the 19 MiB that a large fetch takes.
  */
-const DEVICE_HEAP = ["--max-semi-space-size=1", "--max-old-space-size=64", "--no-incremental-marking"];
-
-/* The threads on which V8 compiles and collects in the background cost 4 of the 19 MiB that a large fetch takes. */
-const UPDATER_HEAP = [...DEVICE_HEAP, "--single-threaded"];
+const DEVICE_HEAP = ["--max-semi-space-size=1", "--max-old-space-size=64", "--no-incremental-marking", "--single-threaded"];
 
 /* A kubeconfig may name any program as its login. The operator gives this up at once unless its kubeconfig does. */
 const EXEC_PLUGINS = "--allow-run";
@@ -67,7 +65,7 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
     name: "fleet-updater",
     entryPoint: "updater/main.ts",
     permissions: UPDATER_PERMISSIONS,
-    v8Flags: UPDATER_HEAP,
+    v8Flags: DEVICE_HEAP,
   },
   "fleet-operator": {
     name: "fleet-operator",

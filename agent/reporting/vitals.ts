@@ -1,10 +1,12 @@
 /**
  * The device's health as heartbeats report it: disk space, clock skew, restarts and expiring credentials.
  *
+ * Sizes are read synchronously: the kernel has them cached, and each call through the runtime's pool wakes two threads.
+ *
  * @module
  */
 import { X509Certificate } from "node:crypto";
-import { statfs } from "node:fs/promises";
+import { statfsSync } from "node:fs";
 import { defined } from "../../contracts/defined.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import { isFleetError } from "../../contracts/errors.ts";
@@ -40,9 +42,9 @@ interface VitalsSource {
 const MOUNT_POINTS = ["/usr", "/var", "/boot", "/boot/firmware"];
 
 /** Bytes available to an unprivileged process on the file system of a path; null if unknown. */
-export async function freeBytes(path: string): Promise<number | null> {
+export function freeBytes(path: string): number | null {
   try {
-    const { bavail, bsize } = await statfs(path);
+    const { bavail, bsize } = statfsSync(path);
     return bavail * bsize;
   } catch {
     return null;
@@ -50,13 +52,13 @@ export async function freeBytes(path: string): Promise<number | null> {
 }
 
 /** Total size of the managed binaries; null if their directory cannot be read. */
-export async function binariesBytes(directory: string): Promise<number | null> {
+export function binariesBytes(directory: string): number | null {
   let bytes = 0;
   let listed = 0;
   try {
-    for await (const { name, isFile } of Deno.readDir(directory)) {
+    for (const { name, isFile } of Deno.readDirSync(directory)) {
       if (++listed > BINARIES_LISTED_MAX) break;
-      if (isFile) bytes += (await Deno.lstat(`${directory}/${name}`)).size;
+      if (isFile) bytes += Deno.lstatSync(`${directory}/${name}`).size;
     }
     return bytes;
   } catch {
@@ -86,16 +88,16 @@ export async function diskProblem(
 }
 
 /** Omits whatever cannot be read: a missing number must never cost a heartbeat. */
-export async function gatherVitals(source: VitalsSource): Promise<Vitals> {
+export function gatherVitals(source: VitalsSource): Vitals {
   const { clockSkewMs, credentialsExpireAt, loginInClear, paths, restarts, root } = source;
   const free: Record<string, number> = {};
   for (const mountPoint of MOUNT_POINTS) {
-    const bytes = await freeBytes(`${root}${mountPoint}`);
+    const bytes = freeBytes(`${root}${mountPoint}`);
     if (bytes !== null) free[mountPoint] = bytes;
   }
   return defined({
     freeBytes: free,
-    binariesBytes: await binariesBytes(paths.binariesDirectory) ?? undefined,
+    binariesBytes: binariesBytes(paths.binariesDirectory) ?? undefined,
     clockSkewMs: clockSkewMs === null ? undefined : Math.round(clockSkewMs),
     restarts,
     credentialsExpireAt,
@@ -175,6 +177,3 @@ export async function credentialsExpireAt(
   // Years after 9999 do not fit the timestamp format.
   return Number.isFinite(endMs) && endMs < 253_402_300_800_000 ? new Date(endMs).toISOString() : undefined;
 }
-
-// The clock skew that heartbeats report. The server's answer lists the device's permissions and is several times the
-// size of a heartbeat, so a measurement is reused until it is old or the device's clock has been set.

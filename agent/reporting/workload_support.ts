@@ -37,20 +37,24 @@ export class SupportProbe {
     this.#mayListen = mayListen;
   }
 
-  /** Cheap enough for every heartbeat, so a grant needs no restart. It never fails. */
+  /** Cheap enough for every heartbeat, so a grant needs no restart. It never fails, and wakes no other thread. */
   async read(): Promise<WorkloadSupport> {
     const support = { enabled: this.#engine !== null, schema: DESIRED_ENTRY_SCHEMA_NEWEST };
     if (!support.enabled) return support;
-    const granted = defined({ ...support, allowedDevices: nonEmpty(await this.#allowedDevices()) });
+    const granted = defined({ ...support, allowedDevices: nonEmpty(this.#allowedDevices()) });
     // Another socket may lead to a Podman with other rights than the agent's.
     if (this.#config.podman === null || this.#config.podman.socket !== undefined) return granted;
     const missingPackages = nonEmpty(await this.#missingPackages());
     return defined({ ...granted, lowestPort: this.#findLowestPort(), missingPackages });
   }
 
-  async #allowedDevices(): Promise<string[]> {
-    const text = await Deno.readTextFile(`${this.#config.root}/etc/harmony-fleet/allowed-devices`).catch(() => "");
-    return text.split(/\s+/).filter((line) => accepts(allowedDevice, line)).slice(0, ALLOWED_DEVICES_MAX);
+  #allowedDevices(): string[] {
+    try {
+      const text = Deno.readTextFileSync(`${this.#config.root}/etc/harmony-fleet/allowed-devices`);
+      return text.split(/\s+/).filter((line) => accepts(allowedDevice, line)).slice(0, ALLOWED_DEVICES_MAX);
+    } catch {
+      return [];
+    }
   }
 
   /**

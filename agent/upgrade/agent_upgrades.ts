@@ -216,7 +216,7 @@ export function agentIntentSource(deviceId: string, bucket: KvBucket): IntentSou
 export class InstallSpace {
   readonly #fs: FileSystem;
   readonly #paths: ManagedPaths;
-  readonly #free: (path: string) => Promise<number | null>;
+  readonly #free: (path: string) => number | null;
   /** The last digest, so that a deferred attempt does not hash the same file on every pass. */
   #read: { readonly path: string; readonly sizeBytes: number; readonly sha256: string } | null = null;
 
@@ -230,7 +230,7 @@ export class InstallSpace {
    * Null if unknown, or if the binary is already installed: returning to an earlier version must work on a full disk.
    */
   async freeFor(attempt: AgentUpgradeAttempt): Promise<number | null> {
-    const free = await this.#free(this.#paths.binariesDirectory);
+    const free = this.#free(this.#paths.binariesDirectory);
     if (free === null || free >= installBytes(attempt)) return free;
     return await this.#isInstalled(attempt) ? null : free;
   }

@@ -16,7 +16,7 @@ async function roomWith(installed: Uint8Array | null, free: number | null): Prom
   }
   const artifact = { url: "https://a.example/x", maxBytes: 1_000, sha256: sha256Hex(BYTES) };
   const attempt = attemptOf(1, { targetVersion: "1.1.0", artifact });
-  return await new InstallSpace(fs, PATHS, () => Promise.resolve(free)).freeFor(attempt);
+  return await new InstallSpace(fs, PATHS, () => free).freeFor(attempt);
 }
 
 Deno.test("an installed binary needs no room, so that a release can be rolled back on a full disk", async () => {

@@ -133,15 +133,16 @@ export async function readGuardedFile(path: string, options: GuardedFileOptions)
   const refusal = (code: string, problem: string) =>
     new FleetError(`Cannot read ${what} ${path}: ${problem}`, { code, failureClass: "policy" });
   try {
+    // Synchronous, since every heartbeat reads such a small file, and each call through the pool wakes two threads.
     // Checked before opening too, because opening a named pipe blocks until it has a writer.
-    if (!(await Deno.stat(path)).isFile) throw refusal("E_FILE_KIND", "it is not a regular file");
-    using file = await Deno.open(path, { read: true });
-    const { isFile, mode, size } = await file.stat();
+    if (!Deno.statSync(path).isFile) throw refusal("E_FILE_KIND", "it is not a regular file");
+    using file = Deno.openSync(path, { read: true });
+    const { isFile, mode, size } = file.statSync();
     if (!isFile) throw refusal("E_FILE_KIND", "it is not a regular file");
     if (mode !== null && (mode & forbiddenMode) !== 0) {
       throw refusal("E_FILE_MODE", `its mode is ${octal(mode)}, must be ${octal(mode & ~forbiddenMode)} or stricter`);
     }
-    const bytes = await readToEnd(file, maxBytes, size);
+    const bytes = await readToEnd({ read: async (buffer) => file.readSync(buffer) }, maxBytes, size);
     if (bytes === null) throw refusal("E_FS_TOO_LARGE", `it has more than ${maxBytes} bytes`);
     return bytes;
   } catch (error) {
