@@ -7,13 +7,17 @@
 import type { ConnectionOptions, Msg, MsgHdrs, NatsConnection } from "@nats-io/nats-core";
 import {
   compare,
+  Kind,
   NatsConnectionImpl,
+  Parser,
   parseSemVer,
   ProtocolHandler,
   setTransportFactory,
+  State,
   type Transport,
 } from "@nats-io/nats-core/internal";
 import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { messageAt } from "./message_frames.ts";
 
 export type { Transport };
 
@@ -28,6 +32,29 @@ export {
   usernamePasswordAuthenticator,
 } from "@nats-io/nats-core/internal";
 
+const LINE_FEED = 0x0a;
+
+/** Takes whole messages at once, and leaves the rest to the package, a line at a time. */
+export class WholeMessageParser extends Parser {
+  override parse(bytes: Uint8Array): void {
+    for (let at = 0; at < bytes.length;) {
+      const msg = this.state === State.OP_START ? messageAt(bytes, at) : null;
+      const end = msg?.end ?? (bytes.indexOf(LINE_FEED, at) + 1 || bytes.length);
+      if (msg === null) super.parse(bytes.subarray(at, end));
+      else this.dispatcher.push({ kind: Kind.MSG, msg, data: msg.data });
+      at = end;
+    }
+  }
+}
+
+class Protocol extends ProtocolHandler {
+  /** The package calls this before each connection, and creates its parser here. */
+  override resetOutbound(): void {
+    super.resetOutbound();
+    this.parser = new WholeMessageParser(this);
+  }
+}
+
 /** A connection over a custom transport. Unlike the result of the package's `connect()`, it exists while it dials. */
 export class NatsClient {
   readonly #connection: NatsConnectionImpl;
@@ -37,7 +64,7 @@ export class NatsClient {
   constructor(options: ConnectionOptions, factory: () => Transport) {
     setTransportFactory({ factory });
     this.#connection = Reflect.construct(NatsConnectionImpl, [options]);
-    this.#connection.protocol = new ProtocolHandler(this.#connection.options, this.#connection);
+    this.#connection.protocol = new Protocol(this.#connection.options, this.#connection);
   }
 
   get connection(): NatsConnection {
