@@ -39,6 +39,8 @@ export const UPDATER_AWAY_AFTER_MS = 15_000;
 export const STATUS_REREAD_MS = 30 * 60_000;
 /** How long an agent loop may stall before the watchdog is no longer fed, in ms: above every timeout inside a loop. */
 export const LOOP_STALL_MS = 2 * 60_000;
+/** Longest pause of an idle loop, in ms, so that it does not count as stalled. */
+export const LOOP_IDLE_MS = 90_000;
 /** How long a drain waits for the mutation in progress, in ms. */
 export const DRAIN_MUTATION_TIMEOUT_MS = 40_000;
 /** Interval between checks of the containers when nothing has changed, in ms: each one starts Podman's service. */

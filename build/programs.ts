@@ -48,7 +48,12 @@ const UPDATER_PERMISSIONS = ["--allow-all"];
  * within four upgrades after the tenth or so, and stayed there; marking at once it has 80 MiB resident after thirty.
  * The threads on which V8 compiles and collects in the background cost 4 of the 19 MiB that a large fetch takes.
  */
-const DEVICE_HEAP = ["--max-semi-space-size=1", "--max-old-space-size=64", "--no-incremental-marking", "--single-threaded"];
+const DEVICE_HEAP = [
+  "--max-semi-space-size=1",
+  "--max-old-space-size=64",
+  "--no-incremental-marking",
+  "--single-threaded",
+];
 
 /* A kubeconfig may name any program as its login. The operator gives this up at once unless its kubeconfig does. */
 const EXEC_PLUGINS = "--allow-run";
@@ -59,7 +64,8 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
     name: "fleet-agent",
     entryPoint: "agent/main.ts",
     permissions: AGENT_PERMISSIONS,
-    v8Flags: DEVICE_HEAP,
+    // This saves the agent 1.3 MiB at rest, and the updater nothing.
+    v8Flags: [...DEVICE_HEAP, "--optimize-for-size"],
   },
   "fleet-updater": {
     name: "fleet-updater",

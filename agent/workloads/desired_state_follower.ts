@@ -6,7 +6,7 @@
  */
 import { desiredStateFilter } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DESIRED_ENTRIES_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import { NOTICE_READS_MAX } from "../../lib/bus/notice_follower.ts";
@@ -14,7 +14,7 @@ import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
-import { NATS_RETRY } from "../config.ts";
+import { LOOP_IDLE_MS, NATS_RETRY } from "../config.ts";
 import type { Blockers } from "../reporting/heartbeat.ts";
 import {
   applySnapshot,
@@ -136,7 +136,7 @@ export class DesiredStateFollower {
       onProgress();
       if (!this.#dirty) {
         // The timeout only serves to report progress to the watchdog.
-        await this.#wakeUp.pause(HEARTBEAT_INTERVAL_MS, signal);
+        await this.#wakeUp.pause(LOOP_IDLE_MS, signal);
         continue;
       }
       this.#dirty = false;

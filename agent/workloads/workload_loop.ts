@@ -7,11 +7,10 @@
  */
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import { WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { WORKLOAD_RETRY_MIN_MS } from "../config.ts";
+import { LOOP_IDLE_MS, WORKLOAD_RETRY_MIN_MS } from "../config.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 import type { Blockers } from "../reporting/heartbeat.ts";
@@ -131,7 +130,7 @@ export class WorkloadLoop {
       if (this.#defect !== null) throw this.#defect.error;
       if (clock.monotonicMs() < this.#dueMs) {
         // The cap only serves to report progress to the watchdog.
-        await this.#wakeUp.pause(Math.min(this.#dueMs - clock.monotonicMs(), HEARTBEAT_INTERVAL_MS), signal);
+        await this.#wakeUp.pause(Math.min(this.#dueMs - clock.monotonicMs(), LOOP_IDLE_MS), signal);
         continue;
       }
       const startedMs = clock.monotonicMs();

@@ -15,7 +15,14 @@ const MESSAGES = [
   "HMSG a 5  12 12\r\nNATS/1.0\r\n\r\n\r\n",
   "HMSG a 6 reply 12 13\r\nNATS/1.0\r\n\r\n!\r\n",
 ];
-const OTHERS = ["PING\r\n", "+OK\r\n", 'INFO {"a":1}\r\n', "-ERR 'no'\r\n", "msg a 1 1\r\nx\r\n", "MSG a\t1 1\r\nx\r\n"];
+const OTHERS = [
+  "PING\r\n",
+  "+OK\r\n",
+  'INFO {"a":1}\r\n',
+  "-ERR 'no'\r\n",
+  "msg a 1 1\r\nx\r\n",
+  "MSG a\t1 1\r\nx\r\n",
+];
 
 function parse(Parser: typeof WholeMessageParser, ...reads: Uint8Array[]): unknown[] {
   const events: unknown[] = [];

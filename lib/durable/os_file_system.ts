@@ -4,9 +4,13 @@
  * It uses `node:fs`, which both runtimes have. Only its handles offer `O_NOFOLLOW` and `fchmod`, which undoes the umask
  * without resolving the path again.
  *
+ * Looking up a name is synchronous. The kernel answers from its cache, an idle device does little else, and each call
+ * through the runtime's pool wakes two threads.
+ *
  * @module
  */
-import { constants } from "node:fs";
+import fs, { constants } from "node:fs";
+import { promisify } from "node:util";
 import { readToEnd } from "../byte_io.ts";
 import { errnoOf } from "../runtime.ts";
 import {
@@ -34,7 +38,7 @@ async function attempt<T>(action: string, call: () => Promise<T>): Promise<T> {
 }
 
 /** Like {@link attempt}, but returns null if the path does not exist. */
-async function attemptOrNull<T>(action: string, call: () => Promise<T>): Promise<T | null> {
+async function attemptOrNull<T>(action: string, call: () => T | Promise<T>): Promise<T | null> {
   try {
     return await call();
   } catch (error) {
@@ -43,12 +47,28 @@ async function attemptOrNull<T>(action: string, call: () => Promise<T>): Promise
   }
 }
 
+interface WriteHandle extends Pick<FileHandle, "close" | "sync" | "truncate"> {
+  write(bytes: Uint8Array, offset: number, length: number, position: null): Promise<{ bytesWritten: number }>;
+}
+
+function handleOf(fd: number): WriteHandle {
+  return {
+    write: (...part) =>
+      new Promise((resolve, reject) =>
+        fs.write(fd, ...part, (error, bytesWritten) => error ? reject(error) : resolve({ bytesWritten }))
+      ),
+    truncate: (sizeBytes) => promisify(fs.ftruncate)(fd, sizeBytes),
+    sync: () => promisify(fs.fsync)(fd),
+    close: async () => fs.closeSync(fd),
+  };
+}
+
 class OsWritableFile implements WritableFile {
-  readonly #handle: FileHandle;
+  readonly #handle: WriteHandle;
   readonly #path: string;
   #closed = false;
 
-  constructor(handle: FileHandle, path: string) {
+  constructor(handle: WriteHandle, path: string) {
     this.#handle = handle;
     this.#path = path;
   }
@@ -87,7 +107,11 @@ function kindOf(info: { isFile(): boolean; isDirectory(): boolean; isSymbolicLin
 
 /** Opens a regular file for reading; a FIFO or device in its place must neither block nor be read. */
 async function openForReading(path: string): Promise<FileHandle | null> {
-  const handle = await attemptOrNull(`open ${path}`, () => fsPromises.open(path, O_RDONLY | O_NONBLOCK));
+  const handle = await attemptOrNull(`open ${path}`, () => {
+    // Files that are polled, such as a hold, are usually missing.
+    fs.statSync(path);
+    return fsPromises.open(path, O_RDONLY | O_NONBLOCK);
+  });
   if (handle === null) return null;
   try {
     const info = await handle.stat();
@@ -166,8 +190,8 @@ export class OsFileSystem implements LinkedFileSystem {
   }
 
   async openExisting(path: string): Promise<WritableFile | null> {
-    const handle = await attemptOrNull(`open ${path}`, () => fsPromises.open(path, O_WRONLY | O_NOFOLLOW | O_NONBLOCK));
-    return handle === null ? null : new OsWritableFile(handle, path);
+    const fd = await attemptOrNull(`open ${path}`, () => fs.openSync(path, O_WRONLY | O_NOFOLLOW | O_NONBLOCK));
+    return fd === null ? null : new OsWritableFile(handleOf(fd), path);
   }
 
   rename(from: string, to: string): Promise<void> {
@@ -179,11 +203,11 @@ export class OsFileSystem implements LinkedFileSystem {
   }
 
   readLink(path: string): Promise<string | null> {
-    return attemptOrNull(`read link ${path}`, () => fsPromises.readlink(path));
+    return attemptOrNull(`read link ${path}`, () => fs.readlinkSync(path));
   }
 
   realPath(path: string): Promise<string | null> {
-    return attemptOrNull(`follow ${path}`, () => fsPromises.realpath(path));
+    return attemptOrNull(`follow ${path}`, () => fs.realpathSync.native(path));
   }
 
   async remove(path: string): Promise<boolean> {

@@ -8,7 +8,7 @@ import { BUILD_VERSION } from "../../contracts/build_info.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
-import { aborted, pause } from "../../lib/async.ts";
+import { aborted, pause, WakeUp } from "../../lib/async.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
@@ -36,10 +36,10 @@ import type { BootFacts } from "../system_upgrade/transitions.ts";
 import { readHold } from "./hold.ts";
 import { readPackageProblem, trialEnded } from "./takeover.ts";
 
-/** Interval between checks of the journal and the reserves, in ms. Slots are recreated once there is room. */
-const STORE_CHECK_MS = 10_000;
-/** Interval between checks that a healthy journal is still writable, in ms. An attempt finds out by writing to it. */
-const WRITABLE_CHECK_MS = 60_000;
+/** Least time between checks of the journal and the reserves, in ms. Each request asks for one. */
+const STORE_CHECK_MIN_MS = 10_000;
+/** The time between them while no agent asks, in ms. */
+const STORE_CHECK_MAX_MS = 10 * 60_000;
 /** How long a stopping updater waits for work in progress, in ms; the journal makes a longer wait unnecessary. */
 export const UPDATER_SHUTDOWN_MS = 5_000;
 
@@ -212,11 +212,13 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   const closing = new AbortController();
   const trial = Deno.env.get("FLEET_UPDATER_TRIAL");
   if (trial) beginTrial(trial, updater, closing.signal);
+  const requested = new WakeUp(systemClock);
   const socket = serveUpdaterSocket({
     path: paths.updaterSocket,
     mode: SOCKET_MODE,
     gid: updater.socketGid,
     handlers: upgrades,
+    onRequest: () => requested.wake(),
     bounds: { readTimeoutMs: config.bounds?.socketReadTimeoutMs },
     log,
     signal: closing.signal,
@@ -243,7 +245,7 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   systemUpgrades.proceed();
   // Recovery starts the agent itself, and would only stop one that was started here.
   if (!isActive(machine.record)) services.ensureRunning();
-  const maintenance = maintainStores(updater, log, closing.signal);
+  const maintenance = maintainStores(updater, { requested, announce: socket.readState }, log, closing.signal);
   const fatal = await Promise.race([updater.failed, aborted(signal)]);
 
   await notifier.notify({ stopping: true });
@@ -268,17 +270,23 @@ function beginTrial(marker: string, { admissionLock, systemUpgrades }: Updater, 
   void admissionLock.hold(() => trialEnded(marker, osFileSystem, systemClock, signal));
 }
 
-/** Between upgrades, checks that the journal is writable and refills the reserves that a full disk has used. */
+/**
+ * Between upgrades, checks that the journal is writable and refills the reserves that a full disk has used. The checks
+ * follow the agent's polls, so that an idle updater wakes once for both.
+ */
 async function maintainStores(
   { store, machine, systemUpgrades }: Updater,
+  { requested, announce }: { readonly requested: WakeUp; readonly announce: () => Promise<unknown> },
   log: Logger,
   signal: AbortSignal,
 ): Promise<void> {
-  for (let elapsedMs = 0; !signal.aborted; elapsedMs += STORE_CHECK_MS) {
+  while (!signal.aborted) {
     try {
       await systemUpgrades.refillReserve();
       await machine.idle(signal);
-      if (store.problem !== undefined || elapsedMs % WRITABLE_CHECK_MS === 0) await machine.checkJournal();
+      const { problem } = store;
+      await machine.checkJournal();
+      if (store.problem !== problem) await announce();
       if (!store.reserveComplete) {
         const complete = await store.refillReserve();
         log.state("reserve", complete ? "journal reserve complete" : "journal reserve incomplete: the disk is full");
@@ -286,6 +294,7 @@ async function maintainStores(
     } catch (error) {
       if (!signal.aborted) log.state("reserve", "journal reserve not filled", { error: errorText(error) }, "warn");
     }
-    await pause(systemClock, STORE_CHECK_MS, signal);
+    await pause(systemClock, STORE_CHECK_MIN_MS, signal);
+    if (store.problem === undefined && store.reserveComplete) await requested.pause(STORE_CHECK_MAX_MS, signal);
   }
 }

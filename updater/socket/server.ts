@@ -63,6 +63,7 @@ export interface SocketBounds {
 
 export interface UpdaterSocketOptions extends UnixSocketPlace {
   readonly handlers: UpdaterHandlers;
+  readonly onRequest?: () => void;
   readonly log: Logger;
   /** Stops the server. Waiting clients get `E_STOPPING`. */
   readonly signal: AbortSignal;
@@ -118,6 +119,7 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
       if (!isFleetError(error)) throw error;
       return refusal("E_REQUEST_INVALID", errorText(error), shownField(error.field));
     }
+    options.onRequest?.();
     if (request.request !== "status") watch.wakeAll();
     else if (request.knownDigest !== undefined) await watch.untilChange(request.knownDigest, signal);
     if (request.request !== "upgrade") return await handleWithin(statusTimeoutMs, request);

@@ -35,7 +35,7 @@ import { NotifyInbox } from "./notify_inbox.ts";
 import { Supervision } from "./supervision.ts";
 
 /** Interval between checks of the agent output's size, in ms. */
-const AGENT_OUTPUT_CHECK_MS = 30_000;
+const AGENT_OUTPUT_CHECK_MS = 60_000;
 
 export interface ProcessServiceBounds extends ServiceBounds {
   readonly restartDelayMs?: number;
