@@ -121,9 +121,10 @@ export class SystemUpgradeLife {
     this.blockers = new Blockers();
     const { blockers, bus } = this;
     const common = { bounds: DEFAULT_BOUNDS, blockers, client, clock, log: silentLogger };
+    const rereads = new Rereads({ intervalMs: DEFAULT_BOUNDS.statusRereadMs, clock });
     const upgrades = new SystemUpgrades({
       ...common,
-      rereads: new Rereads({ intervalMs: DEFAULT_BOUNDS.statusRereadMs, clock }),
+      rereads,
       deviceId: DEVICE_ID,
       bus,
       heartbeats: {
@@ -141,7 +142,10 @@ export class SystemUpgradeLife {
     const updater = new UpdaterMonitor({ ...common, awayAfterMs: DEFAULT_BOUNDS.updaterAwayAfterMs });
     this.loop = new IntentLoop({ ...common, reconcilers: [upgrades], updater, onChange() {}, onProgress() {} });
     bus.onStatus(({ kind }) => {
-      if (kind === "connected") this.loop.invalidate();
+      if (kind === "disconnected") rereads.onDisconnected();
+      if (kind !== "connected") return;
+      rereads.onReconnected(0.5);
+      this.loop.wake();
     });
     this.#running = this.loop.run(this.#ending.signal);
   }

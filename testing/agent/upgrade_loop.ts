@@ -163,9 +163,10 @@ export class UpgradeLife {
   ) {
     const { clock, client } = device;
     const common = { bounds: DEFAULT_BOUNDS, blockers: this.blockers, client, clock, log: silentLogger };
+    const rereads = new Rereads({ intervalMs: DEFAULT_BOUNDS.statusRereadMs, clock });
     const upgrades = new AgentUpgrades({
       ...common,
-      rereads: new Rereads({ intervalMs: DEFAULT_BOUNDS.statusRereadMs, clock }),
+      rereads,
       deviceId: DEVICE_ID,
       facts: { arch: "x86_64", bootId: "boot-1" },
       bus,
@@ -179,7 +180,10 @@ export class UpgradeLife {
     this.updater = updater;
     this.loop = new IntentLoop({ ...common, reconcilers: [upgrades], updater, onChange() {}, onProgress() {} });
     bus.onStatus(({ kind }) => {
-      if (kind === "connected") this.loop.invalidate();
+      if (kind === "disconnected") rereads.onDisconnected();
+      if (kind !== "connected") return;
+      rereads.onReconnected(0.5);
+      this.loop.wake();
     });
     this.#running = this.loop.run(this.#ending.signal);
   }
