@@ -18,6 +18,8 @@ import {
 interface TestIssuerOptions {
   /** The address to listen on. Default 127.0.0.1; any other needs `tls`. */
   readonly hostname?: string;
+  /** The host in its URL, for clients behind address translation. Default `hostname` */
+  readonly reachedAt?: string;
   /** PEM texts. */
   readonly tls?: { readonly cert: string; readonly key: string };
 }
@@ -41,9 +43,9 @@ export class TestIssuer implements AsyncDisposable {
   #signing = newKey();
   #published = [this.#signing];
 
-  constructor({ hostname = "127.0.0.1", tls }: TestIssuerOptions = {}) {
+  constructor({ hostname = "127.0.0.1", reachedAt = hostname, tls }: TestIssuerOptions = {}) {
     this.#server = Deno.serve({ hostname, port: 0, onListen() {}, ...tls }, (request) => this.#answer(request));
-    this.url = `${tls === undefined ? "http" : "https"}://${hostname}:${this.#server.addr.port}`;
+    this.url = `${tls === undefined ? "http" : "https"}://${reachedAt}:${this.#server.addr.port}`;
   }
 
   /** The `tokens` section of a callout that trusts this issuer. */

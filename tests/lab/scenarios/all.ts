@@ -11,6 +11,7 @@ import { CLOCKS } from "./clock.ts";
 import { COMPOSE_STACK } from "./compose_stack.ts";
 import { FAULTS } from "./faults.ts";
 import { FIGURES } from "./figures.ts";
+import { FLEET_UPGRADES } from "./fleet_upgrade.ts";
 import { FORMS } from "./forms.ts";
 import { FULL_DISKS } from "./full_disks.ts";
 import { GRANTS } from "./grants.ts";
@@ -42,6 +43,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...AGES,
   ...INSTALLATION,
   PRODUCTION_GUIDE,
+  ...FLEET_UPGRADES,
   BEHIND_A_PROXY,
   ONE_IMAGE,
   ...INTERRUPTIONS,

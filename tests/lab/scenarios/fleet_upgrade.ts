@@ -1,0 +1,163 @@
+/**
+ * Sets up a secured fleet with an earlier release's own programs, and takes it to today's in the order of
+ * `docs/guides/upgrading.md`. No container may restart, and nothing may be lost.
+ *
+ * @module
+ */
+import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { API_VERSION } from "../../../contracts/resource.ts";
+import config from "../../../deno.json" with { type: "json" };
+import { buildRelease as buildEarlier } from "../../../testing/builds/earlier_release.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
+import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
+import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
+import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
+import { LATER_RELEASES } from "../../compatibility/kept_releases.ts";
+import type { Device } from "../device.ts";
+import { type ContainerOptions, LabDevice } from "../lab_device.ts";
+import { AGENT, type LabFleet } from "../lab_fleet.ts";
+import { FIRST_ADDRESS, GATEWAY } from "../lab_network.ts";
+import { APP_IMAGE, askPodman, importAppImage } from "../lab_podman.ts";
+import { buildRelease } from "../lab_release.ts";
+import { copy, shows, type } from "../root_shell.ts";
+import type { Scenario } from "../scenario.ts";
+
+type Login = "password" | "zitadel";
+
+const HOST = "nats.example.com";
+const ID = "device-7";
+const TARGETS = { allowedGroups: ["edge"], targetSelector: {} };
+/** Each start adds a line to the file in its volume, and prints the file. */
+const APP = {
+  name: "app",
+  image: APP_IMAGE,
+  command: ["/bin/sh", "-c", "echo started >>/data/starts; cat /data/starts; exec sleep 3600"],
+  volumes: [{ type: "named", source: "data", target: "/data" }],
+};
+
+async function apply(server: Device, kind: string, name: string, spec: object): Promise<void> {
+  await server.write(
+    "/root/manifest.json",
+    JSON.stringify({ apiVersion: API_VERSION, kind, metadata: { name }, spec }),
+  );
+  await type(server, "fleetctl apply -f manifest.json");
+}
+
+async function untilReady(server: Device, resource: string): Promise<void> {
+  await type(server, `fleetctl wait ${resource} --for condition=Ready --timeout 180`).catch(async (cause) => {
+    throw new Error(await type(server, `fleetctl describe device ${ID}`), { cause });
+  });
+}
+
+/** Boots two empty machines with both release folders. They trust an issuer, and a web server that has today's folder. */
+async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
+  await lab.device.cut();
+  const [earlier, release] = [`${lab.fleet.directory}/earlier`, `${lab.fleet.directory}/release`];
+  await buildRelease(earlier, (await buildEarlier(LATER_RELEASES.at(-1) ?? "")).source);
+  await buildRelease(release);
+  const authority = await createTestAuthority();
+  const { cert, key } = await authority.issue({ names: [GATEWAY] });
+  const issuer = stack.use(new TestIssuer({ reachedAt: GATEWAY, tls: { cert, key } }));
+  const { signal } = stack.adopt(new AbortController(), (closing) => closing.abort());
+  const { addr } = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, cert, key, signal, onListen() {} },
+    async ({ url }) => new Response(await Deno.readFile(release + new URL(url).pathname)),
+  );
+  const natsServer = await Deno.realPath(await findNatsServer());
+  const binds = { "/root/earlier": earlier, "/root/release": release, "/usr/local/bin/nats-server": natsServer };
+  const boot = async (options: Partial<ContainerOptions>) => {
+    const machine = stack.use(await LabDevice.create({ system: lab.device.system, binds, ...options }));
+    await machine.boot();
+    await machine.exec(["systemctl", "is-system-running", "--wait"]);
+    await machine.write("/usr/local/share/ca-certificates/lab.crt", authority.caCert);
+    await machine.sh(`update-ca-certificates; echo ${FIRST_ADDRESS} ${HOST} >>/etc/hosts`);
+    return machine;
+  };
+  const server = await boot({});
+  const device = await boot({ neighbour: { of: server, address: "192.0.2.11" } });
+  return { device, issuer, releaseUrl: `https://${GATEWAY}:${addr.port}`, server };
+}
+type Site = Awaited<ReturnType<typeof prepare>>;
+
+/** Follows the earlier release's production guide, and gives the fleet some work. */
+async function installEarlier({ device, issuer, server }: Site, login: Login): Promise<void> {
+  const ifZitadel = (options: string) => login === "zitadel" ? options : "";
+  await server.write("/root/zitadel-token", addManagementApi(issuer), "0600");
+  await type(
+    server,
+    `~/earlier/install.sh --control-plane --host ${HOST} \
+      ${ifZitadel(`--zitadel-url ${issuer.url} --zitadel-project ${issuer.projectId}`)}
+    export FLEETCTL_CONFIG=/etc/harmony-control/admins/admin/fleetctl.json`,
+  );
+  const options = await type(server, `fleetctl device enroll ${ID} ${ifZitadel("--zitadel-token-file zitadel-token")}`);
+  await type(server, "systemctl reload fleet-nats");
+  await copy(ID, server, device);
+  assertStringIncludes(await type(device, `cd ${ID}; ~/earlier/install.sh --podman ${options}`), "is READY");
+  await importAppImage(device);
+
+  await apply(server, "Device", ID, { groups: ["edge"] });
+  await type(server, `fleetctl label device ${ID} site=north`);
+  await apply(server, "FleetDeployment", "web", { ...TARGETS, podmanV0: { containers: [APP] } });
+  const template = { ...TARGETS, deadlineSeconds: 3_600, systemUpgradeV1: {} };
+  await apply(server, "TaskSchedule", "weekly", { schedule: { cron: "0 3 * * 6" }, suspend: true, template });
+  await untilReady(server, "deployment web");
+}
+
+/** What must be the same after every step. */
+async function stateOf(server: Device, device: Device) {
+  const resources: unknown[] = [];
+  for (const resource of [`device ${ID}`, "deployment web", "schedule weekly"]) {
+    const { metadata: { generation, labels, uid }, spec } = JSON.parse(
+      await type(server, `fleetctl get ${resource} -o json`),
+    );
+    resources.push({ generation, labels, spec, uid });
+  }
+  const listed: Record<string, unknown>[] = JSON.parse(await askPodman(device, "GET /libpod/containers/json?all=true"));
+  const containers = listed.map(({ Id, Pid, StartedAt, State }) => ({ Id, Pid, StartedAt, State }));
+  const authority = await server.sh("sha256sum /etc/harmony-control/ca/*key*");
+  return { authority, containers, resources };
+}
+
+async function upgradeFleet(lab: LabFleet, login: Login): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const site = await prepare(lab, stack);
+  const { device, releaseUrl, server } = site;
+  await installEarlier(site, login);
+  const before = await stateOf(server, device);
+  assertEquals(before.containers.map(({ State }) => State), ["running"]);
+  const assertWhole = async (step: string) => {
+    // A restart ends only when the agent has logged in and is READY.
+    await device.sh(`systemctl restart ${AGENT}`);
+    await untilReady(server, "deployment web");
+    await shows(server, "fleetctl get devices", new RegExp(`${ID}.*Online`));
+    assertEquals(await stateOf(server, device), before, `after ${step}`);
+  };
+
+  await type(server, "fleetctl nats backup backup; tar -C /etc -cf backup/keys.tar harmony-control");
+  await type(server, "~/release/install.sh --control-plane");
+  assertStringIncludes(await type(server, "fleetctl nats check"), "no differences");
+  await assertWhole("the control plane");
+
+  await type(device, "~/release/install.sh");
+  await assertWhole("the updater");
+
+  await type(server, `fleetctl release create agent --from ~/release --to ${releaseUrl} --group edge --soak 0`);
+  await untilReady(server, "release agent");
+  assertStringIncludes(await device.sh("readlink /usr/local/bin/fleet-agent"), config.version);
+  await assertWhole("the agent");
+
+  // The new features work on the upgraded fleet, and the first change of the container finds its data.
+  await type(server, "fleetctl token create --group edge; printf hush | fleetctl secret set key --group edge --yes");
+  const changed = { ...APP, secrets: [{ name: "key" }] };
+  await apply(server, "FleetDeployment", "web", { ...TARGETS, soakSeconds: 0, podmanV0: { containers: [changed] } });
+  await untilReady(server, "deployment web");
+  assertEquals((await type(server, `fleetctl logs ${ID} web/app`)).match(/started/g)?.length, 2);
+  assertMatch(await type(server, "fleetctl status"), /Nothing needs you/);
+}
+
+export const FLEET_UPGRADES: readonly Scenario[] = (["password", "zitadel"] as const).map((login) => ({
+  name: `upgrade-${login}-fleet`,
+  title: `a fleet that an earlier release set up with ${login} logins is upgraded, and no container restarts`,
+  tools: ["git"],
+  run: (lab) => upgradeFleet(lab, login),
+}));
