@@ -48,13 +48,18 @@ export interface Broker {
 }
 
 /** @param users Number of devices that may log in */
-export async function startBroker(stack: AsyncDisposableStack, parent: string, users: number): Promise<Broker> {
+export async function startBroker(
+  stack: AsyncDisposableStack,
+  parent: string,
+  users: number,
+  config = "",
+): Promise<Broker> {
   const accounts = fleetAccountsConfig({
     programs: [{ user: "operator", password: PASSWORD }],
     devices: deviceIds(users).map((deviceId) => ({ deviceId, password: PASSWORD })),
   });
   const { server, caFile } = stack.use(
-    await startTlsNatsServer({ parent, jetStream: true, config: MONITORING_CONFIG + accounts }),
+    await startTlsNatsServer({ parent, jetStream: true, config: MONITORING_CONFIG + config + accounts }),
   );
   // An orderly end takes long with this many connections.
   stack.defer(() => server.kill9());

@@ -9,7 +9,9 @@ import type { DeviceFacts } from "../../agent/reporting/device_info.ts";
 import { runAgent } from "../../agent/lifecycle/run_agent.ts";
 import type { AgentPorts } from "../../agent/lifecycle/session.ts";
 import { selfTestRun } from "../../agent/lifecycle/self_test_run.ts";
+import type { ContainerEngine } from "../../agent/podman/port.ts";
 import { updaterClient } from "../../agent/upgrade/updater_client.ts";
+import { defined } from "../../contracts/defined.ts";
 import { connectBusWithin } from "../../lib/bus/connect.ts";
 import type { BusOptions } from "../../lib/bus/nats_settings.ts";
 import { systemClock } from "../../lib/deadline.ts";
@@ -43,12 +45,16 @@ export function deviceLogin(url: string, deviceId: string): BusOptions {
 interface DeviceOptions {
   readonly deviceId: string;
   readonly url: string;
+  /** With one, heartbeats say when it expires, as those of a real device do. */
+  readonly caFile?: string;
   /** A real directory with the managed directories in it: heartbeats report its free space. */
   readonly root: string;
   readonly heartbeatIntervalMs: number;
   /** Runs a start of the agent when the process has time for it. */
   readonly inTurn: (start: () => Promise<void>) => Promise<void>;
   readonly watches: WatchTally;
+  /** Without one, the device runs no deployments. */
+  readonly engine?: ContainerEngine;
   readonly onWarning: (message: string) => void;
 }
 
@@ -61,7 +67,11 @@ export class SimulatedDevice {
 
   constructor(options: DeviceOptions) {
     const { deviceId, heartbeatIntervalMs, root, url } = options;
-    const config = agentConfig({ deviceId, nats: { servers: [url] }, root, bounds: { heartbeatIntervalMs } }, "");
+    const podman = { enabled: options.engine !== undefined, socket: `${root}/unused.sock` };
+    const config = agentConfig(
+      { deviceId, nats: defined({ servers: [url], caFile: options.caFile }), root, podman, bounds: { heartbeatIntervalMs } },
+      "",
+    );
     const bounds = { ...config.bounds, updaterPollActiveMs: UPDATER_POLL_MS, updaterPollIdleMs: UPDATER_POLL_MS };
     this.#options = options;
     this.#config = { ...config, bounds };
@@ -90,14 +100,14 @@ export class SimulatedDevice {
   }
 
   async #selfTest(version: string): Promise<void> {
-    const { client, clock, connect } = this.#ports(version);
+    const { client, clock, connect, engine } = this.#ports(version);
     const { checks } = await selfTestRun({
       facts: deviceFacts(version),
       clock,
       loadConfig: () => Promise.resolve(this.#config),
       connector: () => connect,
       updater: () => client,
-      engine: () => null,
+      engine: () => engine,
     }, new AbortController().signal);
     const failed = checks.find(({ result }) => result === "failed");
     if (failed === undefined) return;
@@ -139,7 +149,7 @@ export class SimulatedDevice {
       notifier: silentNotifier,
       connect: async (window) => watches.observe(await connectBusWithin(deviceLogin(url, deviceId), window)),
       client: updaterClient((request) => this.#updater.answer(request), version),
-      engine: null,
+      engine: this.#options.engine ?? null,
       lock: (path) => Promise.resolve({ path, release() {} }),
       fileSystem: this.#disk,
       random: Math.random,
