@@ -247,6 +247,15 @@ export function systemUpgradeKey(deviceId: string, runId: string): string {
 }
 
 /**
+ * Key of a device's `MeteringOrder` in `system-upgrade-intent`. No run has such an id.
+ *
+ * @param deviceId A validated device id
+ */
+export function meteringKey(deviceId: string): string {
+  return `${deviceId}.metered`;
+}
+
+/**
  * Key filter for all of a run's entries in `system-upgrade-intent` or `system-upgrade-status`.
  *
  * @param runId UID of the run

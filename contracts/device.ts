@@ -208,6 +208,11 @@ export type Heartbeat = {
   readonly blocked?: string;
 };
 
+/** Decodes a metering order. */
+export const meteringOrder: Decoder<MeteringOrder> = object({ schema: integer(1), metered: flag });
+/** Tells an agent whether its link is metered. It is stored only until the device info says the same. */
+export type MeteringOrder = { readonly schema: number; readonly metered: boolean };
+
 /** Newest schema version of {@link deviceGroups}. */
 export const DEVICE_GROUPS_SCHEMA = 1;
 

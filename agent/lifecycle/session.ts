@@ -22,6 +22,7 @@ import type { ContainerEngine } from "../podman/port.ts";
 import { ClockSkew } from "../reporting/clock_skew.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
+import { Metering } from "../reporting/metering.ts";
 import { OutageReporter } from "../reporting/outage_reporter.ts";
 import { Rereads } from "../reporting/rereads.ts";
 import { credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "../reporting/vitals.ts";
@@ -111,6 +112,7 @@ export class Session {
   readonly #deviceInfo: DeviceInfoPublisher;
   readonly #clockSkew: ClockSkew;
   readonly #rereads: Rereads;
+  readonly #metering: Metering;
   readonly #outage: OutageReporter;
   readonly #closed = Promise.withResolvers<never>();
   readonly #probe: SupportProbe;
@@ -123,8 +125,16 @@ export class Session {
   constructor(options: SessionOptions) {
     const { bus, buckets, config: { bounds, deviceId, paths, root }, facts, lastDrain, ports } = options;
     const { client, clock, log } = ports;
-    const rereads = this.#rereads = new Rereads({ intervalMs: bounds.statusRereadMs, clock });
-    const common = { deviceId, bus, blockers: this.#blockers, clock, log, rereads };
+    const metering = this.#metering = new Metering(log, (isOn) => {
+      bus.setMetered?.(isOn);
+      this.heartbeats.wake();
+    });
+    const rereads = this.#rereads = new Rereads({
+      intervalMs: bounds.statusRereadMs,
+      clock,
+      isMetered: () => metering.isOn,
+    });
+    const common = { deviceId, bus, blockers: this.#blockers, clock, log, metering, rereads };
     this.#options = options;
     this.bus = bus;
     this.progress = new LoopProgress(clock, bounds.loopStallMs);
@@ -139,7 +149,10 @@ export class Session {
       facts,
       servesLogs,
       bucket: buckets.deviceInfo,
-      onLost: () => [this.desired, this.statuses, this.upgrades].forEach((part) => part.invalidate()),
+      onLost: () => {
+        for (const part of [this.desired, this.statuses, this.upgrades]) part.invalidate();
+        this.heartbeats.wake();
+      },
     });
     this.#clockSkew = new ClockSkew(common);
     this.heartbeats = this.#heartbeatLoop();
@@ -148,7 +161,10 @@ export class Session {
       ...common,
       bucket: buckets.desiredState,
       onProgress: () => this.progress.record("desired-state"),
-      onChange: () => this.#desiredChanged(),
+      onChange: () => {
+        this.heartbeats.onChange();
+        this.#desiredChanged();
+      },
     });
     this.statuses = new StatusPublisher({
       ...common,
@@ -165,7 +181,14 @@ export class Session {
     });
 
     const isReady = () => this.#isForwardingFirst || options.reporter.state.step === "ready";
-    const upgrading = { ...common, bounds, client, isReady, wake: () => this.upgrades.wake() };
+    const upgrading = {
+      ...common,
+      bounds,
+      client,
+      isReady,
+      wake: () => this.upgrades.wake(),
+      onIntent: () => this.heartbeats.onChange(),
+    };
     const space = new InstallSpace(ports.fileSystem, paths);
     this.updater = new UpdaterMonitor({ ...common, client, awayAfterMs: bounds.updaterAwayAfterMs });
     this.agentUpgrades = new AgentUpgrades({ ...upgrading, facts, buckets, lastDrain, space });
@@ -296,6 +319,8 @@ export class Session {
       log: ports.log,
       intervalMs: bounds.heartbeatIntervalMs,
       random: ports.random,
+      metering: this.#metering,
+      isChanging: () => this.upgrades.isActive || this.statuses.isAnyPending,
       vitals: async () => {
         this.#blockers.set("disk", await diskProblem(ports.fileSystem, paths));
         return await gatherVitals({

@@ -15,6 +15,7 @@ import type { ReadinessStep } from "../../contracts/readiness.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
+import type { Metering } from "./metering.ts";
 import { OwnDocument } from "./own_document.ts";
 import type { Rereads } from "./rereads.ts";
 
@@ -99,6 +100,7 @@ interface DeviceInfoOptions {
   readonly facts: DeviceFacts;
   readonly bucket: KvBucket;
   readonly servesLogs?: boolean;
+  readonly metering?: Metering;
   readonly clock: Clock;
   readonly rereads: Rereads;
   /** Called when the server turns out to have lost the info, or to hold an earlier one. */
@@ -136,6 +138,7 @@ export class DeviceInfoPublisher {
    */
   async publish(state: DeviceInfoState): Promise<void> {
     const present = await this.#document.read();
+    this.#options.metering?.resume(present?.metered);
     // An agent that has not heard from its updater must not end the hold that its predecessor reported.
     const hold = state.hold ?? (state.updater === undefined ? present?.hold : undefined);
     const info = this.#info({ ...state, hold }, present?.updatedAt ?? "");
@@ -153,7 +156,7 @@ export class DeviceInfoPublisher {
       arch: facts.arch,
       os: facts.os,
       step,
-      ...defined(optional),
+      ...defined({ ...optional, metered: this.#options.metering?.isOn }),
       logs: this.#options.servesLogs ?? false,
       bootId: facts.bootId,
       startedAt: this.#startedAt,

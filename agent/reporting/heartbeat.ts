@@ -1,6 +1,6 @@
 /**
  * Heartbeats report that the device is alive, its vitals, and what blocks or defers its work. The same loop keeps the
- * device info up to date.
+ * device info up to date. On a metered link it skips most heartbeats while nothing changes, and announces that first.
  *
  * @module
  */
@@ -18,23 +18,35 @@ import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { DeviceFacts } from "./device_info.ts";
+import type { Metering } from "./metering.ts";
 import type { Vitals } from "./vitals.ts";
 
 /** Minimum interval between heartbeats triggered by a change, in ms. */
 export const HEARTBEAT_MIN_GAP_MS = 1_000;
+/** The interval of a metered device at rest, in usual intervals: 15 minutes. */
+const METERED_INTERVALS = 30;
+/** How long a metered device keeps the usual pace after its start or a change, in usual intervals: 15 minutes. */
+const SETTLE_INTERVALS = 30;
+/** An acknowledgement adds a quarter to a heartbeat's cost, so only one routine heartbeat in this many asks for it. */
+const ACKNOWLEDGED_ONE_IN = 10;
+/** Longest pause after a first failure, in ms. It doubles up to the usual interval. */
+const RETRY_FIRST_MS = 2_000;
 
 interface HeartbeatOptions {
   readonly deviceId: string;
   readonly facts: DeviceFacts;
-  readonly bus: Pick<Bus, "connected">;
+  readonly bus: Pick<Bus, "connected" | "sendHeartbeat">;
   /** Bound lazily: a broker restart loses this in-memory bucket until an operator recreates it. */
   readonly bind: () => Promise<KvBucket>;
   readonly clock: Clock;
   readonly log: Logger;
-  /** Time between heartbeats, before jitter. */
+  /** The usual time between heartbeats, before jitter. */
   readonly intervalMs: number;
   /** Source of randomness in [0, 1). */
   readonly random: () => number;
+  readonly metering: Pick<Metering, "isOn">;
+  /** Whether an upgrade, a task or a deployment is under way. */
+  readonly isChanging: () => boolean;
   readonly vitals: () => Promise<Vitals>;
   readonly deferred: () => DeferredIntent | undefined;
   readonly blocked: () => string | undefined;
@@ -49,12 +61,17 @@ export class HeartbeatLoop {
   #bucket: KvBucket | null = null;
   #sequence = 0;
   #acknowledged: { readonly beat: FirstHeartbeat; readonly sentMs: number } | null = null;
+  #changedAtMs: number;
+  /** When the next heartbeat is due, if the last one announced a long interval. */
+  #quietUntilMs: number | null = null;
+  /** Whether the next heartbeat may not be skipped, and must be acknowledged. */
+  #isUrgent = true;
   readonly #wakeUp: WakeUp;
 
   constructor(options: HeartbeatOptions) {
     this.#options = options;
     this.#wakeUp = new WakeUp(options.clock);
-    this.#startedMs = options.clock.monotonicMs();
+    this.#startedMs = this.#changedAtMs = options.clock.monotonicMs();
   }
 
   /** The last heartbeat that the broker acknowledged, unless it was sent before the given time. */
@@ -65,33 +82,61 @@ export class HeartbeatLoop {
 
   /** Sends the next heartbeat early. */
   wake(): void {
+    this.#isUrgent = true;
     this.#wakeUp.wake();
+  }
+
+  /** A change has reached the device, so whoever sent it expects the usual pace. */
+  onChange(): void {
+    this.#changedAtMs = this.#options.clock.monotonicMs();
+    if (this.#quietUntilMs !== null) this.wake();
   }
 
   /** Nothing is queued during an outage: an old heartbeat is worthless. */
   async run(signal: AbortSignal): Promise<void> {
-    const { bus, clock, intervalMs, log, publishInfo, random, onProgress } = this.#options;
+    const { clock, intervalMs, random, onProgress } = this.#options;
     const gapMs = Math.min(HEARTBEAT_MIN_GAP_MS, intervalMs);
+    let failures = 0;
     while (!signal.aborted) {
       onProgress();
-      if (bus.connected) {
-        try {
-          await publishInfo();
-          await this.#send();
-          log.state("heartbeat", "sending heartbeats", {}, "debug");
-        } catch (error) {
-          // An outage that cuts a heartbeat short is reported as an outage.
-          if (bus.connected) log.state("heartbeat", "cannot send a heartbeat", { error: errorText(error) }, "warn");
-        }
-      }
+      failures = await this.#report() ? 0 : failures + 1;
+      const usualMs = intervalMs + Math.min(HEARTBEAT_JITTER_MS, intervalMs / 10) * (2 * random() - 1);
+      const retryMs = failures === 0 ? Infinity : RETRY_FIRST_MS * 2 ** (failures - 1) * (1 - random() / 2);
+      const quietMs = (this.#quietUntilMs ?? Infinity) - clock.monotonicMs();
       await pause(clock, gapMs, signal);
-      const jitterMs = Math.min(HEARTBEAT_JITTER_MS, intervalMs / 10) * (2 * random() - 1);
-      await this.#wakeUp.pause(intervalMs + jitterMs - gapMs, signal);
+      await this.#wakeUp.pause(Math.max(0, Math.min(usualMs, retryMs, quietMs) - gapMs), signal);
     }
   }
 
+  /** @returns false if it should be tried again soon. The end of an outage wakes the loop anyway */
+  async #report(): Promise<boolean> {
+    const { bus, clock, isChanging, log, publishInfo } = this.#options;
+    if (isChanging()) this.#changedAtMs = clock.monotonicMs();
+    const isSkipped = !this.#isUrgent && this.#mayBeQuiet() && clock.monotonicMs() < (this.#quietUntilMs ?? 0);
+    if (!isSkipped) this.#quietUntilMs = null;
+    if (!bus.connected) return true;
+    try {
+      await publishInfo();
+      if (!isSkipped) await this.#send();
+      log.state("heartbeat", "sending heartbeats", {}, "debug");
+      return true;
+    } catch (error) {
+      this.#isUrgent = true;
+      // An outage that cuts a heartbeat short is reported as an outage.
+      if (bus.connected) log.state("heartbeat", "cannot send a heartbeat", { error: errorText(error) }, "warn");
+      return !bus.connected;
+    }
+  }
+
+  #mayBeQuiet(): boolean {
+    const { clock, intervalMs, metering } = this.#options;
+    return metering.isOn && clock.monotonicMs() - this.#changedAtMs >= SETTLE_INTERVALS * intervalMs;
+  }
+
   async #send(): Promise<void> {
-    const { bind, blocked, clock, deferred, deviceId, facts, vitals } = this.#options;
+    const { bind, blocked, bus, clock, deferred, deviceId, facts, intervalMs, vitals } = this.#options;
+    const wasUrgent = this.#isUrgent;
+    this.#isUrgent = false;
     this.#bucket ??= await bind();
     const beat: Heartbeat = {
       schema: DEVICE_SCHEMA,
@@ -103,10 +148,18 @@ export class HeartbeatLoop {
       uptimeMs: Math.round(clock.monotonicMs() - this.#startedMs),
       vitals: await vitals(),
       ...defined({ deferred: deferred(), blocked: blocked() }),
+      ...this.#mayBeQuiet() && { intervalMs: METERED_INTERVALS * intervalMs },
     };
+    const { at, bootId, intervalMs: announcedMs, sequence } = beat;
+    const [key, bytes] = [deviceKey(deviceId), new TextEncoder().encode(canonicalJson(beat))];
+    // From the first acknowledgements the bus learns how large the fleet is, and so how to spread a reconnect.
+    const isSampled = sequence <= ACKNOWLEDGED_ONE_IN || sequence % ACKNOWLEDGED_ONE_IN === 0;
+    const isRoutine = !wasUrgent && !isSampled && announcedMs === undefined;
+    if (isRoutine && bus.sendHeartbeat !== undefined) return bus.sendHeartbeat(key, bytes);
     const sentMs = clock.monotonicMs();
-    await this.#bucket.put(deviceKey(deviceId), new TextEncoder().encode(canonicalJson(beat)));
-    const { sequence, bootId, at } = beat;
+    // Before the answer, so that a change that arrives meanwhile takes the announcement back.
+    if (announcedMs !== undefined) this.#quietUntilMs = sentMs + announcedMs;
+    await this.#bucket.put(key, bytes);
     this.#acknowledged = { beat: { sequence, bootId, at }, sentMs };
   }
 }

@@ -31,6 +31,7 @@ async function beating(
     set: (deferred: DeferredIntent | undefined, blocked: string | undefined) => void;
     infos: () => number;
     lines: readonly string[];
+    link: { isOn: boolean; isChanging: boolean; unacknowledged: number; progress: number };
   }) => Promise<void>,
   random = 0.5,
 ): Promise<void> {
@@ -42,10 +43,21 @@ async function beating(
   let blocked: string | undefined;
   let infos = 0;
   const lines: string[] = [];
+  const link = { isOn: false, isChanging: false, unacknowledged: 0, progress: 0 };
   const loop = new HeartbeatLoop({
     deviceId: DEVICE_ID,
     facts: FACTS,
-    bus,
+    bus: {
+      get connected() {
+        return bus.connected;
+      },
+      sendHeartbeat(key, value) {
+        link.unacknowledged++;
+        void bucket.put(key, value);
+      },
+    },
+    metering: link,
+    isChanging: () => link.isChanging,
     bind: () => bus.bucket(BUCKETS.deviceHeartbeat),
     clock,
     log: createLogger({ sink: (line) => lines.push(line), format: "json" }),
@@ -58,7 +70,7 @@ async function beating(
       infos++;
       return Promise.resolve();
     },
-    onProgress: () => {},
+    onProgress: () => link.progress++,
   });
   const ending = new AbortController();
   const running = loop.run(ending.signal);
@@ -68,7 +80,16 @@ async function beating(
   };
   try {
     await clock.advance(0);
-    await test({ clock, bus, lines, loop, last, infos: () => infos, set: (a, b) => [deferred, blocked] = [a, b] });
+    await test({
+      clock,
+      bus,
+      lines,
+      link,
+      loop,
+      last,
+      infos: () => infos,
+      set: (a, b) => [deferred, blocked] = [a, b],
+    });
   } finally {
     ending.abort();
     await running;
@@ -120,8 +141,72 @@ Deno.test("HeartbeatLoop sends nothing while NATS is down, and survives writes t
     bus.loseNextAnswer = "not-applied";
     await clock.advance(HEARTBEAT_INTERVAL_MS);
     assertEquals((await last())?.sequence, 1);
-    await clock.advance(HEARTBEAT_INTERVAL_MS);
+    await clock.advance(2_000);
     assertEquals((await last())?.sequence, 3);
+  }));
+
+Deno.test("HeartbeatLoop asks for an acknowledgement at first, then once in ten, and whenever it is woken", () =>
+  beating(async ({ clock, last, link, loop }) => {
+    await clock.advance(9 * HEARTBEAT_INTERVAL_MS);
+    assertEquals(link.unacknowledged, 0);
+    await clock.advance(21 * HEARTBEAT_INTERVAL_MS + HEARTBEAT_MIN_GAP_MS);
+    assertEquals([(await last())?.sequence, link.unacknowledged, loop.acknowledgedSince(0)?.sequence], [31, 19, 30]);
+    loop.wake();
+    await clock.advance(0);
+    assertEquals(loop.acknowledgedSince(clock.monotonicMs())?.sequence, 32);
+  }));
+
+const QUIET_MS = 15 * 60_000;
+
+/** Starts with the heartbeat that announces the long interval, which is the 31st. */
+function quiet(test: Parameters<typeof beating>[0]): Promise<void> {
+  return beating(async (fixture) => {
+    fixture.link.isOn = true;
+    await fixture.clock.advance(QUIET_MS - 1);
+    assertEquals(await pace(fixture.last), [30, undefined]);
+    await fixture.clock.advance(1);
+    assertEquals(await pace(fixture.last), [31, QUIET_MS]);
+    await test(fixture);
+  });
+}
+
+async function pace(last: () => Promise<Heartbeat | null>) {
+  const beat = await last();
+  return [beat?.sequence, beat?.intervalMs];
+}
+
+Deno.test("a metered HeartbeatLoop keeps to the interval that it announces, and still reports progress", () =>
+  quiet(async ({ clock, last, link }) => {
+    await clock.advance(QUIET_MS - 1);
+    assertEquals([await pace(last), link.progress], [[31, QUIET_MS], 60]);
+    await clock.advance(1);
+    assertEquals(await pace(last), [32, QUIET_MS]);
+  }));
+
+Deno.test("a metered HeartbeatLoop keeps the usual pace from a change until 15 minutes after its end", () =>
+  quiet(async ({ clock, last, link, loop }) => {
+    await clock.advance(HEARTBEAT_MIN_GAP_MS);
+    loop.onChange();
+    link.isChanging = true;
+    await clock.advance(0);
+    assertEquals(await pace(last), [32, undefined]);
+    await clock.advance(2 * QUIET_MS);
+    link.isChanging = false;
+    await clock.advance(QUIET_MS - 1);
+    assertEquals(await pace(last), [121, undefined]);
+    await clock.advance(1);
+    assertEquals(await pace(last), [122, QUIET_MS]);
+  }));
+
+Deno.test("a metered HeartbeatLoop beats once when woken, and repeats an announcement that failed", () =>
+  quiet(async ({ bus, clock, last, loop }) => {
+    await clock.advance(HEARTBEAT_MIN_GAP_MS);
+    bus.loseNextAnswer = "not-applied";
+    loop.wake();
+    await clock.advance(2_000);
+    assertEquals(await pace(last), [33, QUIET_MS]);
+    await clock.advance(QUIET_MS / 2);
+    assertEquals(await pace(last), [33, QUIET_MS]);
   }));
 
 Deno.test("HeartbeatLoop warns of a failed write, unless an outage has cut it short", () =>
@@ -151,6 +236,8 @@ Deno.test("HeartbeatLoop waits for a missing bucket, and beats once it is create
     bind: () => bus.bucket(BUCKETS.deviceHeartbeat),
     clock,
     log: silentLogger,
+    metering: { isOn: false },
+    isChanging: () => false,
     intervalMs: HEARTBEAT_INTERVAL_MS,
     random: () => 0.5,
     vitals: () => Promise.resolve({ freeBytes: { "/usr": ++beats } }),

@@ -3,22 +3,45 @@
  *
  * @module
  */
+import { decodeBytes } from "../../contracts/codec.ts";
+import { meteringOrder } from "../../contracts/device.ts";
+import { errorText } from "../../contracts/errors.ts";
+import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/limits.ts";
+import type { Logger } from "../../lib/log.ts";
 
 export class Metering {
-  readonly #onChange: () => void;
-  #isOn = false;
+  readonly #log: Logger;
+  readonly #onChange: (isOn: boolean) => void;
+  #isOn: boolean | undefined;
 
-  constructor(onChange: () => void) {
+  constructor(log: Logger, onChange: (isOn: boolean) => void) {
+    this.#log = log;
     this.#onChange = onChange;
   }
 
   get isOn(): boolean {
-    return this.#isOn;
+    return this.#isOn ?? false;
   }
 
-  set(isOn: boolean): void {
-    if (isOn === this.#isOn) return;
+  /** Continues with what the previous agent process reported, unless the setting is already known. */
+  resume(reported: boolean | undefined): void {
+    if (this.#isOn === undefined) this.#set(reported ?? false);
+  }
+
+  /** Follows an order of the operator. */
+  follow(order: Uint8Array): void {
+    try {
+      this.#set(decodeBytes(meteringOrder, order, DEVICE_DOCUMENT_MAX_BYTES).metered);
+    } catch (error) {
+      this.#log.state("metering", "ignoring an invalid metering order", { error: errorText(error) }, "warn");
+    }
+  }
+
+  #set(isOn: boolean): void {
+    const wasOn = this.isOn;
     this.#isOn = isOn;
-    this.#onChange();
+    if (isOn === wasOn) return;
+    this.#log.info(isOn ? "the link is metered" : "the link is no longer metered");
+    this.#onChange(isOn);
   }
 }

@@ -40,7 +40,8 @@ import {
   type StatusAuthor,
   type ValidAgentIntent,
 } from "./agent_rules.ts";
-import { IntentReconciler, type IntentSource, type ReconcilerOptions } from "./intent_loop.ts";
+import type { IntentSource } from "./intent_cache.ts";
+import { IntentReconciler, type ReconcilerOptions } from "./intent_loop.ts";
 import { DEFERRALS, errorDeferral } from "./updater_client.ts";
 
 interface AgentUpgradesOptions extends ReconcilerOptions {

@@ -8,29 +8,19 @@
  *
  * @module
  */
-import type { BucketName } from "../../contracts/buckets.ts";
 import type { DeferredIntent } from "../../contracts/device.ts";
 import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { WakeUp } from "../../lib/async.ts";
-import { bucketSource } from "../../lib/bus/bucket_source.ts";
-import type { Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { Informer } from "../../lib/informer.ts";
-import type { Logger } from "../../lib/log.ts";
-import { type AgentBounds, NATS_RETRY } from "../config.ts";
+import type { AgentBounds } from "../config.ts";
 import type { Rereads } from "../reporting/rereads.ts";
+import { IntentCache, type IntentCacheOptions, type IntentHeader, type IntentSource } from "./intent_cache.ts";
 import { type Deferral, DEFERRALS, type UpdaterClient, type UpdaterMonitor } from "./updater_client.ts";
 
 /** At rest the loop polls this many times less often: once a minute, for faults that nothing announces. */
 const REST_FACTOR = 12;
-
-interface IntentHeader {
-  /** Equal for intents that stand for the same attempt. */
-  readonly identity: string;
-  readonly attemptId: string | undefined;
-  readonly revision: number;
-}
 
 export interface ValidIntent<Attempt> extends IntentHeader {
   readonly kind: "attempt";
@@ -81,6 +71,8 @@ interface IntentLoopOptions {
 export class IntentLoop {
   readonly #options: IntentLoopOptions;
   readonly #wakeUp: WakeUp;
+  /** Kept while the updater is unreachable. */
+  #isBusy = false;
   #isWatching = false;
   #nextWatchMs = -Infinity;
 
@@ -91,6 +83,11 @@ export class IntentLoop {
 
   get deferred(): DeferredIntent | undefined {
     return this.#options.reconcilers.find(({ deferred }) => deferred !== undefined)?.deferred;
+  }
+
+  /** Whether an upgrade of either kind is under way. */
+  get isActive(): boolean {
+    return this.#isBusy || this.#options.reconcilers.some(({ isActive }) => isActive);
   }
 
   wake(): void {
@@ -117,20 +114,19 @@ export class IntentLoop {
 
   async #poll(signal: AbortSignal): Promise<void> {
     const { bounds, onChange, reconcilers, onProgress, updater } = this.#options;
-    let busy = false;
     let reported = "";
     while (!signal.aborted) {
       onProgress();
       const state = await updater.poll(signal);
-      if (busy && state?.busy === false) reconcilers.forEach((reconciler) => reconciler.onUpdaterIdle());
-      busy = state?.busy ?? busy;
+      if (this.#isBusy && state?.busy === false) reconcilers.forEach((reconciler) => reconciler.onUpdaterIdle());
+      this.#isBusy = state?.busy ?? this.#isBusy;
       const settled = await Promise.all(reconcilers.map((reconciler) => reconciler.reconcile(state, signal)));
       const report = JSON.stringify([this.deferred, updater.summary, updater.hold]);
       if (report !== reported) onChange();
       reported = report;
       onProgress();
       let pauseMs = bounds.updaterPollIdleMs;
-      if (busy || reconcilers.some(({ isActive }) => isActive)) pauseMs = bounds.updaterPollActiveMs;
+      if (this.isActive) pauseMs = bounds.updaterPollActiveMs;
       else if (state !== null && settled.every(Boolean) && this.#watch(signal)) pauseMs = this.#restMs;
       await this.#wakeUp.pause(pauseMs, signal);
     }
@@ -159,18 +155,14 @@ export class IntentLoop {
   }
 }
 
-export interface ReconcilerOptions {
+export interface ReconcilerOptions extends IntentCacheOptions {
   readonly deviceId: string;
   readonly bounds: AgentBounds;
   readonly bus: Pick<Bus, "bucket" | "connected" | "clockSkewMs">;
   readonly client: UpdaterClient;
   readonly rereads: Rereads;
-  readonly clock: Clock;
-  readonly log: Logger;
   /** False before READY: the loop also runs while the agent waits for Podman. Default true. */
   readonly isReady?: () => boolean;
-  /** Wakes the loop. */
-  readonly wake: () => void;
 }
 
 /** What both kinds of upgrade do with their intents. A subclass supplies the rules and the statuses. */
@@ -291,98 +283,5 @@ export abstract class IntentReconciler<Attempt, Reason> {
     else if (this.#deferred?.attemptId !== attemptId || this.#deferred.reason !== reason) {
       this.#deferred = { attemptId, reason, since: new Date(clock.nowMs()).toISOString() };
     }
-  }
-}
-
-/** Where one kind of intent is stored. */
-export interface IntentSource<I> {
-  readonly bucket: BucketName;
-  readonly bind: () => Promise<KvBucket>;
-  readonly filter: string;
-  /** Further intents are skipped until there is room. */
-  readonly maxIntents: number;
-  /** Returns null for a key that cannot hold an intent. */
-  readonly read: (entry: BusEntry) => I | null;
-}
-
-/** This device's intents of one kind. */
-export class IntentCache<I extends IntentHeader> {
-  readonly bucket: BucketName;
-  readonly informer: Informer<BusEntry>;
-  readonly #source: IntentSource<I>;
-  readonly #log: Logger;
-  readonly #intents = new Map<string, I>();
-  #events = 0;
-  #hasSkipped = false;
-
-  constructor(source: IntentSource<I>, { clock, log, wake }: Pick<ReconcilerOptions, "clock" | "log" | "wake">) {
-    this.bucket = source.bucket;
-    this.#source = source;
-    this.#log = log;
-    const changed = () => {
-      this.#events++;
-      wake();
-    };
-    this.informer = new Informer(bucketSource(source.bucket, source.bind, source.filter), {
-      cachedKeys: () => new Set(this.#intents.keys()),
-      onPut: (entry) => {
-        this.#put(entry);
-        changed();
-      },
-      onDelete: (key) => {
-        this.#delete(key);
-        changed();
-      },
-      onCurrent: changed,
-    }, { retry: NATS_RETRY, clock, log });
-  }
-
-  /** Oldest first. */
-  get all(): I[] {
-    return [...this.#intents.values()].sort((one, other) => one.revision - other.revision);
-  }
-
-  /** Reads a key directly, without waiting for the informer. @throws {FleetError} `E_BUS_*` */
-  async refresh(key: string): Promise<void> {
-    const before = this.#events;
-    const entry = await (await this.#source.bind()).get(key);
-    // Whatever the informer delivered meanwhile is at least as new.
-    if (this.#events !== before) return;
-    // The answer may come from a replica that lags, and only a new listing would deliver the intent again.
-    if ((entry?.revision ?? 0) < (this.#intents.get(key)?.revision ?? 0)) this.informer.relist();
-    if (entry === null) this.#delete(key);
-    else this.#put(entry);
-  }
-
-  /**
-   * The second read before sending: after an outage, the informer is the last to learn that an intent was withdrawn.
-   * The cache is left alone, so that a lagging replica cannot undo what the informer delivered.
-   *
-   * @throws {FleetError} `E_BUS_*`
-   */
-  async confirm({ attemptId, identity, revision }: I): Promise<boolean> {
-    const { bind, bucket } = this.#source;
-    const [key] = [...this.#intents].find(([, intent]) => intent.identity === identity) ?? [];
-    if (key !== undefined && (await (await bind()).get(key))?.revision === revision) return true;
-    this.#log.state(`${bucket} confirm`, "intent not sent: withdrawn or replaced", { bucket, attemptId, revision });
-    return false;
-  }
-
-  #put(entry: BusEntry): void {
-    const { bucket, maxIntents, read } = this.#source;
-    const { key } = entry;
-    if (!this.#intents.has(key) && this.#intents.size >= maxIntents) {
-      this.#hasSkipped = true;
-      return this.#log.state(`${bucket} full`, "too many intents, skipping one", { bucket, key, maxIntents }, "warn");
-    }
-    const intent = read(entry);
-    if (intent === null) this.#log.state(`${bucket} key`, "ignoring an invalid intent key", { bucket, key }, "warn");
-    else this.#intents.set(key, intent);
-  }
-
-  #delete(key: string): void {
-    if (!this.#intents.delete(key) || !this.#hasSkipped) return;
-    this.#hasSkipped = false;
-    this.informer.relist();
   }
 }

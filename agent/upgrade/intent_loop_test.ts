@@ -8,7 +8,7 @@ import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { attemptOf, DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
 import type { AgentIntent } from "./agent_rules.ts";
 import { agentIntentSource } from "./agent_upgrades.ts";
-import { IntentCache } from "./intent_loop.ts";
+import { IntentCache } from "./intent_cache.ts";
 
 function entryOf(digit: number, revision: number): BusEntry {
   return { key: DEVICE_ID, value: bytesOf(attemptOf(digit)), revision, receivedAtMs: 0, deleted: false };

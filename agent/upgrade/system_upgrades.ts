@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { BUCKETS, systemUpgradeFilter, systemUpgradeKey } from "../../contracts/buckets.ts";
+import { BUCKETS, meteringKey, systemUpgradeFilter, systemUpgradeKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { SOCKET_STATUS_TIMEOUT_MS, SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import {
@@ -20,8 +20,10 @@ import {
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { HeartbeatLoop } from "../reporting/heartbeat.ts";
+import type { Metering } from "../reporting/metering.ts";
 import { OwnDocument } from "../reporting/own_document.ts";
-import { IntentReconciler, type IntentSource, type ReconcilerOptions } from "./intent_loop.ts";
+import type { IntentSource } from "./intent_cache.ts";
+import { IntentReconciler, type ReconcilerOptions } from "./intent_loop.ts";
 import {
   decideSystemIntent,
   judgeSystemAnswer,
@@ -42,6 +44,7 @@ export const SYSTEM_INTENTS_MAX = 256;
 
 interface SystemUpgradesOptions extends ReconcilerOptions {
   readonly heartbeats: Pick<HeartbeatLoop, "acknowledgedSince" | "wake">;
+  readonly metering?: Pick<Metering, "follow">;
   readonly freeBytes: () => Promise<SystemIntentFacts["freeBytes"]>;
 }
 
@@ -58,7 +61,7 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
   #isFollowing = false;
 
   constructor(options: SystemUpgradesOptions) {
-    super(systemIntentSource(options.deviceId, options.bus), options);
+    super(systemIntentSource(options.deviceId, options.bus, options.metering), options);
     this.#options = options;
   }
 
@@ -191,13 +194,22 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
   }
 }
 
-/** A device has one intent key per run. */
-export function systemIntentSource(deviceId: string, bus: Pick<Bus, "bucket">): IntentSource<SystemIntent> {
+/** A device has one intent key per run. Metering orders come the same way, which spares them a watch of their own. */
+export function systemIntentSource(
+  deviceId: string,
+  bus: Pick<Bus, "bucket">,
+  metering?: Pick<Metering, "follow">,
+): IntentSource<SystemIntent> {
   return {
     bucket: BUCKETS.systemUpgradeIntent,
     bind: () => bus.bucket(BUCKETS.systemUpgradeIntent),
     filter: systemUpgradeFilter(deviceId),
     maxIntents: SYSTEM_INTENTS_MAX,
     read: readSystemIntent,
+    divert: ({ key, value }) => {
+      const isOrder = key === meteringKey(deviceId);
+      if (isOrder) metering?.follow(value);
+      return isOrder;
+    },
   };
 }

@@ -49,6 +49,11 @@ export class StatusPublisher {
     this.#wakeUp = new WakeUp(options.clock);
   }
 
+  /** Whether a deployment is neither ready nor failed yet. */
+  get isAnyPending(): boolean {
+    return this.#views?.some(({ phase }) => phase === "pending") ?? false;
+  }
+
   /**
    * @param views Every deployment that is desired or still has containers
    * @param whole Whether the list is complete; only then are other statuses deleted

@@ -69,7 +69,13 @@ export class SimulatedDevice {
     const { deviceId, heartbeatIntervalMs, root, url } = options;
     const podman = { enabled: options.engine !== undefined, socket: `${root}/unused.sock` };
     const config = agentConfig(
-      { deviceId, nats: defined({ servers: [url], caFile: options.caFile }), root, podman, bounds: { heartbeatIntervalMs } },
+      {
+        deviceId,
+        nats: defined({ servers: [url], caFile: options.caFile }),
+        root,
+        podman,
+        bounds: { heartbeatIntervalMs },
+      },
       "",
     );
     const bounds = { ...config.bounds, updaterPollActiveMs: UPDATER_POLL_MS, updaterPollIdleMs: UPDATER_POLL_MS };

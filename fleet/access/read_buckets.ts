@@ -10,6 +10,7 @@ import {
   deploymentStatusFilter,
   deviceKey,
   documentMaxBytes,
+  meteringKey,
   runFilter,
   splitSystemUpgradeKey,
   systemUpgradeFilter,
@@ -123,7 +124,7 @@ export async function readSystemUpgrades(bus: Bus, deviceId: string): Promise<Li
   const intents = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeIntent), filter);
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeStatus), filter);
   const plans = await bus.bucket(BUCKETS.taskPlan);
-  const keys = allKeys(intents, statuses);
+  const keys = allKeys(intents, statuses).filter((key) => key !== meteringKey(deviceId));
   const found = await Promise.all(keys.map(async (key) => {
     const runId = splitSystemUpgradeKey(key)?.runId ?? key;
     return {

@@ -35,11 +35,12 @@ import {
 import { withGoodBinaries } from "./good_binaries.ts";
 import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "./holds.ts";
 import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "../liveness.ts";
+import { withMetered } from "./metering.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 import { type HeartbeatReport, nextVitals, type VitalsStatus } from "./vitals.ts";
 
 /** A device info, and when the broker received it. */
-export type InfoReport = InfoMembers & {
+export type InfoReport = InfoMembers & Pick<DeviceInfo, "metered"> & {
   readonly receivedAtMs: number;
   /** Differs for each agent process. */
   readonly process?: number;
@@ -156,7 +157,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     sharedIdSince,
     conditions: deviceConditions(facts, desired, sharedIdSince, hold),
   });
-  const status = withGoodBinaries(withEarlierFailures(reported, previous, release), previous);
+  const status = withMetered(withGoodBinaries(withEarlierFailures(reported, previous, release), previous), facts);
   return {
     status,
     statusChanged: previous === undefined || !sameJson(previous, status),

@@ -12,6 +12,7 @@ import type { Condition } from "../../contracts/resource.ts";
 import { conditionOf, type ConditionType } from "../conditions.ts";
 import { joined } from "../display/format.ts";
 import type { DesiredReason } from "../releases/attempt.ts";
+import { cannotMeter } from "./metering.ts";
 
 /** One fault tends to show as several of these, so a device is reported for the first alone. */
 const SYMPTOMS = [
@@ -39,6 +40,7 @@ export const DEVICE_PROBLEMS = [
   "GroupsUnknown",
   "DevicesUngrouped",
   "LoginInClear",
+  "CannotMeter",
   "UnknownState",
 ] as const;
 export type DeviceProblemCode = (typeof DEVICE_PROBLEMS)[number];
@@ -123,6 +125,7 @@ export function deviceProblems(device: Device): DeviceProblem[] {
   if (spec.retired !== undefined) return [];
   if (status === undefined) return [{ code: "DevicesNeverSeen", since: metadata.creationTimestamp }];
   const found = signs(status).filter((sign) => sign !== undefined).filter(({ code }) => !isExplained(code, device));
+  if (cannotMeter(device)) found.push({ code: "CannotMeter" });
   if (found.length === 0) return found;
   const symptom = SYMPTOMS.find((code) => found.some((sign) => sign.code === code));
   return found.filter(({ code }, index) =>

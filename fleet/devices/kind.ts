@@ -31,6 +31,7 @@ import { clockSkewText, deviceAdvice } from "./advice.ts";
 import { deviceProblems } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
 import { type Heard, overdueLiveness } from "../liveness.ts";
+import { meteringCell } from "./metering.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
 
 export const DEVICE_KIND: KindDefinition<Device> = {
@@ -43,7 +44,12 @@ export const DEVICE_KIND: KindDefinition<Device> = {
   example: `metadata: {name: device-1, labels: {site: lab}}
 spec: {groups: [production]}`,
   commandFields: (stored) =>
-    defined({ confirmedAt: stored?.confirmedAt, hold: stored?.hold, retired: stored?.retired }),
+    defined({
+      confirmedAt: stored?.confirmedAt,
+      hold: stored?.hold,
+      metered: stored?.metered,
+      retired: stored?.retired,
+    }),
   applyWarnings: ({ retired }) =>
     retired ? ["it is retired, so its groups have no effect; see 'fleetctl device reinstate'"] : [],
 
@@ -197,6 +203,7 @@ function identityFields({ device, nowMs }: DeviceDetails): Field[] {
     ...metadataFields(metadata, nowMs),
     ["Groups", joined(spec.groups) ?? toned("none", "busy")],
     ...activeHolds(device, nowMs).map((hold): Field => ["On hold", toned(holdText(hold), "busy")]),
+    ["Metered", meteringCell(device)],
     ["Retired", spec.retired && joined([instantWithAge(spec.retired.at, nowMs), leftAloneReason(device, nowMs)])],
     ["Revoked", spec.retired?.revokedAt && instantWithAge(spec.retired.revokedAt, nowMs)],
     ["Agent", agent === undefined ? "unknown" : joined([agent, step && `waiting at step ${step}`])],

@@ -97,6 +97,11 @@ const WORDING: Readonly<Record<DeviceProblemCode, Wording>> = {
     next: "They get no releases, deployments or tasks until you give them a group, usually in spec.groups",
   },
   LoginInClear: { what: "The login is sent unencrypted by", next: `It can be stolen; ${CLEAR_LOGIN_HINT}` },
+  CannotMeter: {
+    what: "The metered setting has no effect on",
+    why: "Their agent, or fleet-operator, is too old for it",
+    next: "They use as much traffic as any other device until that is upgraded",
+  },
   UnknownState: {
     what: "This version does not know the state of",
     next: "A problem may go unreported until fleetctl and the dashboard are as new as the operator and the agents",

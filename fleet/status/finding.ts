@@ -68,6 +68,7 @@ export const FINDING_CODES = [
   "DevicesNeverSeen",
   "DevicesUngrouped",
   "LoginInClear",
+  "CannotMeter",
   "BucketsUnavailable",
 ] as const;
 export type FindingCode = (typeof FINDING_CODES)[number];

@@ -13,6 +13,7 @@ import { type Target, targetOf } from "../arguments.ts";
 import { addApprove } from "./device_approve.ts";
 import { addEnroll } from "./device_enroll.ts";
 import { addDeviceHolds } from "./device_hold.ts";
+import { addMeter } from "./device_meter.ts";
 import { addRevoke } from "./device_revoke.ts";
 import { notFound } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
@@ -25,7 +26,9 @@ When two machines report under one id, for example after an SD card was cloned, 
 SharedId and gets no upgrades. Switch off the duplicate or give it a new id, then run this command.`;
 
 export function addDevice(root: Command, runner: CommandRunner): void {
-  const device = root.command("device").description("enroll, approve, hold, retire, replace, revoke or confirm devices")
+  const device = root.command("device").description(
+    "enroll, approve, hold, meter, retire, replace, revoke or confirm devices",
+  )
     .addHelpText(
       "after",
       HELP,
@@ -33,6 +36,7 @@ export function addDevice(root: Command, runner: CommandRunner): void {
   addEnroll(device, runner);
   addApprove(device, runner);
   addDeviceHolds(device, runner);
+  addMeter(device, runner);
   addRevoke(device, runner);
   device.command("confirm").description("confirm that only one machine uses a device id now")
     .argument("<names...>", "device names")

@@ -43,7 +43,7 @@ Examples:
 Nothing targets a retired device, and it removes its containers when it next connects. Volumes stay on it.
 It can still log in, until 'fleetctl device revoke'.`;
 
-interface DeviceChange {
+export interface DeviceChange {
   readonly verb: string;
   readonly done: string;
   /** Whether to ask before it starts upgrades or removes containers. */
@@ -158,7 +158,11 @@ async function reviewAndChange(
   return exitCode;
 }
 
-async function writeAll(names: readonly string[], change: DeviceChange, context: CommandContext): Promise<ExitCode> {
+export async function writeAll(
+  names: readonly string[],
+  change: DeviceChange,
+  context: CommandContext,
+): Promise<ExitCode> {
   const { fleet, terminal } = context;
   let exitCode: ExitCode = EXIT.ok;
   await runBatch({
@@ -218,14 +222,14 @@ async function replaceCommand(
 }
 
 /** @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped */
-function successor({ metadata, spec: { groups, retired } }: Device, name: string, stored: Device | null) {
+function successor({ metadata, spec: { groups, metered, retired } }: Device, name: string, stored: Device | null) {
   const refusal = (why: string) => conflictError("replace", "Device", metadata.name, why);
   if ((retired?.replacedBy ?? name) !== name) throw refusal(`it was already replaced by ${retired?.replacedBy}`);
   if (stored?.spec.retired !== undefined) throw refusal(`${name} is retired; reinstate it first`);
   const own = stored?.spec.groups.find((group) => !groups.includes(group));
   if (own !== undefined) throw refusal(`${name} is in use in group ${own}; remove it from that group first`);
   const labels = { ...stored?.metadata.labels, ...metadata.labels, [DEVICE_ID_LABEL]: name };
-  return { name, labels, spec: { ...stored?.spec, groups } };
+  return { name, labels, spec: { ...defined({ metered }), ...stored?.spec, groups } };
 }
 
 /** The resources that select a device by its id, which a successor cannot inherit. */

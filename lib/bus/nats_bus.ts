@@ -5,7 +5,7 @@
  */
 import { type BucketName, BUCKETS, deviceKey, generationKey, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
+import { keySubject, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
 import { NatsBucket } from "./kv_bucket.ts";
@@ -71,6 +71,16 @@ export class NatsBus implements Bus {
 
   setMetered(isMetered: boolean): void {
     this.core.options = { ...this.core.options, isMetered };
+  }
+
+  sendHeartbeat(key: string, value: Uint8Array): void {
+    const { connected, connection, pace } = this.core;
+    // The client would keep it for the next connection.
+    if (!connected) return;
+    connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
+    pace.onUnacknowledged();
+    // A ping in the same packet costs far less than one that the silence would cause later.
+    void connection.flush().catch(() => {});
   }
 
   async flush(timeoutMs: number): Promise<void> {

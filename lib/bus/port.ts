@@ -132,6 +132,11 @@ export interface Bus {
   setEndpoints?(endpoints: Endpoints): void;
   /** On a metered link a device pings later, and its watches reread less often. Changes arrive as fast as ever. */
   setMetered?(isMetered: boolean): void;
+  /**
+   * Writes a heartbeat without asking for an acknowledgement, so nobody learns whether it was stored. Absent if no real
+   * server is behind the bus.
+   */
+  sendHeartbeat?(key: string, value: Uint8Array): void;
   /** Waits until everything written has reached the server. */
   flush(timeoutMs: number): Promise<void>;
   /** The local clock minus the server's, measured by a round trip; null if the server cannot be asked. */

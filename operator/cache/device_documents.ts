@@ -92,6 +92,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       binarySha256: info.binarySha256 && interner.text(info.binarySha256),
       blocked: info.blocked,
       hold: info.hold,
+      metered: info.metered,
       process: processNumber(info),
       boot: bootMark(info),
       receivedAtMs: entry.receivedAtMs,

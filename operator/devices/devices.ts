@@ -49,6 +49,7 @@ import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { viewOf } from "./device_view.ts";
 import { DocumentReader } from "./document_reader.ts";
 import type { Joins } from "./joins.ts";
+import { deliverMetering } from "./metering.ts";
 
 /** The operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {
@@ -195,7 +196,6 @@ export class Devices implements DeviceAccess {
     if (bucket === BUCKETS.deviceInfo) onPlacement(id);
   }
 
-  /** See {@link Reconcile}. */
   async reconcile(id: string): Promise<number | null> {
     const { fleet, time } = this.#context;
     const record = fleet.device(id);
@@ -220,6 +220,7 @@ export class Devices implements DeviceAccess {
       if (plan.statusChanged && onlyAnnouncesAttempt(device.status, plan)) this.#throttle.mark(id);
     }
     const { retryMs = null } = plan.statusChanged ? await this.#writeStatus(device, plan.status) : {};
+    if (!await deliverMetering(this.#context, device, plan.status)) return LOST_RACE_PAUSE_MS;
     // Thrown last: a failing group source blocks a device's release, but not its status.
     if (groups.error !== undefined) throw groups.error;
     return soonest(retryMs, plan.recheckAtMs === null ? null : Math.max(0, plan.recheckAtMs - time.nowMs()));

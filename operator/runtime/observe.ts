@@ -177,7 +177,9 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       return name === leftOutKey(runId, null, 0) ? { write: "writeLeftOut", name: runId, documents } : null;
     }
     case BUCKETS.systemUpgradeIntent:
-      return { write: "createIntent", name, attempt: document };
+      return "metered" in document
+        ? { write: "orderMetering", name, metered: document.metered }
+        : { write: "createIntent", name, attempt: document };
     case BUCKETS.taskHistory:
       // The other records repeat what the statuses say.
       return name === document.runId ? { write: "writeHistory", name, record: document } : null;

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { meteringKey } from "../../contracts/buckets.ts";
 import { accepts } from "../../contracts/codec.ts";
 import { deviceId as deviceIdFormat, uuid } from "../../contracts/formats.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
@@ -152,6 +153,7 @@ export class IntentCache {
       cachedKeys: () => new Set(this.#keys(workload)),
       onPut: ({ key, receivedAtMs, revision }) => {
         const attempt = splitAttemptKey(key);
+        if (attempt !== null && key === meteringKey(attempt.deviceId)) return;
         if (attempt === null || !accepts(deviceIdFormat, attempt.deviceId) || !accepts(uuid, attempt.runId)) {
           const fields = { bucket: workload.intentBucket, key: key.slice(0, 128) };
           log.state(

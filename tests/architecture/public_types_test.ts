@@ -17,6 +17,10 @@ const symbols = Object.values(nodes).flatMap((node) => node.symbols);
 /** What `mod.ts` has gained since the last recorded release. Each name here is promised for good. */
 const ADDED_EXPORTS: readonly string[] = [
   "ChangeRecord",
+  "meteringOrder",
+  "meteringKey",
+  "MeteringOrder",
+  "HEARTBEAT_INTERVAL_MAX_MS",
   "changeKey",
   "DeploymentChangeRecord",
   "deploymentChangeRecord",

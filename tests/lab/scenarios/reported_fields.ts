@@ -57,6 +57,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
         packageProblem: is(undefined),
       }),
     serverMove: is(0),
+    metered: is(false),
     workloads: (workloads) =>
       check(workloads, {
         enabled: is(true),
@@ -127,6 +128,7 @@ function reportedFields(form: BinaryForm): Scenario {
         bootId: is(bootId),
         sequence: (sequence) => assert(sequence >= 1),
         at: isRecent,
+        intervalMs: is(undefined),
         uptimeMs: near(Date.parse(beat.at) - Date.parse(info.startedAt), 10_000),
         vitals: (vitals) => checkVitals(lab, vitals),
         deferred: (deferred) => check(deferred, { attemptId: is(attemptId), reason: is("OnHold"), since: isRecent }),

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { IntentCache } from "../../../agent/upgrade/intent_loop.ts";
+import { IntentCache } from "../../../agent/upgrade/intent_cache.ts";
 import { SYSTEM_INTENTS_MAX, systemIntentSource } from "../../../agent/upgrade/system_upgrades.ts";
 import { BUCKET_SPECS, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import {

@@ -1,0 +1,125 @@
+/**
+ * Keeps a device's upgrade intents in step with their bucket.
+ *
+ * @module
+ */
+import type { BucketName } from "../../contracts/buckets.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { Informer } from "../../lib/informer.ts";
+import type { Logger } from "../../lib/log.ts";
+import { NATS_RETRY } from "../config.ts";
+
+export interface IntentHeader {
+  /** Equal for intents that stand for the same attempt. */
+  readonly identity: string;
+  readonly attemptId: string | undefined;
+  readonly revision: number;
+}
+
+export interface IntentCacheOptions {
+  readonly clock: Clock;
+  readonly log: Logger;
+  /** Wakes the loop. */
+  readonly wake: () => void;
+  /** Called for each intent that is new, or was written again. */
+  readonly onIntent?: () => void;
+}
+
+/** Where one kind of intent is stored. */
+export interface IntentSource<I> {
+  readonly bucket: BucketName;
+  readonly bind: () => Promise<KvBucket>;
+  readonly filter: string;
+  /** Further intents are skipped until there is room. */
+  readonly maxIntents: number;
+  /** Returns null for a key that cannot hold an intent. */
+  readonly read: (entry: BusEntry) => I | null;
+  /** Takes an entry that shares the bucket with the intents. @returns false for any other */
+  readonly divert?: (entry: BusEntry) => boolean;
+}
+
+/** This device's intents of one kind. */
+export class IntentCache<I extends IntentHeader> {
+  readonly bucket: BucketName;
+  readonly informer: Informer<BusEntry>;
+  readonly #source: IntentSource<I>;
+  readonly #log: Logger;
+  readonly #intents = new Map<string, I>();
+  #events = 0;
+  #hasSkipped = false;
+
+  constructor(source: IntentSource<I>, { clock, log, onIntent, wake }: IntentCacheOptions) {
+    this.bucket = source.bucket;
+    this.#source = source;
+    this.#log = log;
+    const changed = () => {
+      this.#events++;
+      wake();
+    };
+    this.informer = new Informer(bucketSource(source.bucket, source.bind, source.filter), {
+      cachedKeys: () => new Set(this.#intents.keys()),
+      onPut: (entry) => {
+        if (source.divert?.(entry)) return;
+        if (this.#intents.get(entry.key)?.revision !== entry.revision) onIntent?.();
+        this.#put(entry);
+        changed();
+      },
+      onDelete: (key) => {
+        this.#delete(key);
+        changed();
+      },
+      onCurrent: changed,
+    }, { retry: NATS_RETRY, clock, log });
+  }
+
+  /** Oldest first. */
+  get all(): I[] {
+    return [...this.#intents.values()].sort((one, other) => one.revision - other.revision);
+  }
+
+  /** Reads a key directly, without waiting for the informer. @throws {FleetError} `E_BUS_*` */
+  async refresh(key: string): Promise<void> {
+    const before = this.#events;
+    const entry = await (await this.#source.bind()).get(key);
+    // Whatever the informer delivered meanwhile is at least as new.
+    if (this.#events !== before) return;
+    // The answer may come from a replica that lags, and only a new listing would deliver the intent again.
+    if ((entry?.revision ?? 0) < (this.#intents.get(key)?.revision ?? 0)) this.informer.relist();
+    if (entry === null) this.#delete(key);
+    else this.#put(entry);
+  }
+
+  /**
+   * The second read before sending: after an outage, the informer is the last to learn that an intent was withdrawn.
+   * The cache is left alone, so that a lagging replica cannot undo what the informer delivered.
+   *
+   * @throws {FleetError} `E_BUS_*`
+   */
+  async confirm({ attemptId, identity, revision }: I): Promise<boolean> {
+    const { bind, bucket } = this.#source;
+    const [key] = [...this.#intents].find(([, intent]) => intent.identity === identity) ?? [];
+    if (key !== undefined && (await (await bind()).get(key))?.revision === revision) return true;
+    this.#log.state(`${bucket} confirm`, "intent not sent: withdrawn or replaced", { bucket, attemptId, revision });
+    return false;
+  }
+
+  #put(entry: BusEntry): void {
+    const { bucket, maxIntents, read } = this.#source;
+    const { key } = entry;
+    if (!this.#intents.has(key) && this.#intents.size >= maxIntents) {
+      this.#hasSkipped = true;
+      return this.#log.state(`${bucket} full`, "too many intents, skipping one", { bucket, key, maxIntents }, "warn");
+    }
+    const intent = read(entry);
+    if (intent === null) this.#log.state(`${bucket} key`, "ignoring an invalid intent key", { bucket, key }, "warn");
+    else this.#intents.set(key, intent);
+  }
+
+  #delete(key: string): void {
+    if (!this.#intents.delete(key) || !this.#hasSkipped) return;
+    this.#hasSkipped = false;
+    this.informer.relist();
+  }
+}

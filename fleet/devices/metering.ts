@@ -1,0 +1,34 @@
+/**
+ * How a device's status shows whether its agent follows `spec.metered`.
+ *
+ * @module
+ */
+import type { DeviceInfo } from "../../contracts/device.ts";
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import { type Cell, toned } from "../display/blocks.ts";
+
+/** Adds what the agent reports to a device's next status. It is false only while the agent has yet to follow the spec. */
+export function withMetered(
+  next: DeviceStatus,
+  { device, info }: { readonly device: Device; readonly info: Pick<DeviceInfo, "metered"> | null },
+): DeviceStatus {
+  const { metered } = info ?? device.status ?? {};
+  return metered !== undefined && (metered || device.spec.metered) ? { ...next, metered } : next;
+}
+
+/** Whether the device is to be metered, and its agent or the operator is too old for that. */
+export function cannotMeter({ metadata, spec, status }: Device): boolean {
+  return spec.metered === true && status?.agentVersion !== undefined && status.metered === undefined &&
+    status.observedGeneration === metadata.generation;
+}
+
+/** What is asked of a device, and what it does. Undefined if it has nothing to do with metering. */
+export function meteringCell(device: Device): Cell | string | undefined {
+  const [isAsked, isMetered] = [device.spec.metered === true, device.status?.metered === true];
+  if (isAsked === isMetered) return isAsked ? "yes" : undefined;
+  if (cannotMeter(device)) return toned("asked, but its agent or fleet-operator is too old", "bad");
+  return toned(
+    isAsked ? "asked; the device has not confirmed it yet" : "yes, until the device hears that it no longer is",
+    "busy",
+  );
+}

@@ -1,0 +1,39 @@
+/**
+ * Tells an agent whether its link is metered (docs/decisions/0058-metered-links.md).
+ *
+ * An order is stored only while the device info contradicts the spec. So it costs nothing at rest, an agent that cannot
+ * follow it gets none, and one that was lost is written again.
+ *
+ * @module
+ */
+import { BUCKETS, meteringKey } from "../../contracts/buckets.ts";
+import { DEVICE_SCHEMA, type MeteringOrder } from "../../contracts/device.ts";
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { compareAndSet, documentBytes } from "../runtime/documents.ts";
+import { wasObserved } from "../runtime/observe.ts";
+
+/**
+ * Writes or removes a device's order.
+ *
+ * @param next The status that follows the device's own. A change of `metered` is the cue to look for an order to remove
+ * @returns false if another writer was faster
+ */
+export async function deliverMetering(
+  { bucket, store }: Pick<OperatorContext, "bucket" | "store">,
+  { metadata: { name }, spec: { metered = false }, status }: Device,
+  next: DeviceStatus,
+): Promise<boolean> {
+  const isNeeded = next.metered === !metered;
+  if (!isNeeded && next.metered === status?.metered) return true;
+  const [orders, key] = [await bucket(BUCKETS.systemUpgradeIntent), meteringKey(name)];
+  const stored = await orders.get(key);
+  const bytes = documentBytes({ schema: DEVICE_SCHEMA, metered } satisfies MeteringOrder);
+  if (isNeeded ? stored?.value.join() === bytes.join() : stored === null) return true;
+  // An operator whose watch lags must not undo what another has delivered.
+  if (((await store.get("Device", name))?.spec.metered ?? false) !== metered) return false;
+  const written = isNeeded
+    ? await compareAndSet(orders, key, bytes, stored?.revision ?? null)
+    : await orders.delete(key, stored?.revision);
+  return written.ok || wasObserved(written);
+}
