@@ -16,6 +16,7 @@ import { measureLogins } from "./logins.ts";
 import { type Readings, renderSizes } from "./report.ts";
 import type { FleetRun } from "./processes.ts";
 import { measureScripted } from "./scripted_fleet.ts";
+import { measureTraffic, renderTraffic } from "./traffic.ts";
 import { measureWatched } from "./watched_fleet.ts";
 
 const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;
@@ -28,11 +29,14 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --joins N,...      fleets that join with one token at once, then log in by key and by token
   --apply N,...      fleetctl apply of up to 10000 Devices over a link of 50 ms: new, unchanged, all changed
+  --traffic S        watch a default and a metered device at rest for S seconds, on a fast clock; 220 cover a day
+  --real-time        do that on the true clock; a metered device first takes 15 minutes to settle
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
   --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}
 
-Without sizes: --agents 1000,10000 --scripted 2000,20000 --watched 2000,10000 --apply 10000. Ends with one line of JSON.
+Without sizes: --agents 1000,10000 --scripted 2000,20000 --watched 2000,10000 --apply 10000 --traffic 220.
+Ends with one line of JSON.
 `;
 
 const REST_MAX_S = 86_400;
@@ -44,6 +48,7 @@ interface FleetRequest {
   readonly logins: readonly number[];
   readonly joins: readonly number[];
   readonly apply: readonly number[];
+  readonly traffic: { readonly watchS: number; readonly isRealTime: boolean } | undefined;
   readonly hawkbitJar: string | undefined;
   readonly restS: number;
   readonly heartbeatS: number;
@@ -70,15 +75,18 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
       logins: text,
       joins: text,
       apply: text,
+      traffic: text,
+      "real-time": { type: "boolean" } as const,
       hawkbit: text,
       rest: text,
       heartbeat: text,
     };
     const { values } = parseArgs({ args: [...args], options });
     const lists: typeof values =
-      (values.agents ?? values.scripted ?? values.watched ?? values.logins ?? values.joins ?? values.apply) ===
+      (values.agents ?? values.scripted ?? values.watched ?? values.logins ?? values.joins ?? values.apply ??
+          values.traffic) ===
           undefined
-        ? { agents: "1000,10000", scripted: "2000,20000", watched: "2000,10000", apply: "10000" }
+        ? { agents: "1000,10000", scripted: "2000,20000", watched: "2000,10000", apply: "10000", traffic: "220" }
         : values;
     if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
     const sizes = (option: "agents" | "scripted" | "watched" | "logins" | "joins" | "apply") =>
@@ -92,6 +100,9 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
       logins: sizes("logins"),
       joins: sizes("joins"),
       apply: sizes("apply"),
+      traffic: lists.traffic === undefined
+        ? undefined
+        : { watchS: wholeNumber("traffic", lists.traffic, REST_MAX_S), isRealTime: values["real-time"] ?? false },
       hawkbitJar: values.hawkbit,
       restS,
       heartbeatS,
@@ -107,7 +118,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { agents, apply, hawkbitJar, heartbeatS, joins, logins, restS, scripted, watched } = request;
+  const { agents, apply, hawkbitJar, heartbeatS, joins, logins, restS, scripted, traffic, watched } = request;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
@@ -144,6 +155,11 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
       (run) => measureHawkbit(run, hawkbitJar, results.scripted?.[run.size]),
     );
   }
-  write(`\n${JSON.stringify(results)}\n`);
+  const links = traffic && await measureTraffic({ ...traffic, directory, report: complain }).catch((error) => {
+    write(`failed: traffic: ${errorText(error)}\n`);
+    exitCode = 1;
+  });
+  if (links) write(`\n${renderTraffic(links)}`);
+  write(`\n${JSON.stringify({ ...results, traffic: links })}\n`);
   return exitCode;
 }

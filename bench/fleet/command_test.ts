@@ -2,13 +2,23 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { parseFleetArgs } from "./command.ts";
 
 Deno.test("parseFleetArgs() uses the default sizes only if none are given", () => {
-  const others = { watched: [], logins: [], joins: [], apply: [], hawkbitJar: undefined, restS: 60, heartbeatS: 30 };
+  const others = {
+    watched: [],
+    logins: [],
+    joins: [],
+    apply: [],
+    traffic: undefined,
+    hawkbitJar: undefined,
+    restS: 60,
+    heartbeatS: 30,
+  };
   assertEquals(parseFleetArgs([]), {
     agents: [1_000, 10_000],
     scripted: [2_000, 20_000],
     ...others,
     watched: [2_000, 10_000],
     apply: [10_000],
+    traffic: { watchS: 220, isRealTime: false },
   });
   assertEquals(parseFleetArgs(["--agents", "1,100000"]), { agents: [1, 100_000], scripted: [], ...others });
   assertEquals(parseFleetArgs(["--logins", "5"]), { agents: [], scripted: [], ...others, logins: [5] });

@@ -29,7 +29,7 @@ Deno.test("meter takes names or a selector, survives apply and replace, and is u
 Deno.test("describe shows what is asked and what the device does, and status names an agent that is too old", async () => {
   const { fleet, run } = await open();
   const report = async (changes: { metered?: boolean }) => {
-    const { generation, resourceVersion } = (await fleet.store.get("Device", "d1"))!.metadata;
+    const { generation = 0, resourceVersion = "" } = (await fleet.store.get("Device", "d1"))?.metadata ?? {};
     const status = sampleDeviceStatus({ ...changes, observedGeneration: generation });
     await fleet.store.replaceStatus("Device", "d1", status, resourceVersion);
     return (await run("describe device d1")).out;

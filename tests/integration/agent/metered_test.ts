@@ -44,21 +44,18 @@ Deno.test("a device on hold follows the setting, keeps it over a restart, and sp
 
       await stopOperator();
       await life.stop();
+      const heartbeats = await fleet.bus.bucket(BUCKETS.deviceHeartbeat);
+      await heartbeats.delete(DEVICE_ID);
       life = device.start();
       await device.ready(life);
-      const quiet = await waitUntil("an announcement", async () => {
-        const beat = await device.beat();
-        return beat?.intervalMs === 150 && beat;
-      });
-      const paces = new Set<number | undefined>();
-      const watching = new AbortController();
-      const events = (await fleet.bus.bucket(BUCKETS.deviceHeartbeat)).watch(DEVICE_ID, watching.signal);
-      await device.intendSystemUpgrade(uuidOf(1));
-      for await (const event of events) {
-        if (event.kind === "entry") paces.add(JSON.parse(new TextDecoder().decode(event.entry.value)).intervalMs);
-        if (paces.has(undefined) || (await device.beat())!.sequence > quiet.sequence + 100) watching.abort();
+      await waitUntil("an announcement", async () => (await device.beat())?.intervalMs === 150);
+      const paces: unknown[] = [];
+      for await (const event of heartbeats.watch(DEVICE_ID, AbortSignal.timeout(20_000))) {
+        if (event.kind === "current") await device.intendSystemUpgrade(uuidOf(1));
+        if (event.kind === "entry") paces.push(JSON.parse(new TextDecoder().decode(event.entry.value)).intervalMs);
+        if (paces.includes(undefined)) break;
       }
-      assertEquals(paces.has(undefined), true);
+      assertEquals([paces[0], paces.at(-1)], [150, undefined]);
 
       await fleet.operator();
       await change({ metered: false });
