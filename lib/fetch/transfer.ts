@@ -27,6 +27,8 @@ export const FETCH_READ_BYTES = 64 * 1_024;
 export const FETCH_PROGRESS_MIN_BYTES = 256 * 1_024;
 /** Buffer size of a delta download, in bytes: it has several sources, and must fit in a whole download's memory. */
 export const DELTA_CHUNK_BYTES = 256 * 1_024;
+/** A link that fills a chunk within this time, in ms, is limited by the processor rather than by the network. */
+const FAST_CHUNK_MS = 100;
 
 export interface TransferSource {
   readonly run: FetchRun;
@@ -113,14 +115,19 @@ class WatchedBody {
   }
 
   /** The next bytes, at most `maxBytes`, valid until the next call; undefined at the end. */
-  async read(maxBytes: number): Promise<Uint8Array | undefined> {
+  async read(maxBytes: number): Promise<Uint8Array<ArrayBuffer> | undefined> {
     const view = new Uint8Array(this.#buffer, 0, Math.min(maxBytes, this.#buffer.byteLength));
+    const piece = await this.fill(view, 1);
+    if (piece !== undefined) this.#buffer = piece.buffer;
+    return piece;
+  }
+
+  /** Reads at least `min` bytes into `view`, whose buffer moves to the result. An error loses what had arrived. */
+  async fill(view: Uint8Array<ArrayBuffer>, min = view.byteLength): Promise<Uint8Array<ArrayBuffer> | undefined> {
     this.#waitingSinceMs = this.clock.monotonicMs();
     try {
-      const { value, done } = await this.#reader.read(view);
-      if (done) return undefined;
-      this.#buffer = value.buffer;
-      return value;
+      const { value, done } = await this.#reader.read(view, { min });
+      return done ? undefined : value;
     } finally {
       // Time spent by the consumer, on a slow disk for example, is not a stall.
       this.#waitingSinceMs = null;
@@ -191,7 +198,8 @@ function beginsAsAgent([first]: Uint8Array): boolean {
 }
 
 /**
- * Batches reads of a few KiB into chunks that are worth a system call.
+ * Batches reads of a few KiB into chunks that are worth a system call. While the link is fast, it reads each chunk whole,
+ * which saves a copy and most calls. A break then costs that chunk, so every connection starts with small reads.
  *
  * @returns the offset in the artifact at which the body ended
  */
@@ -201,16 +209,18 @@ async function* readChunks(
   body: WatchedBody,
 ): AsyncGenerator<Uint8Array, number, void> {
   const { source: { maxBytes, run, isSlice } } = transfer;
-  const chunk = new Uint8Array(Math.min(maxBytes + 1, isSlice ? DELTA_CHUNK_BYTES : DIGEST_CHUNK_BYTES));
+  let chunk = new Uint8Array(Math.min(maxBytes + 1, isSlice ? DELTA_CHUNK_BYTES : DIGEST_CHUNK_BYTES));
   let filledBytes = 0;
   let skipBytes = plan.skipBytes;
   let positionBytes = transfer.offsetBytes - skipBytes;
   let broken: { readonly error: unknown } | undefined;
   const isContinued = transfer.offsetBytes > 0;
-  for (;;) {
-    let piece: Uint8Array | undefined;
+  let isFast = false;
+  for (let chunkStartMs = run.clock.monotonicMs();;) {
+    let piece: Uint8Array<ArrayBuffer> | undefined;
+    const isWholeChunk = isFast && positionBytes + chunk.byteLength <= (plan.totalBytes ?? 0);
     try {
-      piece = await body.read(chunk.byteLength - filledBytes);
+      piece = await (isWholeChunk ? body.fill(chunk) : body.read(chunk.byteLength - filledBytes));
     } catch (error) {
       broken = { error };
     }
@@ -227,11 +237,14 @@ async function* readChunks(
     const fresh = piece.subarray(skipBytes);
     transfer.isPieced ||= isContinued && fresh.byteLength > 0;
     skipBytes -= Math.min(skipBytes, piece.byteLength);
-    chunk.set(fresh, filledBytes);
+    if (isWholeChunk) chunk = piece;
+    else chunk.set(fresh, filledBytes);
     filledBytes += fresh.byteLength;
     if (filledBytes < chunk.byteLength) continue;
     transfer.offsetBytes += filledBytes;
+    isFast = !isSlice && run.clock.monotonicMs() - chunkStartMs < FAST_CHUNK_MS;
     yield chunk;
+    chunkStartMs = run.clock.monotonicMs();
     filledBytes = 0;
   }
   // Flush after a break too: the next connection resumes from here.
