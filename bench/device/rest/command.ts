@@ -16,6 +16,9 @@ import type { DeviceSetup, FleetDevice } from "../../../testing/fleet/fleet_devi
 import { runProgram } from "../../../testing/run_program.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
+import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config.ts";
+import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
 import { memoryOf } from "../../fleet/meters.ts";
 import { type Readings, renderNumber } from "../../fleet/report.ts";
 import { alignColumns } from "../../measure/render_figures.ts";
@@ -40,6 +43,26 @@ async function releases(write: Write): Promise<Setups> {
     write(`left out: the last release: ${error}\n`);
     return { today: {} };
   }
+}
+
+/** A device reads its CA file for each heartbeat, so the server has TLS. */
+async function startFleet(setups: Setups, undo: AsyncDisposableStack): Promise<Fleet> {
+  const deviceIds = Object.keys(setups);
+  const password = crypto.randomUUID();
+  const config = fleetAccountsConfig({
+    programs: [{ user: "operator", password }],
+    devices: deviceIds.map((deviceId) => ({ deviceId, password })),
+  });
+  const { caFile, directory, server, url } = undo.use(await startTlsNatsServer({ config, jetStream: true }));
+  const passwordFile = `${directory}/password`;
+  await Deno.writeTextFile(passwordFile, password, { mode: 0o600 });
+  const auth = { kind: "password", user: "operator", password: { value: password } } as const;
+  const bus = await openTestBus({ url }, { auth, tls: { caFile } });
+  const changes = Object.fromEntries(
+    deviceIds.map((id) => [id, { ...setups[id], login: { nats: { servers: [url], user: id, passwordFile, caFile } } }]),
+  );
+  const broker = { server, bus };
+  return undo.use(await Fleet.start({ deviceIds, changes, broker, agentBounds: {}, updaterBounds: {} }));
 }
 
 async function deploy({ bus }: Fleet, id: string): Promise<void> {
@@ -99,14 +122,13 @@ export async function benchRest(args: readonly string[], write: Write): Promise<
     const { socket } = undo.adopt(await PodmanService.start(), (podman) => podman.close());
     for (const [id, setup] of Object.entries(bare)) deployed[`${id}-deployed`] = { ...setup, podmanSocket: socket };
   }
-  const changes = { ...bare, ...deployed };
-  const deviceIds = Object.keys(changes);
-  const fleet = undo.use(await Fleet.start({ deviceIds, changes, agentBounds: {}, updaterBounds: {} }));
+  const fleet = await startFleet({ ...bare, ...deployed }, undo);
   await fleet.ready();
   await Promise.all(Object.keys(deployed).map((id) => deploy(fleet, id)));
 
-  write(`${seconds} s at rest, in script form, under the process supervisor\n`);
+  write(`${seconds} s at rest, in script form, with TLS, under the process supervisor\n`);
   await systemClock.sleep(SETTLE_MS);
-  write(render(deviceIds, await Promise.all(fleet.devices.map((device) => measureDevice(device, seconds)))));
+  const columns = await Promise.all(fleet.devices.map((device) => measureDevice(device, seconds)));
+  write(render(fleet.devices.map(({ id }) => id), columns));
   return 0;
 }
