@@ -14,7 +14,7 @@ import { systemClock } from "../../lib/deadline.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import type { LineServer } from "../measure/line_server.ts";
 import { alignColumns } from "../measure/render_figures.ts";
-import { MIB, nowS, serverCounts, sum, wireBytes } from "./meters.ts";
+import { MIB, nowS, sum, wireBytes } from "./meters.ts";
 import {
   type FleetRun,
   type Operator,
@@ -31,6 +31,7 @@ import { deviceIds } from "./simulated_device.ts";
 /** Enough to even out the jitter of rereads. */
 const DEVICES = 3;
 const IMAGE = "registry.example/app:1";
+const FIRST_HEARTBEATS = 10;
 const HOUR_S = 3_600;
 const MONTH_S = 30 * 24 * HOUR_S;
 const SERVER_PING_INTERVAL_MS = 120_000;
@@ -89,6 +90,7 @@ async function measureLink({ directory, report, watchS }: TrafficRun, link: Link
   await releaseToAll(operator, DEVICES, [host]);
   await deploy(operator, "first");
   if (isMetered) await meterAll(operator);
+  await untilSettled(operator, isMetered);
   // On a fast clock, the deadlines of the upgrade's drain pass too soon.
   await ask(host, "warnings");
   report(`watching for ${watchS} s`);
@@ -97,15 +99,12 @@ async function measureLink({ directory, report, watchS }: TrafficRun, link: Link
     atS: nowS(),
     wireBytes: await wireBytes([host.pid], server.port),
     parts: await ask<Readings>(host, "parts"),
-    counts: await serverCounts(server),
   });
   const before = await read();
   await systemClock.sleep(watchS * 1_000);
   const after = await read();
-  for (const warning of new Set(await ask<string[]>(host, "warnings"))) report(`an agent warned: ${warning}`);
-  if (after.counts.connectionsAccepted > before.counts.connectionsAccepted) {
-    throw new Error("Cannot measure the traffic at rest: a device has reconnected");
-  }
+  const [warning] = await ask<string[]>(host, "warnings");
+  if (warning !== undefined) throw new Error(`Cannot measure the traffic at rest: an agent warned: ${warning}`);
   const watchedS = (after.atS - before.atS) * speed;
   const monthlyMib = (bytes: number) => bytes / DEVICES / watchedS * MONTH_S / MIB;
   const totalMib = monthlyMib(after.wireBytes - before.wireBytes);
@@ -141,19 +140,23 @@ async function deploy(operator: Operator, name: string): Promise<void> {
   });
 }
 
-/** Resolves when every device has announced the long interval. */
-async function meterAll({ bus, store }: Operator): Promise<void> {
-  const heartbeats = await bus.bucket(BUCKETS.deviceHeartbeat);
+async function meterAll({ store }: Operator): Promise<void> {
   for (const id of deviceIds(DEVICES)) {
     await until(`the spec of ${id}`, async () => {
       const version = (await store.get("Device", id))?.metadata.resourceVersion ?? "";
       return (await store.changeSpec("Device", id, { metered: true }, version)).ok;
     });
   }
+}
+
+/** An agent's first heartbeats cost more, and a metered one has yet to announce its interval. */
+async function untilSettled({ bus }: Operator, isMetered: boolean): Promise<void> {
+  const heartbeats = await bus.bucket(BUCKETS.deviceHeartbeat);
   for (const id of deviceIds(DEVICES)) {
-    await until(`${id} to fall quiet`, async () => {
+    await until(`${id} to settle`, async () => {
       const entry = await heartbeats.get(id);
-      return entry !== null && decodeBytes(heartbeat, entry.value, DEVICE_DOCUMENT_MAX_BYTES).intervalMs !== undefined;
+      const beat = entry && decodeBytes(heartbeat, entry.value, DEVICE_DOCUMENT_MAX_BYTES);
+      return beat !== null && (isMetered ? beat.intervalMs !== undefined : beat.sequence > FIRST_HEARTBEATS);
     });
   }
 }

@@ -35,6 +35,7 @@ const ADDED_EXPORTS: readonly string[] = [
   "ANSWERS_PROBE_SUBJECT",
   "HISTORY_DEAD_MAX",
   "SERVER_MOVE_KEY",
+  "SOCKET_WATCH_MS",
 ];
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {
