@@ -157,6 +157,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
       kernel: described("The kernel release.", shortText),
     })),
   ),
+  systemUpgradedAt: described("When a system upgrade last succeeded on it.", optional(instant)),
   updaterVersion: described("The version of the updater.", optional(version)),
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
   capabilities: described("What the updater supports.", optional(list(shortText, CAPABILITIES_MAX))),
@@ -219,6 +220,7 @@ export type DeviceStatus = {
   readonly form?: string;
   readonly arch?: Architecture;
   readonly os?: { readonly name: string; readonly version: string; readonly kernel: string };
+  readonly systemUpgradedAt?: string;
   readonly updaterVersion?: string;
   readonly packageProblem?: string;
   readonly capabilities?: string[];

@@ -110,6 +110,21 @@ export class Visit {
     );
   }
 
+  /** The deployments that have failed on each device, with their reasons. No device's status shows them. */
+  async failedDeployments(): Promise<ReadonlyMap<string, readonly string[]>> {
+    const { view } = this.live;
+    const failing = [...view.deployments.values()].filter(({ status }) => status?.failed);
+    const areRead = await Promise.all(failing.map((deployment) => this.tally(deployment)));
+    if (areRead.includes(false) && this.live.isLoaded) this.notes.add("Still reading on which devices containers have failed");
+    const found = new Map<string, string[]>();
+    for (const { metadata } of failing) {
+      for (const [id, { reason }] of view.deploymentTallies.get(resourceIdentity(metadata).uid)?.failedDevices() ?? []) {
+        found.set(id, [...found.get(id) ?? [], `${metadata.name}: ${reason ?? "failed"}`]);
+      }
+    }
+    return found;
+  }
+
   /** What `fleetctl status` would print. */
   report(): Promise<Report> {
     return this.#report ??= this.#readReport();

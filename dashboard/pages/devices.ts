@@ -4,14 +4,17 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { numberColumn } from "../../fleet/display/blocks.ts";
+import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
+import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
+import { joined } from "../../fleet/display/format.ts";
+import type { ResourceRow } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import { DEVICE_PROBLEMS, isSilent } from "../../fleet/devices/health.ts";
+import { DEVICE_PROBLEMS, type DeviceProblemCode, deviceProblems, isSilent } from "../../fleet/devices/health.ts";
 import { SITE_LABEL, type SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { type AgentState, agentState } from "../model/live_fleet.ts";
 import { paged, table } from "../parts/blocks.ts";
 import { heading, type Page } from "../parts/layout.ts";
-import { amount, type Content, h, link, number, remark, resourcePath, sitePath } from "../parts/markup.ts";
+import { amount, type Content, DAY_MS, h, link, number, remark, resourcePath, sitePath } from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
 
 export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, style: string])[] = [
@@ -28,6 +31,32 @@ export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, 
 ];
 
 const CONTACTS = ["Online", "Silent", "Never seen"] as const;
+
+const FILTERS = ["q", "state", "liveness", "containers", "unpatched", "finding"];
+/** The findings that a device's liveness or state shows. */
+const SHOWN_ALREADY: ReadonlySet<DeviceProblemCode> = new Set(["DevicesSilent", "DevicesNeverSeen", "ReleaseFailing", "DevicesQuarantined", "DevicesUngrouped"]);
+const CONTAINER_STATES = [["failed", "failed"], ["fine", "none failed"]];
+const UNPATCHED = [...UNPATCHED_DAYS.map((days) => [`${days}`, `not for ${days} days`]), ["ever", "never"]];
+
+type FailedDeployments = ReadonlyMap<string, readonly string[]>;
+
+function containersOf({ metadata }: Device, failed: FailedDeployments): string {
+  return failed.has(metadata.name) ? "failed" : "fine";
+}
+
+/** Those of `fleetctl get devices`, and what is wrong although the agent is up to date. */
+function deviceColumns(nowMs: number, failed: FailedDeployments): Column<ResourceRow<Device>>[] {
+  const columns = KINDS.Device.columns(nowMs);
+  const problems = (device: Device) => [
+    ...failed.get(device.metadata.name) ?? [],
+    ...deviceProblems(device).map(({ code }) => code).filter((code) => !SHOWN_ALREADY.has(code)),
+  ];
+  return columns.toSpliced(columns.findIndex(({ title }) => title === "REASON"), 0, {
+    title: "PROBLEMS",
+    cuttable: true,
+    cell: (device) => toned(joined(problems(device)), "bad"),
+  });
+}
 
 /** Retired devices are in none of the fleet's liveness counts. */
 function contactOf({ spec, status }: Device): (typeof CONTACTS)[number] | undefined {
@@ -48,7 +77,9 @@ function searchFor(text = ""): (device: Device) => boolean {
 
 export async function devicesPage(visit: Visit): Promise<Page> {
   if (visit.query("by") === "site") return sitesPage(visit);
-  const [search, state, liveness, finding] = ["q", "state", "liveness", "finding"].map((name) => visit.query(name));
+  const [search, state, liveness, containers, unpatched, finding] = FILTERS.map((name) => visit.query(name));
+  const failed = await visit.failedDeployments();
+  const unpatchedSinceMs = unpatched === "ever" ? 0 : visit.nowMs - Number(unpatched) * DAY_MS;
   const { view } = visit.live;
   const code = DEVICE_PROBLEMS.find((code) => code === finding);
   const codes = DEVICE_PROBLEMS.filter((other) => other === code || view.affectedBy(other).size > 0);
@@ -56,12 +87,14 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const matches = searchFor(search);
   const found = all.filter((device) =>
     (!state || agentState(device) === state) && (!liveness || contactOf(device) === liveness) && matches(device) &&
+    (!containers || containersOf(device, failed) === containers) &&
+    (Number.isNaN(unpatchedSinceMs) || isUnpatchedSince(device, unpatchedSinceMs)) &&
     (!code || view.affectedBy(code).has(device.metadata.name))
   );
   const { pager, rows } = paged(visit, found);
   const list = table(
     "Devices",
-    KINDS.Device.columns(visit.nowMs),
+    deviceColumns(visit.nowMs, failed),
     await visit.deviceRows(rows),
     ({ metadata }) => resourcePath("Device", metadata.name),
   );
@@ -79,6 +112,8 @@ export async function devicesPage(visit: Visit): Promise<Page> {
       <label>Liveness <select name="liveness">${
     options(CONTACTS.map((one) => [one, one.toLowerCase()]), liveness)
   }</select></label>
+      <label>Containers <select name="containers">${options(CONTAINER_STATES, containers)}</select></label>
+      <label>Patched <select name="unpatched">${options(UNPATCHED, unpatched)}</select></label>
       <label>Finding <select name="finding">${options(codes.map((one) => [one, one]), code)}</select></label>
       <button class="button primary">Filter</button>
     </form>

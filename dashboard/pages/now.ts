@@ -37,7 +37,7 @@ import { runMark } from "./runs.ts";
 const SHOWN_MAX = { findings: 30, curves: 12, siteTiles: 96, sites: 4, upcoming: 5, runs: 5 };
 
 export async function nowPage(visit: Visit): Promise<Page> {
-  const [report, ended] = await Promise.all([visit.report(), visit.endedRuns()]);
+  const [report, ended, failed] = await Promise.all([visit.report(), visit.endedRuns(), visit.failedDeployments()]);
   const { urgent = [], later = [] } = Object.groupBy(report.findings, ({ urgent }) => urgent ? "urgent" : "later");
   const cards = (findings: Finding[]) => [
     findings.slice(0, SHOWN_MAX.findings).map((finding) => findingCard(visit, finding)),
@@ -62,7 +62,7 @@ export async function nowPage(visit: Visit): Promise<Page> {
         ${panel("Under way", await underWay(visit, report))}
         ${later.length > 0 && panel("Can wait until morning", cards(later))}
       </div>
-      <div>${[fleetPanel(visit, report), sitesPanel(report), nextPanel(visit, report), endedPanel(visit, ended)]}</div>
+      <div>${[fleetPanel(visit, report, failed.size), sitesPanel(report), nextPanel(visit, report), endedPanel(visit, ended)]}</div>
     </div>`;
   return { title, body };
 }
@@ -102,7 +102,7 @@ async function underWay(visit: Visit, { at, underWay }: Report): Promise<Content
 
 type Share = readonly [text: string, style: string, count: number, query: Record<string, string>];
 
-function fleetPanel({ live: { states, view } }: Visit, { devices, liveness }: Report): Content {
+function fleetPanel({ live: { states, view } }: Visit, { devices, liveness }: Report, failing: number): Content {
   return view.devices.size > 0 && panel(
     "The fleet",
     shares(AGENT_STATES.map(([state, text, style]) => [text, style, states.get(state) ?? 0, { state }])),
@@ -110,6 +110,10 @@ function fleetPanel({ live: { states, view } }: Visit, { devices, liveness }: Re
       ["online", "good", liveness.Online, { liveness: "Online" }],
       ["silent", "busy", view.counts.silent, { liveness: "Silent" }],
       ["never seen", "idle", devices - liveness.Online - view.counts.silent, { liveness: "Never seen" }],
+    ]),
+    view.deployments.size > 0 && shares([
+      ["without failed containers", "good", view.devices.size - failing, { containers: "fine" }],
+      ["with failed containers", "bad", failing, { containers: "failed" }],
     ]),
   );
 }

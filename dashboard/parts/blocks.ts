@@ -22,6 +22,7 @@ import {
   resourcePath,
   time,
   withQuery,
+  withTimes,
 } from "./markup.ts";
 
 /** Devices or resources per page: small enough to refresh on a phone. */
@@ -29,7 +30,7 @@ const DASHBOARD_ROWS_MAX = 100;
 
 export function cell(value: CellValue): Content {
   if (value === undefined) return h`<span class="faint">–</span>`;
-  return typeof value === "string" ? value : h`<span class="${value.tone}">${value.text}</span>`;
+  return typeof value === "string" ? withTimes(value) : h`<span class="${value.tone}">${withTimes(value.text)}</span>`;
 }
 
 /** @param pathOf Makes the first column a link */
@@ -107,12 +108,12 @@ export function advicePanel(advice: readonly Advice[]): Content {
   const step = (text: string) => {
     const [, words = text, command] =
       /^(.*?: )((?:fleetctl|fleet-updater|journalctl|podman|systemctl) .*)$/.exec(text) ?? [];
-    return h`<li>${command === undefined ? text : h`${words}<code>${command}</code>`}</li>`;
+    return h`<li>${command === undefined ? withTimes(text) : h`${words}<code>${command}</code>`}</li>`;
   };
   return advice.length > 0 &&
     panel(
       "What to do next",
-      advice.map(({ problem, steps }) => h`<h3>${problem}</h3><ol class="steps">${steps.map(step)}</ol>`),
+      advice.map(({ problem, steps }) => h`<h3>${withTimes(problem)}</h3><ol class="steps">${steps.map(step)}</ol>`),
     );
 }
 
@@ -162,9 +163,9 @@ export function findingCard(visit: Visit, finding: Finding): Markup {
 }
 
 /** Adds thousands separators to counts. What follows a colon may quote a device, and stays as it is. */
-function grouped(text: string): string {
+function grouped(text: string): Content {
   const counts = /(?<=^| )[1-9]\d{3,6}(?= (?:of|more|such|that|have|devices)\b)/g;
-  return text.replace(/^[^:]*/, (own) => own.replace(counts, (digits) => number(Number(digits))));
+  return withTimes(text.replace(/^[^:]*/, (own) => own.replace(counts, (digits) => number(Number(digits)))));
 }
 
 /** The page that shows what the finding's command would list. */

@@ -59,6 +59,17 @@ export function time(at: string, nowMs: number): Markup {
   return h`<time datetime="${at}" title="${at}">${timeText(at, nowMs)}</time>`;
 }
 
+const INSTANT = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/;
+
+/** Rewrites the timestamps in a text that was made for a terminal, as in `9 Jun 2025 03:07`. */
+export function withTimes(text: string): Content {
+  return text.split(INSTANT).map((part, index) => {
+    const atMs = index % 2 === 0 ? NaN : Date.parse(part);
+    if (Number.isNaN(atMs)) return part;
+    return h`<time datetime="${part}" title="${part}">${dayText(atMs)} ${part.slice(0, 4)} ${part.slice(11, 16)}</time>`;
+  });
+}
+
 export const KIND_PATHS: Readonly<Record<ResourceKind, string>> = {
   Device: "/devices",
   AgentRelease: "/releases",

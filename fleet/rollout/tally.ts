@@ -108,6 +108,10 @@ export class Tally<Count extends string = never> {
       : bounded(`${this.#latestError.deviceId}: ${this.#latestError.error}`);
   }
 
+  *failedDevices(): Generator<[deviceId: string, outcome: Outcome]> {
+    for (const failures of this.#failures.values()) yield* failures;
+  }
+
   failedWith(reason: string): number {
     return this.#failures.get(reason)?.size ?? 0;
   }

@@ -82,6 +82,7 @@ export class BadNight {
         arch,
         os: { name: `Debian${this.#taint}`, version: "12", kernel: "6.1.0-18" },
         desiredRelease: "agent-2-4",
+        ...index % 17 !== 3 && { systemUpgradedAt: this.#ago((index % 7 === 4 ? 44 : 2) * DAY) },
         ...progress,
         ...isFirstArm && index >= 26 && { restartingSince: this.#ago(44 + index / 60) },
         ...index % 97 === 5 && { step: "podman", blocked: `Cannot reach Podman: connection refused${this.#taint}` },

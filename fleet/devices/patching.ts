@@ -1,0 +1,29 @@
+/**
+ * How long ago a task last upgraded a device's operating system. One that found nothing to do counts.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { type Column, toned } from "../display/blocks.ts";
+import { ageOf } from "../display/format.ts";
+
+/** The periods that the dashboard and the metrics offer, in days. */
+export const UNPATCHED_DAYS = [7, 30, 90] as const;
+/** After this long the age stands out in a list, in ms. */
+const OVERDUE_AFTER_MS = 30 * 86_400_000;
+
+/** Includes a device that has never been upgraded, but not a retired one, which no task reaches. */
+export function isUnpatchedSince({ spec, status }: Device, sinceMs: number): boolean {
+  return spec.retired === undefined && !(Date.parse(status?.systemUpgradedAt ?? "") >= sinceMs);
+}
+
+export function patchedColumn(nowMs: number): Column<Device> {
+  return {
+    title: "PATCHED",
+    cell: (device) => {
+      const at = device.status?.systemUpgradedAt;
+      if (at === undefined) return toned("never", "faint");
+      return toned(ageOf(at, nowMs), isUnpatchedSince(device, nowMs - OVERDUE_AFTER_MS) ? "busy" : undefined);
+    },
+  };
+}
