@@ -29,6 +29,7 @@ import { bindOnce } from "./runtime/recent_reads.ts";
 import { PACING, type Reconcile, RECONCILE_CONCURRENCY, WorkQueue } from "./runtime/work_queue.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import { Tasks } from "./tasks/tasks.ts";
+import { UpgradeTimes } from "./tasks/upgrade_times.ts";
 
 /** The dependencies and settings of an {@link Operator}. */
 export interface OperatorOptions
@@ -60,6 +61,7 @@ export class Operator {
   readonly #devices: Devices;
   readonly #deployments: Deployments;
   readonly #tasks: Tasks;
+  readonly #upgradeTimes: UpgradeTimes;
   readonly #schedules: Schedules;
   readonly #sweeper: Sweeper;
 
@@ -97,6 +99,7 @@ export class Operator {
     // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
     const isLost = (id: string) =>
       shared.store.namespace !== undefined && deployments.held(id).entries.size > 0 && !context.fleet.isDeleted(id);
+    const upgradeTimes = this.#upgradeTimes = new UpgradeTimes(context, (id) => this.#devices.enqueue(id));
     this.#devices = new Devices({
       ...context,
       bounds,
@@ -105,6 +108,7 @@ export class Operator {
       onPresence,
       isLost,
       entryAtMs: (id) => this.#deployments.unansweredAtMs(id),
+      systemUpgradedAtMs: (id) => upgradeTimes.of(id),
       joins: options.joins,
     });
     // A quiet device is overdue sooner once it has been told something.
@@ -115,7 +119,7 @@ export class Operator {
       { ...context, heartbeatIntervalMs: bounds.heartbeatIntervalMs, onEntry },
       deployments,
     );
-    this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
+    this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs, upgradeTimes });
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
@@ -180,6 +184,7 @@ export class Operator {
       await Promise.all([
         ...this.#queues.values().map((queue) => queue.run(signal)),
         this.#sweeper.run(signal),
+        this.#upgradeTimes.catchUp(),
         sendHeartbeats(this.#context, () => this.state.current, signal),
         ...watching,
       ]);

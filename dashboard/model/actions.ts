@@ -173,6 +173,20 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       applies: ({ spec }, nowMs) => Date.parse(spec.hold?.until ?? "") > nowMs,
     },
     {
+      command: "device meter",
+      label: "Meter",
+      effect: "It saves traffic by reporting every 15 minutes while nothing changes.",
+      noDryRun: true,
+      applies: (device) => isInService(device) && !device.spec.metered,
+    },
+    {
+      command: "device unmeter",
+      label: "Unmeter",
+      effect: "It reports at the usual pace again, and uses more traffic.",
+      noDryRun: true,
+      applies: ({ spec }) => spec.metered === true,
+    },
+    {
       command: "device replace",
       label: "Replace",
       effect: "The successor gets its groups and labels, and this device is retired.",

@@ -6,7 +6,7 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
-import { joined } from "../../fleet/display/format.ts";
+import { age, joined, withDetail } from "../../fleet/display/format.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode, deviceProblems, isSilent } from "../../fleet/devices/health.ts";
@@ -46,7 +46,10 @@ function containersOf({ metadata }: Device, failed: FailedDeployments): string {
 
 /** Those of `fleetctl get devices`, and what is wrong although the agent is up to date. */
 function deviceColumns(nowMs: number, failed: FailedDeployments): Column<ResourceRow<Device>>[] {
-  const columns = KINDS.Device.columns(nowMs);
+  // Otherwise it looks wrong that a device is online after minutes of silence.
+  const seen = ({ heartbeatAtMs, status }: ResourceRow<Device>) =>
+    heartbeatAtMs === undefined ? undefined : withDetail(age(nowMs - heartbeatAtMs), status?.metered ? "metered" : undefined);
+  const columns = KINDS.Device.columns(nowMs).map((column) => column.title === "SEEN" ? { ...column, cell: seen } : column);
   const problems = (device: Device) => [
     ...failed.get(device.metadata.name) ?? [],
     ...deviceProblems(device).map(({ code }) => code).filter((code) => !SHOWN_ALREADY.has(code)),

@@ -6,6 +6,7 @@
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { WaveStatus } from "../../contracts/rollout.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
 import {
   DEPLOYMENT_PHASE_NAMES,
@@ -19,6 +20,7 @@ import { reportedValue } from "../../fleet/fleet_access.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
 import { releaseOutcome, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
 import { rolloutOf } from "../../fleet/rollout/history.ts";
+import { waveText } from "../../fleet/rollout/waves.ts";
 import { deploymentActivity, releaseActivity, runActivity } from "../../fleet/status/report.ts";
 import {
   isInPhase,
@@ -32,6 +34,7 @@ import { paged, table } from "../parts/blocks.ts";
 import { type Curve, curveChart } from "../parts/curves.ts";
 import {
   amount,
+  capitalized,
   type Content,
   endedRunPath,
   h,
@@ -63,7 +66,7 @@ export async function releaseProgress(visit: Visit, release: AgentRelease): Prom
   }
   const endedAt = counts.pending + counts.upgrading === 0 ? activity.progress.at(-1)?.at : undefined;
   return [
-    outcome(visit, { ...activity, endedAt }),
+    outcome(visit, { ...activity, endedAt, waves: release.status?.rollout?.waves }),
     await deviceList(visit, {
       counts: (["targets", ...TARGET_STATES] as const).map((state) => [kebab(state), counts[state]]),
       inPhase: (phase) =>
@@ -139,7 +142,7 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
   const [succeeded, failed] = [inPhase("ready").length, inPhase("failed").length];
   const endedAt = succeeded === targets.length ? activity.progress.at(-1)?.at : undefined;
   return [
-    outcome(visit, { ...activity, targets: targets.length, succeeded, failed, endedAt }),
+    outcome(visit, { ...activity, targets: targets.length, succeeded, failed, endedAt, waves: deployment.status?.rollout?.waves }),
     await deviceList(visit, {
       counts: DEPLOYMENT_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
       inPhase,
@@ -150,7 +153,7 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
 }
 
 /** @param hasList Whether the devices are still known, so that a reason can link to them */
-function outcome({ nowMs, url }: Visit, curve: Curve, hasList = true): Content {
+function outcome({ nowMs, url }: Visit, curve: Curve & { readonly waves?: readonly WaveStatus[] | undefined }, hasList = true): Content {
   const { commonTrait: common, reasons, targets } = curve;
   const items = reasons.map(({ deviceId, devices, error, reason }) => {
     const path = hasList ? `${withQuery(url.pathname, { reason })}#devices` : undefined;
@@ -165,8 +168,9 @@ function outcome({ nowMs, url }: Visit, curve: Curve, hasList = true): Content {
     against ${number(common.succeeded)} of those that succeeded. ${
     amount(common.unfinished, "such device")
   } still to go.</p>`;
+  const waves = curve.endedAt === undefined && curve.waves?.map((wave) => h`<p>${capitalized(waveText(wave))}</p>`);
   return [
-    targets > 0 && panel("Progress", curveChart([curve], nowMs)),
+    targets > 0 && panel("Progress", waves, curveChart([curve], nowMs)),
     items.length > 0 && panel("Failures by reason", trait, h`<ul class="rows reasons">${items}</ul>`),
   ];
 }

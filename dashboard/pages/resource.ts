@@ -98,11 +98,14 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const lead = blocks.flatMap((block) => "fields" in block ? block.fields : [])
     .map(([field, value]) => LEAD_FIELDS.includes(field) && value && [" · ", cell(value)]);
   const cards = report.findings.filter((finding) => finding.subject === subject).map((one) => findingCard(visit, one));
+  const failed = kind === "Device" ? (await visit.failedDeployments()).get(name) ?? [] : [];
+  const advice = described && advicePanel(described.advice);
   const body = [
-    heading(name, [capitalized(word), lead], controls(visit, actions, name)),
+    heading(name, [capitalized(word), lead, failed.map((text) => [" · ", cell({ text, tone: "bad" })])], controls(visit, actions, name)),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
-    course,
-    described ? [advicePanel(described.advice), description(blocks)] : READING,
+    // A device has no findings of its own, so its advice takes their place.
+    kind === "Device" ? [advice, course] : [course, advice],
+    described ? description(blocks) : READING,
     records,
   ];
   return { title: name, body };

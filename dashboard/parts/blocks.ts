@@ -46,7 +46,7 @@ export function table<Row>(
   const line = (row: Row) =>
     columns.map((column, index) => {
       const value = column.cell(row);
-      if (index === 0) return h`<th scope="row">${link(pathOf?.(row), cell(value))}</th>`;
+      if (index === 0) return h`<th scope="row" class="${column.align}">${link(pathOf?.(row), cell(value))}</th>`;
       return h`<td class="${value ? style(column) : `${column.align ?? ""} blank`}" data-title="${column.title}">${
         cell(value)
       }</td>`;

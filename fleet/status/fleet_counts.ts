@@ -50,6 +50,7 @@ export class FleetCounts {
   readonly #expiries = new Timeline();
   readonly #problems = new Map<DeviceProblemCode, number>();
   readonly #upgrades = new Timeline();
+  readonly #patches = new Timeline();
   #held = 0;
 
   /** `before` must be what was last counted for this device, which saves a second copy of the fleet. Null is no device. */
@@ -92,6 +93,11 @@ export class FleetCounts {
     return this.#upgrades.size - this.#upgrades.countFrom(nowMs - UPGRADE_STALLED_AFTER_MS);
   }
 
+  /** See `isUnpatchedSince`. */
+  unpatchedSince(sinceMs: number): number {
+    return this.devices - this.#patches.countFrom(sinceMs);
+  }
+
   /** The earliest expiry among online devices. Those of silent devices may have been renewed since. */
   get credentialsExpireAtMs(): number | undefined {
     return this.#expiries.firstMs;
@@ -129,6 +135,7 @@ export class FleetCounts {
     const upgradingMs = upgradingSinceMs(device, problems);
     if (upgradingMs !== undefined) this.#upgrades.add(upgradingMs, by);
     if (isHeld(device)) this.#held += by;
+    if (status?.systemUpgradedAt !== undefined) this.#patches.add(Date.parse(status.systemUpgradedAt), by);
     const liveness = status?.liveness ?? "Unknown";
     const state = status && targetState(status);
     const silentSinceMs = status !== undefined && isSilent(status) ? Date.parse(status.livenessSince) : undefined;

@@ -3,8 +3,9 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
+import { isUnpatchedSince } from "../../fleet/devices/patching.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
 import { KINDS, kindsText, qualifiedName } from "../../fleet/kinds/registry.ts";
@@ -15,7 +16,7 @@ import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { jsonPrinter, listEnvelope, nameLines, yamlStream } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
-import { kindArgument, outputOption, selectorOption, type TableOptions, type Target, targetOf } from "../arguments.ts";
+import { kindArgument, outputOption, parseSpanSeconds, selectorOption, type TableOptions, type Target, targetOf } from "../arguments.ts";
 import { findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { watchCommand } from "./watch.ts";
@@ -24,21 +25,38 @@ const HELP = `
 Examples:
   fleetctl get devices
   fleetctl get devices -l site=lab -l rack=7 -o wide
+  fleetctl get devices --unpatched-for 30d
   fleetctl get releases -w
   fleetctl get release agent-1-5 -o yaml
   fleetctl get devices -o jsonpath='{.items[?(@.status.liveness=="Stale")].metadata.name}'
   fleetctl get devices -l site=lab -o name | xargs fleetctl describe`;
+
+interface GetOptions extends TableOptions {
+  /** In ms. */
+  readonly unpatchedFor?: number;
+}
+
+function parseSpanMs(text: string): number {
+  const seconds = parseSpanSeconds(text);
+  if (seconds === null) throw new InvalidArgumentError("Expected a duration such as 30d or 12h.");
+  return seconds * 1_000;
+}
 
 export function addGet(root: Command, runner: CommandRunner): void {
   root.command("get").description(`list ${kindsText("plural")}`)
     .addArgument(kindArgument()).argument("[names...]", "resource names (default: all)")
     .addOption(selectorOption()).addOption(outputOption())
     .option("-w, --watch", "then print each resource again when it changes, until Ctrl-C")
+    .addOption(
+      new Option("--unpatched-for <duration>", "only devices without a system upgrade in this time, such as 30d")
+        .argParser(parseSpanMs).conflicts("watch"),
+    )
     .option("--show-labels", "add a column of labels")
     .option("--no-headers", "leave out the table's header")
     .addHelpText("after", HELP)
-    .action((kind: string, names: string[], options: TableOptions & { watch?: boolean }) => {
+    .action((kind: string, names: string[], options: GetOptions & { watch?: boolean }) => {
       const query = { ...options, ...targetOf(root, kind, names) };
+      if (query.unpatchedFor !== undefined && query.kind !== "Device") root.error("--unpatched-for is only for devices");
       return options.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
     });
 }
@@ -50,13 +68,16 @@ async function getAndWatch(options: Target & TableOptions, context: CommandConte
   return await watchCommand({ ...options, asGet: true }, context, signal);
 }
 
-export async function getCommand(options: Target & TableOptions, context: CommandContext): Promise<ExitCode> {
+export async function getCommand(options: Target & GetOptions, context: CommandContext): Promise<ExitCode> {
   const { terminal } = context;
-  const { kind, names, selector, output } = options;
+  const { kind, names, selector, output, unpatchedFor } = options;
   const { plural, emptyHint } = KINDS[kind];
   const skipped: MalformedChange[] = [];
   const { found, missing } = await findResources(options, context, (change) => skipped.push(change));
-  const readable = found.filter((resource) => isSelected(resource, selector));
+  const readable = found.filter((resource) => isSelected(resource, selector)).filter((resource) =>
+    unpatchedFor === undefined ||
+    (resource.kind === "Device" && isUnpatchedSince(resource, context.fleet.nowMs() - unpatchedFor))
+  );
   const unreadable = skipped.flatMap(({ remains }) => remains && isSelected(remains, selector) ? [remains] : []);
   // Scripts rely on the shape of what a list holds, so they get an unreadable resource only by its name.
   const resources = [...readable, ...names.length === 0 ? [] : unreadable.map(storedDocument)];
@@ -67,6 +88,7 @@ export async function getCommand(options: Target & TableOptions, context: Comman
   } else if (output === "yaml") await terminal.out(yamlStream(resources));
   else if (output === "name") await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
   else if (readable.length + unreadable.length > 0) await printTable(kind, readable, unreadable, options, context);
+  else if (unpatchedFor !== undefined && found.length > 0) await note(terminal, "no device matches");
   else if (missing.length + skipped.length === 0) {
     const isFiltered = Object.keys(selector).length > 0;
     await note(terminal, isFiltered ? `no ${plural} have these labels` : `there are no ${plural} yet; ${emptyHint}`);

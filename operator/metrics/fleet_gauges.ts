@@ -10,6 +10,7 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
+import { UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import type { Timeline } from "../../fleet/rollout/timeline.ts";
 import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
 import { holdOn } from "../../fleet/status/hold_findings.ts";
@@ -56,6 +57,12 @@ function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[
     ),
     gauge("all_devices_silent", "Whether every device has been silent for 10 minutes.", isTotal),
     gauge("silent_sites", "Sites where most devices recently fell silent together.", recent.length),
+    gauge(
+      "unpatched_devices",
+      "Devices on which no system upgrade has succeeded for this many days.",
+      UNPATCHED_DAYS.map((days) => [{ days: `${days}` }, counts.unpatchedSince(nowMs - days * 86_400_000)]),
+    ),
+    gauge("never_patched_devices", "Devices without any system upgrade on record.", counts.unpatchedSince(0)),
     gauge(
       "credentials_expire_timestamp_seconds",
       "The earliest expiry of a credential or certificate among online devices.",

@@ -5,6 +5,7 @@ import type { InformerOptions } from "../../lib/informer.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import type { WatchedTime } from "../runtime/connection_keeper.ts";
 import type { IntentCache, RunCache } from "./caches.ts";
+import type { UpgradeTimes } from "./upgrade_times.ts";
 
 /** Shared by everything in this folder. */
 export interface TaskContext
@@ -12,6 +13,7 @@ export interface TaskContext
     InformerOptions,
     Pick<OperatorContext, "store" | "bucket" | "durations" | "fleet" | "groups" | "statusWriteIntervalMs"> {
   readonly runs: RunCache;
+  readonly upgradeTimes?: Pick<UpgradeTimes, "take">;
   readonly intents: IntentCache;
   /** The broker's clock. */
   readonly time: Pick<WatchedTime, "nowMs">;
