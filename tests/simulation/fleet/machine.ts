@@ -6,20 +6,25 @@
  */
 import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
 import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
-import { type BucketName, BUCKETS, deploymentStatusKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import { HEARTBEAT_INTERVAL_MS } from "../../../contracts/limits.ts";
+import {
+  type BucketName,
+  BUCKETS,
+  deploymentStatusKey,
+  meteringKey,
+  systemUpgradeKey,
+} from "../../../contracts/buckets.ts";
 import { valuesDigest } from "../../../contracts/secrets.ts";
-import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts";
+import type { SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { statusOf } from "../../../testing/samples/agent_samples.ts";
-import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
-import { binaryOf, contentIn, type Flaw, harms, type Kind, type Traits, versionOf } from "./changes.ts";
+import { contentIn, type Flaw, harms, type Kind, type Traits, versionOf } from "./changes.ts";
+import { Pace } from "./pace.ts";
+import { bootId, infoOf, type TaskPhase, taskStatusOf } from "./reports.ts";
 
 /** A current agent takes a container back after this many restarts. */
 const ROLL_BACK_AFTER_RESTARTS = 3;
 const REBOOT_MS = 40_000;
-const TASK_PHASES = ["upgrading", "rebooting", "succeeded"] as const;
 
 /** A device has begun to take a change. */
 export interface Start {
@@ -55,6 +60,8 @@ export class Machine {
   defers = false;
   /** Set when the broker has news for it. */
   hasMail = false;
+  readonly pace = new Pace();
+  contact = { isOnline: false, sinceMs: 0 };
   readonly runs: { release: Program; deployment?: Program | undefined };
   /** Since when a change has made it crash or kept it silent. */
   readonly harmedSinceMs: Partial<Record<Kind, number | undefined>> = {};
@@ -67,7 +74,7 @@ export class Machine {
   readonly #attempts = new Set<string>();
   #boot = 1;
   #bootsAtMs: number | undefined;
-  #beat = { sequence: 0, dueMs: 0 };
+  #startedAt = "";
   #deferred: { attemptId: string; reason: string; since: string } | undefined;
   #upgrade: { readonly attempt: AgentUpgradeAttempt; readonly endsAtMs: number } | undefined;
   #task: { readonly attempt: SystemUpgradeAttempt; readonly rebootsAtMs: number } | undefined;
@@ -82,7 +89,7 @@ export class Machine {
     this.#world = world;
     this.runs = { release: this.#started(0) };
     this.#announce();
-    this.#beat.dueMs += firstBeatMs;
+    this.pace.restart(world.nowMs() + firstBeatMs);
   }
 
   get isSilenced(): boolean {
@@ -108,10 +115,15 @@ export class Machine {
   /** An agent publishes again what the broker has lost. */
   onBrokerRestored(): void {
     for (const key of this.#said.keys()) this.#unsent.add(key);
+    this.pace.wake();
   }
 
   tick(): void {
     const nowMs = this.#world.nowMs();
+    if (this.isOnline !== this.contact.isOnline) {
+      this.contact = { isOnline: this.isOnline, sinceMs: nowMs };
+      this.pace.wake();
+    }
     if (this.#bootsAtMs !== undefined) {
       if (nowMs < this.#bootsAtMs) return;
       this.#comeUp();
@@ -127,7 +139,8 @@ export class Machine {
     if (!this.isOnline) return;
     if (this.hasMail) this.#readMail();
     this.#flush();
-    if (nowMs >= this.#beat.dueMs) this.#sendHeartbeat();
+    if (this.#upgrade ?? this.#pullEndsAtMs ?? this.#task) this.pace.onChange(nowMs);
+    if (this.pace.beats(nowMs)) this.#sendHeartbeat();
   }
 
   #flawOf(content: number | undefined): Flaw | undefined {
@@ -174,21 +187,17 @@ export class Machine {
 
   /** What a new agent process says first. */
   #announce(): void {
-    const { build, isOld } = this.traits;
-    const { content } = this.runs.release;
-    this.#beat = { sequence: 0, dueMs: this.#world.nowMs() };
-    this.hasMail = true;
+    this.pace.restart(this.#world.nowMs());
+    [this.hasMail, this.#startedAt] = [true, this.#now];
+    this.#sayInfo();
+  }
+
+  #sayInfo(): void {
     this.#say(BUCKETS.deviceInfo, this.id, {
-      schema: 1,
+      ...infoOf(this.traits, this.runs.release.content, this.pace.isMetered),
       deviceId: this.id,
-      agentVersion: versionOf(content),
-      ...build,
-      os: { name: "Debian", version: "12", kernel: "6.1" },
-      updater: { version: "1.0.0", capabilities: ["https", APT_FULL_UPGRADE_V1] },
-      ...!isOld && { workloads: { enabled: true, schema: 4 }, binarySha256: binaryOf(content, build) },
-      step: "ready",
-      bootId: this.#bootId,
-      startedAt: this.#now,
+      bootId: bootId(this.#boot),
+      startedAt: this.#startedAt,
       updatedAt: this.#now,
     });
   }
@@ -196,26 +205,28 @@ export class Machine {
   #sendHeartbeat(): void {
     const nowMs = this.#world.nowMs();
     const { content, restarts, startedAtMs } = this.runs.release;
-    this.#beat = { sequence: this.#beat.sequence + 1, dueMs: nowMs + HEARTBEAT_INTERVAL_MS };
+    const [{ intervalMs, sequence }, deferred] = [this.pace, this.#deferred];
     const beat = sampleHeartbeat(this.id, {
       agentVersion: versionOf(content),
-      bootId: this.#bootId,
-      sequence: this.#beat.sequence,
+      bootId: bootId(this.#boot),
+      sequence,
       at: this.#now,
       uptimeMs: nowMs - startedAtMs,
     });
     const vitals = { ...beat.vitals, ...!this.traits.isOld && { restarts } };
-    this.#world.publish(BUCKETS.deviceHeartbeat, this.id, bytesOf({ ...beat, vitals, deferred: this.#deferred }));
+    this.#world.publish(BUCKETS.deviceHeartbeat, this.id, bytesOf({ ...beat, intervalMs, vitals, deferred }));
   }
 
   #readMail(): void {
     this.#followDesiredState();
+    this.#followMetering();
     const unseen = <T extends { attemptId: string }>(bucket: BucketName) =>
       this.#world.inbox(bucket, this.id).values().map((value): T => JSON.parse(new TextDecoder().decode(value)))
-        .find(({ attemptId }) => !this.#attempts.has(attemptId));
+        .find(({ attemptId }) => attemptId !== undefined && !this.#attempts.has(attemptId));
     const attempt = unseen<AgentUpgradeAttempt>(BUCKETS.upgradeIntent);
     const task = unseen<SystemUpgradeAttempt>(BUCKETS.systemUpgradeIntent);
     this.hasMail = attempt !== undefined || task !== undefined;
+    if (this.hasMail) this.pace.onChange(this.#world.nowMs());
     const isPutOff = attempt !== undefined && (this.defers || this.#task !== undefined);
     const since = this.#deferred?.since ?? this.#now;
     this.#deferred = isPutOff ? { attemptId: attempt.attemptId, reason: "DiskLow", since } : undefined;
@@ -232,6 +243,13 @@ export class Machine {
       this.#task = { attempt: task, rebootsAtMs: this.#world.nowMs() + this.traits.installS * 1_000 };
       this.#reportTask(task, "upgrading");
     }
+  }
+
+  #followMetering(): void {
+    const order = this.#world.inbox(BUCKETS.systemUpgradeIntent, this.id).get(meteringKey(this.id));
+    if (order === undefined || JSON.parse(new TextDecoder().decode(order)).metered === this.pace.isMetered) return;
+    this.pace.switchOver();
+    this.#sayInfo();
   }
 
   /** @returns when the download ends */
@@ -268,16 +286,8 @@ export class Machine {
     this.#say(BUCKETS.upgradeStatus, this.id, { ...status, artifactSha256, releaseIdentity, ...more });
   }
 
-  #reportTask(attempt: SystemUpgradeAttempt, phase: (typeof TASK_PHASES)[number]): void {
-    const at = this.#now;
-    const isBack = phase === "succeeded";
-    const status = systemStatus(attempt, phase, {
-      startedAt: attempt.createdAt,
-      updatedAt: at,
-      transitions: TASK_PHASES.slice(0, TASK_PHASES.indexOf(phase) + 1).map((phase) => ({ phase, at })),
-      summary: isBack ? { bootIdBefore: bootId(this.#boot - 1), bootIdAfter: this.#bootId } : {},
-      ...isBack && { firstHeartbeat: { sequence: 1, bootId: this.#bootId, at } },
-    });
+  #reportTask(attempt: SystemUpgradeAttempt, phase: TaskPhase): void {
+    const status = taskStatusOf(attempt, phase, this.#boot, this.#now);
     this.#say(BUCKETS.systemUpgradeStatus, systemUpgradeKey(this.id, attempt.runId), status);
   }
 
@@ -296,6 +306,7 @@ export class Machine {
           undefined;
     }
     if (entry === undefined) return;
+    if (JSON.stringify(entry) !== JSON.stringify(before)) this.pace.onChange(this.#world.nowMs());
     const version = entry.values?.secrets?.key;
     const isRekeyed = version !== before?.values?.secrets?.key;
     if (isRekeyed) this.secret = version && (this.#world.secret(this.id, version) ?? "undelivered");
@@ -382,14 +393,6 @@ export class Machine {
   get #now(): string {
     return new Date(this.#world.nowMs()).toISOString();
   }
-
-  get #bootId(): string {
-    return bootId(this.#boot);
-  }
-}
-
-function bootId(boot: number): string {
-  return `${String(boot).padStart(8, "0")}-0000-4000-8000-000000000000`;
 }
 
 function imageOf(entry: HeldEntry | undefined): string {

@@ -8,6 +8,7 @@ import { assert, assertEquals } from "@std/assert";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
 import { type Build, BUILDS, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
+import { judgeLiveness } from "./liveness_referee.ts";
 import type { Machine } from "./machine.ts";
 import { Referee } from "./referee.ts";
 import { type Backup, type Manifest, TICK_S, World } from "./world.ts";
@@ -36,6 +37,7 @@ export class Story implements AsyncDisposable {
   #isStormy = false;
   #backup: Backup | undefined;
   #serial = 0;
+  #watchedSinceMs = 0;
 
   constructor(seed: number) {
     this.random = seededRandom(seed);
@@ -59,6 +61,7 @@ export class Story implements AsyncDisposable {
 
   async #round(): Promise<void> {
     const kinds = this.#pick<readonly Kind[]>([["release"], ["deployment"], KINDS]);
+    if (this.#chance(0.5)) await this.#rest();
     await this.#chooseCanaries();
     this.#backup = this.#chance(0.5) ? this.world.backUp() : undefined;
     for (const kind of kinds) await this.#change(kind, this.#chance(0.7) ? this.#flaw(kind) : undefined);
@@ -71,6 +74,27 @@ export class Story implements AsyncDisposable {
     for (const kind of bad) await this.#referee.judgeStatus(kind);
     for (const kind of bad) await this.#mend(kind);
     await this.#finish();
+  }
+
+  /** Metered devices fall quiet, and some are switched off unnoticed. */
+  async #rest(): Promise<void> {
+    const metered = this.#some(this.#pick([20, this.world.machines.size]));
+    await this.#command(`device meter ${metered.map(({ id }) => id).join(" ")}`);
+    for (const { pace } of metered) pace.settle();
+    await this.#run(this.#pick([45, 45, 540]));
+    if (this.#chance(0.5)) this.#cutOff(metered.slice(0, 8), 300);
+  }
+
+  #cutOff(machines: readonly Machine[], seconds: number): void {
+    const { world } = this;
+    world.note(`offline: ${machines.map(({ id }) => id)}`);
+    for (const machine of machines) machine.hasNetwork = false;
+    const end = () => {
+      world.note(`online: ${machines.map(({ id }) => id)}`);
+      for (const machine of machines) machine.hasNetwork = true;
+      this.#referee.excuseOutage();
+    };
+    this.#endings.push({ atMs: world.nowMs() + seconds * 1_000, end });
   }
 
   #flaw(kind: Kind): Flaw {
@@ -134,15 +158,7 @@ export class Story implements AsyncDisposable {
     const forAWhile = (end: () => unknown) => {
       this.#endings.push({ atMs: world.nowMs() + this.#pick([20, 60, 200]) * 1_000, end });
     };
-    const cutOff = (machines: readonly Machine[]) => {
-      world.note(`offline: ${machines.map(({ id }) => id)}`);
-      for (const machine of machines) machine.hasNetwork = false;
-      forAWhile(() => {
-        world.note(`online: ${machines.map(({ id }) => id)}`);
-        for (const machine of machines) machine.hasNetwork = true;
-        this.#referee.excuseOutage();
-      });
-    };
+    const cutOff = (machines: readonly Machine[]) => this.#cutOff(machines, this.#pick([20, 60, 200]));
     const setSecret = (scope: string, value: string) => {
       this.#referee.excuseRound();
       return world.setSecret(scope, value);
@@ -182,6 +198,11 @@ export class Story implements AsyncDisposable {
       move: () => meddle(`label device ${one.id} ring=${this.#pick(["early", "late"])} --overwrite`),
       labelAll: () => this.#command(`label device --all ${this.#pick(["canary=true", "canary-"])}`),
       widen: async () => this.#command("apply -f -", await world.edited(kind, { targetSelector: {} })),
+      meter: () => this.#command(`device ${this.#pick(["meter", "unmeter"])} ${this.#pick([one.id, "--all"])}`),
+      loseHeartbeats: () => {
+        world.loseHeartbeats();
+        this.#watchedSinceMs = world.nowMs();
+      },
       join: () => this.#enroll(this.#below(BUILDS.length)),
       pause: async () => {
         await this.#command(`${kind} pause ${name}`);
@@ -211,14 +232,7 @@ export class Story implements AsyncDisposable {
   /** Follows the manual: restore, apply the present manifests, and only then let the operators write. */
   async #restore(backup: Backup): Promise<void> {
     const { store } = this.world;
-    const resources = [
-      await store.list("Device"),
-      await store.list("AgentRelease"),
-      await store.list("FleetDeployment"),
-    ];
-    const manifests = resources.flat().map(({ kind, metadata: { labels, name }, spec }) => (
-      { kind, metadata: { name, labels }, spec: kind === "Device" ? spec : { paused: false, ...spec } }
-    ));
+    const manifests = await this.world.manifests();
     const operators = this.#operators;
     this.world.note("restore");
     this.#operators = 0;
@@ -228,7 +242,7 @@ export class Story implements AsyncDisposable {
     for (const [scope, value] of this.world.secrets) await this.world.setSecret(scope, value);
     // An apply leaves alone what commands have set.
     for (const { metadata: { name }, spec } of await store.list("Device")) {
-      const wanted = resources[0]?.find(({ metadata }) => metadata.name === name)?.spec ?? {};
+      const wanted = manifests.find(({ metadata }) => metadata.name === name)?.spec ?? {};
       if (spec.hold && !("hold" in wanted)) await this.world.command(`device unhold ${name}`);
       if (spec.retired && !("retired" in wanted)) await this.world.command(`device reinstate ${name}`);
     }
@@ -341,6 +355,7 @@ export class Story implements AsyncDisposable {
     for (let passed = 0; passed < seconds; passed += TICK_S) {
       await world.stopOperators("dead");
       while (world.operators.size < this.#operators) {
+        this.#watchedSinceMs = world.nowMs();
         await world.startOperator(
           this.#isStormy
             ? {
@@ -354,6 +369,9 @@ export class Story implements AsyncDisposable {
       if (this.#operators === 0) this.#referee.excuseOperators();
       await world.tick();
       this.#referee.judge();
+      if (this.#operators > 0 && world.nowMs() % 60_000 < TICK_S * 1_000) {
+        await judgeLiveness(world, this.#watchedSinceMs);
+      }
       await this.#endDisturbances(world.nowMs());
     }
   }

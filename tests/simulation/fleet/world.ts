@@ -151,10 +151,32 @@ export class World implements Surroundings, AsyncDisposable {
     return [{ kind: RESOURCES[kind].kind, metadata: { name: RESOURCES[kind].name }, spec: { ...spec, ...changes } }];
   }
 
+  /** What Git would hold now. */
+  async manifests(): Promise<Manifest[]> {
+    const { store } = this;
+    const resources = [
+      await store.list("Device"),
+      await store.list("AgentRelease"),
+      await store.list("FleetDeployment"),
+    ];
+    return resources.flat().map(({ kind, metadata: { labels, name }, spec }) => (
+      { kind, metadata: { name, labels }, spec: kind === "Device" ? spec : { paused: false, ...spec } }
+    ));
+  }
+
   /** What `fleetctl nats backup` saves and a restore brings back: neither heartbeats nor what devices act on. */
   backUp(): Backup {
     const saved = BUCKET_SPECS.filter(({ name, storage }) => storage === "file" && !isFollowed(name));
     return new Map(saved.map(({ name }) => [name, this.broker.stream(name)?.matching(">") ?? []]));
+  }
+
+  /** As when a cluster loses the bucket. Devices stay connected, and do not notice. */
+  loseHeartbeats(): void {
+    this.note("heartbeats lost");
+    this.broker.deleteBucket(BUCKETS.deviceHeartbeat);
+    for (const spec of BUCKET_SPECS) {
+      if (spec.name === BUCKETS.deviceHeartbeat) this.broker.createBucket(spec, this.#fleetSize);
+    }
   }
 
   /** Leaves the fleet without an operator, as a restore does until `fleetctl nats resume`. */

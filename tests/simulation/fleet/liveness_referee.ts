@@ -1,0 +1,24 @@
+/**
+ * The promises of liveness: a device that can be reached is `Online` however quiet it is, and one that is gone is found
+ * out once its heartbeat is overdue.
+ *
+ * @module
+ */
+import { assert } from "@std/assert";
+import { STALE_AFTER_MS } from "../../../contracts/limits.ts";
+import type { Machine } from "./machine.ts";
+import type { World } from "./world.ts";
+
+/** Enough for a heartbeat, for an operator that lags, and for its successor. */
+const JUDGED_WITHIN_MS = 90_000;
+
+/** @param watchedSinceMs Since when one operator has run, and NATS has kept the heartbeats */
+export async function judgeLiveness(world: World, watchedSinceMs: number): Promise<void> {
+  for (const { metadata: { name }, status } of await world.store.list("Device")) {
+    const machine = world.machines.get(name) as Machine;
+    const forMs = world.nowMs() - Math.max(machine.contact.sinceMs, watchedSinceMs) - JUDGED_WITHIN_MS;
+    const problem = `${name} is ${status?.liveness} since ${status?.livenessSince}`;
+    if (machine.contact.isOnline) assert(forMs < 0 || status?.liveness === "Online", problem);
+    else assert(forMs < STALE_AFTER_MS + (machine.pace.intervalMs ?? 0) || status?.liveness !== "Online", problem);
+  }
+}
