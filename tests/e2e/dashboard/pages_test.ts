@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertNotMatch, assertRejects } from "@std/assert";
 import axe from "axe-core";
 import type { Page } from "playwright-core";
 import { BUCKETS } from "../../../contracts/buckets.ts";
@@ -24,7 +24,7 @@ const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
     `12 MiB free${MARKUP}`,
   ],
   "/releases": ["agent-2-4"],
-  "/releases/agent-2-4?phase=rolled-back": ["ExitedBeforeReady on", `permission denied${MARKUP}`, "Artifacts"],
+  "/releases/agent-2-4?phase=rolled-back": ["ExitedBeforeReady on", `permission denied${MARKUP}`, "Wave 1 of aarch64"],
   "/deployments": [`Requests${MARKUP}`],
   "/deployments/timetable": ["ImageUnavailable on 3 devices", MARKUP],
   "/runs": ["60 system upgrades ended", "Started by hand", /next: .+, .+, /, "1–50 of 60"],
@@ -33,8 +33,11 @@ const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
   "/schedules/weekly": ["Next ticks", "weekly-52"],
   "/devices?q=site%3Dold-harbour": ["10 of 360 devices", "Stale"],
   "/devices?finding=AgentsNotReady": ["4 of 360 devices", "waiting at step podman"],
+  "/devices?containers=failed": ["3 of 360 devices", "timetable: ImageUnavailable"],
+  "/devices?unpatched=30": ["69 of 360 devices", "44d"],
+  "/devices?unpatched=ever": ["21 of 360 devices", "never"],
   "/devices?by=site": ["36 sites"],
-  "/devices/till-00001": ["To 2.4.0, from release agent-2-4", `Debian${MARKUP}`],
+  "/devices/till-00001": ["To 2.4.0, from release agent-2-4", `Debian${MARKUP}`, "timetable: ImageUnavailable"],
   [`/devices?q=${encodeURIComponent(MARKUP)}&page=-1`]: ["No device matches"],
   [`/releases/${encodeURIComponent(`${MARKUP}\u202e`)}`]: [`There is no release named ${MARKUP}\\u202e`],
 };
@@ -66,7 +69,13 @@ browserTest("a team's dashboard", async (page, t) => {
       const found =
         "[document.querySelectorAll('.injected, [href*=\"/actions/\"]').length, document.documentElement.scrollWidth]";
       assertEquals(await page.evaluate(found), [0, 320], path);
+      assertNotMatch(await page.innerText("main"), /\dT\d\d:\d\d:\d\d/, path);
     }
+    await page.setViewportSize({ width: 1_100, height: 800 });
+    await open("/runs");
+    await sees(page, ".year", "✓");
+    const rows = "new Set([...document.querySelector('.year').children].map((month) => month.offsetTop)).size";
+    assertEquals(await page.evaluate(rows), 1, "the year's strip wraps");
     await page.setViewportSize({ width: 1_280, height: 800 });
     assertEquals((await page.request.post(`${dashboard.url}/actions/release-pause/agent-2-4`)).status(), 404);
   });

@@ -2,11 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { BUILDS, type Kind, KINDS, specOf } from "./changes.ts";
 import { QUIET_MS } from "./pace.ts";
-import { TICK_S, World } from "./world.ts";
-
-async function run(world: World, seconds: number): Promise<void> {
-  for (let passed = 0; passed < seconds; passed += TICK_S) await world.tick();
-}
+import { World } from "./world.ts";
 
 /** Metered devices of one site, quiet for nine minutes. Those whose names begin with `c` are canaries. */
 async function quietFleet(ids: string): Promise<World> {
@@ -49,9 +45,9 @@ for (const kind of KINDS) {
     await using world = await quietFleet("c1 c2 d1");
     switchOff(world, "c2");
     await apply(world, kind);
-    await run(world, 125);
+    await world.run(125);
     assertEquals(takers(world, kind), ["c1"]);
-    await run(world, 35);
+    await world.run(35);
     assertEquals([takers(world, kind), await holdOf(world, kind)], [["c1", "d1"], undefined]);
     assertEquals(await livenessOf(world), ["Online", "Stale", "Online"]);
   });
@@ -60,10 +56,10 @@ for (const kind of KINDS) {
     await using world = await quietFleet("c1 d1");
     switchOff(world, "c1");
     await apply(world, kind, 0);
-    await run(world, 145);
+    await world.run(145);
     assertEquals([takers(world, kind), await holdOf(world, kind)], [[], "NoCanaryOnline"]);
     for (const machine of world.machines.values()) machine.hasNetwork = true;
-    await run(world, 60);
+    await world.run(60);
     assertEquals(takers(world, kind), ["c1", "d1"]);
   });
 
@@ -71,7 +67,7 @@ for (const kind of KINDS) {
     await using world = await quietFleet("c1 d1");
     world.flaws.set(1, { symptom: "silences", afterS: 25 });
     await apply(world, kind);
-    await run(world, 175);
+    await world.run(175);
     assertEquals([takers(world, kind), await holdOf(world, kind)], [["c1"], "CanarySilent"]);
   });
 }
@@ -80,7 +76,7 @@ Deno.test("quiet devices stay online when NATS loses their heartbeats, and a dea
   await using world = await quietFleet("d1 d2");
   switchOff(world, "d2");
   world.loseHeartbeats();
-  await run(world, 300);
+  await world.run(300);
   assertEquals([await livenessOf(world), await findingsOf(world)], [["Online", "Online"], []]);
   await world.clock.advance(300_000);
   await world.tick();

@@ -121,6 +121,10 @@ export class World implements Surroundings, AsyncDisposable {
     await settle();
   }
 
+  async run(seconds: number): Promise<void> {
+    for (let passed = 0; passed < seconds; passed += TICK_S) await this.tick();
+  }
+
   /** @param input Its standard input */
   async fleetctl(line: string, input: readonly Manifest[] | string = []) {
     const access = busFleet(this.#bus, this.store, () => this.nowMs(), this.#bus.space);
