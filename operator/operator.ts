@@ -107,8 +107,10 @@ export class Operator {
       onPlacement,
       onPresence,
       isLost,
-      entryAtMs: (id) => this.#deployments.unansweredAtMs(id),
-      systemUpgradedAtMs: (id) => upgradeTimes.of(id),
+      otherFacts: (id) => ({
+        entryAtMs: this.#deployments.unansweredAtMs(id),
+        systemUpgradedAtMs: upgradeTimes.of(id),
+      }),
       joins: options.joins,
     });
     // A quiet device is overdue sooner once it has been told something.

@@ -115,10 +115,14 @@ export class Visit {
     const { view } = this.live;
     const failing = [...view.deployments.values()].filter(({ status }) => status?.failed);
     const areRead = await Promise.all(failing.map((deployment) => this.tally(deployment)));
-    if (areRead.includes(false) && this.live.isLoaded) this.notes.add("Still reading on which devices containers have failed");
+    if (areRead.includes(false) && this.live.isLoaded) {
+      this.notes.add("Still reading on which devices containers have failed");
+    }
     const found = new Map<string, string[]>();
     for (const { metadata } of failing) {
-      for (const [id, { reason }] of view.deploymentTallies.get(resourceIdentity(metadata).uid)?.failedDevices() ?? []) {
+      for (
+        const [id, { reason }] of view.deploymentTallies.get(resourceIdentity(metadata).uid)?.failedDevices() ?? []
+      ) {
         found.set(id, [...found.get(id) ?? [], `${metadata.name}: ${reason ?? "failed"}`]);
       }
     }

@@ -34,7 +34,13 @@ const CONTACTS = ["Online", "Silent", "Never seen"] as const;
 
 const FILTERS = ["q", "state", "liveness", "containers", "unpatched", "finding"];
 /** The findings that a device's liveness or state shows. */
-const SHOWN_ALREADY: ReadonlySet<DeviceProblemCode> = new Set(["DevicesSilent", "DevicesNeverSeen", "ReleaseFailing", "DevicesQuarantined", "DevicesUngrouped"]);
+const SHOWN_ALREADY: ReadonlySet<DeviceProblemCode> = new Set([
+  "DevicesSilent",
+  "DevicesNeverSeen",
+  "ReleaseFailing",
+  "DevicesQuarantined",
+  "DevicesUngrouped",
+]);
 const CONTAINER_STATES = [["failed", "failed"], ["fine", "none failed"]];
 const UNPATCHED = [...UNPATCHED_DAYS.map((days) => [`${days}`, `not for ${days} days`]), ["ever", "never"]];
 
@@ -48,8 +54,12 @@ function containersOf({ metadata }: Device, failed: FailedDeployments): string {
 function deviceColumns(nowMs: number, failed: FailedDeployments): Column<ResourceRow<Device>>[] {
   // Otherwise it looks wrong that a device is online after minutes of silence.
   const seen = ({ heartbeatAtMs, status }: ResourceRow<Device>) =>
-    heartbeatAtMs === undefined ? undefined : withDetail(age(nowMs - heartbeatAtMs), status?.metered ? "metered" : undefined);
-  const columns = KINDS.Device.columns(nowMs).map((column) => column.title === "SEEN" ? { ...column, cell: seen } : column);
+    heartbeatAtMs === undefined
+      ? undefined
+      : withDetail(age(nowMs - heartbeatAtMs), status?.metered ? "metered" : undefined);
+  const columns = KINDS.Device.columns(nowMs).map((column) =>
+    column.title === "SEEN" ? { ...column, cell: seen } : column
+  );
   const problems = (device: Device) => [
     ...failed.get(device.metadata.name) ?? [],
     ...deviceProblems(device).map(({ code }) => code).filter((code) => !SHOWN_ALREADY.has(code)),

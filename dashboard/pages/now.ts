@@ -62,7 +62,12 @@ export async function nowPage(visit: Visit): Promise<Page> {
         ${panel("Under way", await underWay(visit, report))}
         ${later.length > 0 && panel("Can wait until morning", cards(later))}
       </div>
-      <div>${[fleetPanel(visit, report, failed.size), sitesPanel(report), nextPanel(visit, report), endedPanel(visit, ended)]}</div>
+      <div>${[
+    fleetPanel(visit, report, failed.size),
+    sitesPanel(report),
+    nextPanel(visit, report),
+    endedPanel(visit, ended),
+  ]}</div>
     </div>`;
   return { title, body };
 }

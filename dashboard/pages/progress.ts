@@ -142,7 +142,14 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
   const [succeeded, failed] = [inPhase("ready").length, inPhase("failed").length];
   const endedAt = succeeded === targets.length ? activity.progress.at(-1)?.at : undefined;
   return [
-    outcome(visit, { ...activity, targets: targets.length, succeeded, failed, endedAt, waves: deployment.status?.rollout?.waves }),
+    outcome(visit, {
+      ...activity,
+      targets: targets.length,
+      succeeded,
+      failed,
+      endedAt,
+      waves: deployment.status?.rollout?.waves,
+    }),
     await deviceList(visit, {
       counts: DEPLOYMENT_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
       inPhase,
@@ -153,7 +160,11 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
 }
 
 /** @param hasList Whether the devices are still known, so that a reason can link to them */
-function outcome({ nowMs, url }: Visit, curve: Curve & { readonly waves?: readonly WaveStatus[] | undefined }, hasList = true): Content {
+function outcome(
+  { nowMs, url }: Visit,
+  curve: Curve & { readonly waves?: readonly WaveStatus[] | undefined },
+  hasList = true,
+): Content {
   const { commonTrait: common, reasons, targets } = curve;
   const items = reasons.map(({ deviceId, devices, error, reason }) => {
     const path = hasList ? `${withQuery(url.pathname, { reason })}#devices` : undefined;

@@ -101,7 +101,11 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const failed = kind === "Device" ? (await visit.failedDeployments()).get(name) ?? [] : [];
   const advice = described && advicePanel(described.advice);
   const body = [
-    heading(name, [capitalized(word), lead, failed.map((text) => [" · ", cell({ text, tone: "bad" })])], controls(visit, actions, name)),
+    heading(
+      name,
+      [capitalized(word), lead, failed.map((text) => [" · ", cell({ text, tone: "bad" })])],
+      controls(visit, actions, name),
+    ),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
     // A device has no findings of its own, so its advice takes their place.
     kind === "Device" ? [advice, course] : [course, advice],

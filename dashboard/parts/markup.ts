@@ -66,7 +66,9 @@ export function withTimes(text: string): Content {
   return text.split(INSTANT).map((part, index) => {
     const atMs = index % 2 === 0 ? NaN : Date.parse(part);
     if (Number.isNaN(atMs)) return part;
-    return h`<time datetime="${part}" title="${part}">${dayText(atMs)} ${part.slice(0, 4)} ${part.slice(11, 16)}</time>`;
+    return h`<time datetime="${part}" title="${part}">${dayText(atMs)} ${part.slice(0, 4)} ${
+      part.slice(11, 16)
+    }</time>`;
   });
 }
 

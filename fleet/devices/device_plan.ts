@@ -4,19 +4,18 @@
  * @module
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
-import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { soonest } from "../../lib/async.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
-import { type ConditionInput, nextConditions } from "../conditions.ts";
+import type { ConditionInput } from "../conditions.ts";
 import {
   type AttemptContent,
   type AttemptDecision,
   type AttemptFacts,
   decideAttempt,
-  type DesiredReason,
   holdBack,
   type IntentFacts,
   type UpgradeFacts,
@@ -26,18 +25,20 @@ import { entrantOf } from "../releases/rollout.ts";
 import type { Entrant, Gate } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import {
-  type FailureMemory,
-  nextFailures,
-  repairReportDueMs,
-  withEarlierFailures,
-  withReplacedAgent,
-} from "./failures.ts";
+  type DesiredReport,
+  type InfoMembers,
+  localHoldOf,
+  nextDeviceStatus,
+  nextQuarantined,
+  type UpgradeReport,
+} from "./device_status.ts";
+import { nextFailures, repairReportDueMs, withEarlierFailures, withReplacedAgent } from "./failures.ts";
 import { withGoodBinaries } from "./good_binaries.ts";
 import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "./holds.ts";
-import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "../liveness.ts";
+import { judgeLiveness, type LivenessBounds } from "../liveness.ts";
 import { withMetered } from "./metering.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
-import { type HeartbeatReport, nextVitals, type VitalsStatus } from "./vitals.ts";
+import { type HeartbeatReport, nextVitals } from "./vitals.ts";
 
 /** A device info, and when the broker received it. */
 export type InfoReport = InfoMembers & Pick<DeviceInfo, "metered"> & {
@@ -62,6 +63,8 @@ export interface DeviceFacts {
   readonly upgrade: UpgradeStatusReport | null;
   /** When it was last sent an entry of its desired state that it has not answered. */
   readonly entryAtMs?: number | undefined;
+  /** When a system upgrade succeeded on it, if this operator has seen that. */
+  readonly systemUpgradedAtMs?: number | undefined;
   /** Whether its newest heartbeats come from two machines. */
   readonly idIsShared: boolean;
   /** See {@link nextVitals}. */
@@ -150,6 +153,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     info: facts.info,
     blocked: facts.heartbeat?.blocked,
     vitals,
+    systemUpgradedAtMs: facts.systemUpgradedAtMs,
     liveness,
     upgrade,
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),
@@ -270,152 +274,4 @@ function deviceConditions(
     });
   }
   return conditions;
-}
-
-/** The parts of an upgrade status that the device's status shows. */
-export interface UpgradeReport extends Omit<DeviceUpgrade, "releaseName" | "updatedAt" | "startedAt"> {
-  readonly phase: UpgradePhase;
-  /** When the attempt began by the device's clock, in ms since the epoch. */
-  readonly startedAtMs: number;
-  readonly receivedAtMs: number;
-}
-
-/** The device's progress towards its desired release. */
-export interface DesiredReport {
-  readonly reason: DesiredReason;
-  readonly releaseName?: string;
-  /** Its identity on this device, if the device has an artifact. */
-  readonly releaseIdentity?: string | undefined;
-  readonly tiedReleases?: readonly string[];
-}
-
-/** The cached members of a device info. */
-export type InfoMembers = Pick<
-  DeviceInfo,
-  "agentVersion" | "form" | "arch" | "os" | "updater" | "workloads" | "step" | "binarySha256" | "blocked" | "hold"
->;
-
-/** The inputs of a device's status. Where one is null, the previous status keeps its value. */
-export interface DeviceStatusFacts {
-  readonly nowMs: number;
-  readonly generation: number;
-  readonly info: InfoMembers | null;
-  /** From the heartbeat. */
-  readonly blocked?: string | undefined;
-  readonly vitals?: VitalsStatus;
-  readonly liveness: LivenessJudgement;
-  readonly upgrade: UpgradeReport | null;
-  readonly desired: DesiredReport | null;
-  readonly failures: FailureMemory;
-  readonly sharedIdSince?: string | undefined;
-  readonly conditions: readonly ConditionInput[];
-}
-
-/** The next status. It changes only when something meaningful has happened, never for a routine heartbeat. */
-export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: DeviceStatusFacts): DeviceStatus {
-  const { desired, failures, info, liveness, vitals } = facts;
-  const conditions = nextConditions(previous?.conditions, facts.conditions, facts.nowMs, facts.generation);
-  const installed = info ?? previous;
-  const reported = info === null ? previous : reportedBy(info, facts.blocked, previous);
-  const tiedReleases = (desired ?? previous)?.tiedReleases;
-  return defined({
-    agentVersion: installed?.agentVersion,
-    form: installed?.form,
-    arch: installed?.arch,
-    os: installed?.os,
-    updaterVersion: reported?.updaterVersion,
-    packageProblem: reported?.packageProblem,
-    capabilities: reported?.capabilities,
-    workloads: installed?.workloads,
-    binarySha256: installed?.binarySha256,
-    step: reported?.step,
-    blocked: reported?.blocked,
-    liveness: liveness.liveness,
-    livenessSince: new Date(liveness.sinceMs).toISOString(),
-    // Not spread: that would make this literal, which every plan builds, several times slower.
-    credentialsExpireAt: vitals?.credentialsExpireAt,
-    fullDisks: vitals?.fullDisks,
-    clockWrong: vitals?.clockWrong,
-    heartbeatIntervalMs: vitals?.heartbeatIntervalMs,
-    restartingSince: vitals?.restartingSince,
-    upgrade: nextUpgrade(previous?.upgrade, facts),
-    quarantined: nextQuarantined(previous, facts.upgrade),
-    desiredRelease: desired === null ? previous?.desiredRelease : desired.releaseName,
-    desiredReason: desired === null ? previous?.desiredReason : desired.reason,
-    tiedReleases: tiedReleases && [...tiedReleases],
-    failedIdentities: failures.failedIdentities.slice(),
-    notRetried: failures.notRetried.length === 0 ? undefined : failures.notRetried.slice(),
-    localHold: localHoldOf(info, previous),
-    sharedIdSince: facts.sharedIdSince,
-    conditions: conditions.length === 0 ? undefined : conditions,
-    observedGeneration: facts.generation,
-  });
-}
-
-function localHoldOf(info: InfoMembers | null, previous: DeviceStatus | undefined): DeviceStatus["localHold"] {
-  return info === null ? previous?.localHold : info.hold;
-}
-
-function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, previous: DeviceStatus | undefined) {
-  const { updater, step } = info;
-  // A starting agent has not asked its updater yet, so a missing updater means nothing until it has.
-  const hasAsked = step === "ready" || (step === "updater" && info.blocked !== undefined);
-  const fallback = hasAsked ? undefined : previous;
-  return {
-    updaterVersion: updater?.version ?? fallback?.updaterVersion,
-    packageProblem: (updater ?? fallback)?.packageProblem,
-    capabilities: updater?.capabilities ?? fallback?.capabilities,
-    step: step === "ready" ? undefined : step,
-    // Before READY the info says what blocks the start; after it only heartbeats do.
-    blocked: step === "ready" ? heartbeatBlocked : info.blocked ?? heartbeatBlocked,
-  };
-}
-
-/**
- * Whether root must repair the device. Set by `rollback-failed` and cleared by any other report, but not by the loss of
- * the status bucket.
- */
-export function nextQuarantined(
-  previous: Pick<DeviceStatus, "quarantined"> | undefined,
-  upgrade: Pick<UpgradeReport, "phase"> | null,
-): boolean {
-  // A quarantined device defers every intent, so it reports nothing else until it is repaired.
-  return upgrade === null ? previous?.quarantined ?? false : upgrade.phase === "rollback-failed";
-}
-
-function nextUpgrade(previous: DeviceUpgrade | undefined, facts: DeviceStatusFacts): DeviceUpgrade | undefined {
-  const { upgrade, desired } = facts;
-  if (upgrade === null) return previous;
-  const sameAttempt = previous !== undefined && previous.attemptId === upgrade.attemptId;
-  const decided = upgrade.releaseIdentity !== undefined && upgrade.releaseIdentity === desired?.releaseIdentity;
-  const knownName = sameAttempt ? previous.releaseName : undefined;
-  const releaseName = knownName ?? (decided ? desired?.releaseName : undefined);
-  // A republished status is not a change.
-  if (previous !== undefined && previous.releaseName === releaseName && isSameReport(previous, upgrade)) {
-    return previous;
-  }
-  const { receivedAtMs, startedAtMs } = upgrade;
-  return defined({
-    attemptId: upgrade.attemptId,
-    releaseName,
-    releaseIdentity: upgrade.releaseIdentity,
-    targetVersion: upgrade.targetVersion,
-    artifactSha256: upgrade.artifactSha256,
-    phase: upgrade.phase,
-    reason: upgrade.reason,
-    failureClass: upgrade.failureClass,
-    error: upgrade.error,
-    rolledBack: upgrade.rolledBack || undefined,
-    downloadedBytes: upgrade.downloadedBytes,
-    // The device's clock may be fast, but an attempt cannot start after the broker heard of it.
-    startedAt: sameAttempt ? previous.startedAt : new Date(Math.min(startedAtMs, receivedAtMs)).toISOString(),
-    updatedAt: new Date(receivedAtMs).toISOString(),
-  });
-}
-
-function isSameReport(a: DeviceUpgrade, b: UpgradeReport): boolean {
-  return a.attemptId === b.attemptId && a.releaseIdentity === b.releaseIdentity &&
-    a.targetVersion === b.targetVersion &&
-    a.phase === b.phase && a.reason === b.reason && a.failureClass === b.failureClass && a.error === b.error &&
-    a.downloadedBytes === b.downloadedBytes;
 }

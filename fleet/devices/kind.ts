@@ -32,6 +32,7 @@ import { deviceProblems } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
 import { type Heard, overdueLiveness } from "../liveness.ts";
 import { meteringCell } from "./metering.ts";
+import { patchedColumn } from "./patching.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
 
 export const DEVICE_KIND: KindDefinition<Device> = {
@@ -72,6 +73,7 @@ spec: {groups: [production]}`,
       cell: (device) => joined([deviceReason(device), leftAloneReason(device, nowMs)], "; "),
     },
     { title: "GROUPS", cuttable: true, cell: ({ spec }) => joined(spec.groups, ",") },
+    patchedColumn(nowMs),
     ageColumn(nowMs),
   ],
   wideColumns: [
@@ -209,6 +211,7 @@ function identityFields({ device, nowMs }: DeviceDetails): Field[] {
     ["Agent", agent === undefined ? "unknown" : joined([agent, step && `waiting at step ${step}`])],
     ["Updater", status && (updater ?? toned("unreachable", "bad"))],
     ["System", os && `${os.name} ${os.version}, kernel ${os.kernel}`],
+    ["Patched", status?.systemUpgradedAt && instantWithAge(status.systemUpgradedAt, nowMs)],
     ["Hardware", joined(status?.workloads?.allowedDevices ?? [])],
     ["Lowest port", status?.workloads?.lowestPort?.toString()],
     ["Podman lacks", toned(joined(status?.workloads?.missingPackages ?? []), "busy")],

@@ -16,7 +16,15 @@ import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { jsonPrinter, listEnvelope, nameLines, yamlStream } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
-import { kindArgument, outputOption, parseSpanSeconds, selectorOption, type TableOptions, type Target, targetOf } from "../arguments.ts";
+import {
+  kindArgument,
+  outputOption,
+  parseSpanSeconds,
+  selectorOption,
+  type TableOptions,
+  type Target,
+  targetOf,
+} from "../arguments.ts";
 import { findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { watchCommand } from "./watch.ts";
@@ -56,7 +64,9 @@ export function addGet(root: Command, runner: CommandRunner): void {
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: GetOptions & { watch?: boolean }) => {
       const query = { ...options, ...targetOf(root, kind, names) };
-      if (query.unpatchedFor !== undefined && query.kind !== "Device") root.error("--unpatched-for is only for devices");
+      if (query.unpatchedFor !== undefined && query.kind !== "Device") {
+        root.error("--unpatched-for is only for devices");
+      }
       return options.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
     });
 }

@@ -6,7 +6,7 @@ import {
   nextDeviceStatus,
   nextQuarantined,
   type UpgradeReport,
-} from "../../fleet/devices/device_plan.ts";
+} from "../../fleet/devices/device_status.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 
 const NOW = Date.UTC(2026, 5, 1);

@@ -59,7 +59,7 @@ export interface DevicesContext extends OperatorContext {
   readonly onPlacement: (id: string) => void;
   /** A device's liveness or architecture has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
-  readonly entryAtMs?: (id: string) => DeviceFacts["entryAtMs"];
+  readonly otherFacts?: (id: string) => Pick<DeviceFacts, "entryAtMs" | "systemUpgradedAtMs">;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
   /** Knows who is about to get a resource from a join, and who is revoked. */
@@ -275,7 +275,7 @@ export class Devices implements DeviceAccess {
       intent: intent === null
         ? null
         : { revision: intent.revision, attempt: intent.value, receivedAtMs: intent.receivedAtMs },
-      entryAtMs: this.#context.entryAtMs?.(device.metadata.name),
+      ...this.#context.otherFacts?.(device.metadata.name),
       upgrade: documents[BUCKETS.upgradeStatus]?.value ?? null,
       idIsShared: isShared(fleet.device(device.metadata.name)?.beats),
       restarts: fleet.device(device.metadata.name)?.restarts,

@@ -200,6 +200,13 @@ spec:
                       type: string
                       maxLength: 128
                       pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                systemUpgradedAt:
+                  description: When a system upgrade last succeeded on it. A UTC time such as 2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
                 updaterVersion:
                   description: The version of the updater. A semantic version such as 1.4.0, up to 64 characters.
                   type: string
