@@ -9,7 +9,7 @@ import { systemClock } from "../../lib/deadline.ts";
 import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
 import type { LineServer } from "../measure/line_server.ts";
 import { forgetPeak } from "../measure/process_memory.ts";
-import { cpuS, deviceMessages, liveMib, memoryOf, MIB, nowS, serverCounts, sum, wireBytes } from "./meters.ts";
+import { cpuS, deviceMessages, liveMib, memoryOf, nowS, serverCounts, sum } from "./meters.ts";
 import {
   areWatchesCurrent,
   type FleetRun,
@@ -26,7 +26,6 @@ import {
 import { type Readings, renderNumber } from "./report.ts";
 
 const HOUR_S = 3_600;
-const DAY_S = 24 * HOUR_S;
 
 interface Fleet extends FleetRun {
   readonly server: NatsServer;
@@ -109,9 +108,8 @@ async function meter(read: () => number | Promise<number>): Promise<() => Promis
   };
 }
 
-async function measureRest({ hostPids, operator, restS, server, size }: Fleet): Promise<Readings> {
+async function measureRest({ operator, restS, server, size }: Fleet): Promise<Readings> {
   // Nested, so that the cost of reading the outer meters is not counted as CPU at rest.
-  const wire = await meter(() => wireBytes(hostPids, server.port));
   const messages = await meter(() => deviceMessages(server));
   const heartbeats = await meter(async () => (await serverCounts(server)).heartbeats);
   const serverCpu = await meter(() => cpuS(server.pid));
@@ -122,7 +120,6 @@ async function measureRest({ hostPids, operator, restS, server, size }: Fleet): 
     "rest: operator CPU per device and hour, ms": (await operatorCpu()).perS * 1_000 * HOUR_S / size,
     "rest: heartbeats per device and hour": (await heartbeats()).perS * HOUR_S / size,
     "rest: all requests per device and hour": (await messages()).perS * HOUR_S / size,
-    "rest: traffic per device and day, MiB": (await wire()).perS * DAY_S / MIB / size,
     "rest: consumers": (await serverCounts(server)).consumers,
   };
 }

@@ -8,7 +8,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { FLEET_SIZE_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_directory.ts";
 import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
-import { measureAgents } from "./agent_fleet.ts";
+import { measureAgents, measureAgentsRestart } from "./agent_fleet.ts";
 import { measureApply } from "./apply.ts";
 import { measureHawkbit } from "./hawkbit.ts";
 import { measureJoins } from "./joins.ts";
@@ -24,6 +24,7 @@ const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;
 const USAGE = `usage: ./dev bench fleet [OPTIONS]
 
   --agents N,...     fleets of real agents: at rest, a server restart, one release
+  --restart N,...    the same, without the slow figures of memory and release
   --scripted N,...   fleets of devices that only report: one release, against an earlier operator
   --watched N,...    the same devices: a release and a deployment, with status and the dashboard open
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
@@ -43,6 +44,7 @@ const REST_MAX_S = 86_400;
 
 interface FleetRequest {
   readonly agents: readonly number[];
+  readonly restart: readonly number[];
   readonly scripted: readonly number[];
   readonly watched: readonly number[];
   readonly logins: readonly number[];
@@ -70,6 +72,7 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
     const text = { type: "string" } as const;
     const options = {
       agents: text,
+      restart: text,
       scripted: text,
       watched: text,
       logins: text,
@@ -83,18 +86,20 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
     };
     const { values } = parseArgs({ args: [...args], options });
     const lists: typeof values =
-      (values.agents ?? values.scripted ?? values.watched ?? values.logins ?? values.joins ?? values.apply ??
+      (values.agents ?? values.restart ?? values.scripted ?? values.watched ?? values.logins ?? values.joins ??
+          values.apply ??
           values.traffic) ===
           undefined
         ? { agents: "1000,10000", scripted: "2000,20000", watched: "2000,10000", apply: "10000", traffic: "220" }
         : values;
     if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
-    const sizes = (option: "agents" | "scripted" | "watched" | "logins" | "joins" | "apply") =>
+    const sizes = (option: "agents" | "restart" | "scripted" | "watched" | "logins" | "joins" | "apply") =>
       lists[option]?.split(",").map((size) => wholeNumber(option, size, FLEET_SIZE_MAX)) ?? [];
     const restS = wholeNumber("rest", values.rest ?? "60", REST_MAX_S);
     const heartbeatS = wholeNumber("heartbeat", values.heartbeat ?? `${HEARTBEAT_S}`, HEARTBEAT_S);
     return {
       agents: sizes("agents"),
+      restart: sizes("restart"),
       scripted: sizes("scripted"),
       watched: sizes("watched"),
       logins: sizes("logins"),
@@ -118,7 +123,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { agents, apply, hawkbitJar, heartbeatS, joins, logins, restS, scripted, traffic, watched } = request;
+  const { agents, apply, hawkbitJar, heartbeatS, joins, logins, restart, restS, scripted, traffic, watched } = request;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
@@ -143,6 +148,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
 
   write(`machine: ${await describeMachine(directory)}; load ${loadPerProcessor().toFixed(2)} per processor\n`);
   await series("agents", agents, measureAgents);
+  await series("restart", restart, measureAgentsRestart);
   await series("scripted", scripted, measureScripted);
   await series("watched", watched, measureWatched);
   await series("logins", logins, measureLogins);

@@ -3,6 +3,7 @@ import { parseFleetArgs } from "./command.ts";
 
 Deno.test("parseFleetArgs() uses the default sizes only if none are given", () => {
   const others = {
+    restart: [],
     watched: [],
     logins: [],
     joins: [],
