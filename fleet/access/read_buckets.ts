@@ -96,27 +96,34 @@ export async function readHeartbeatTimes(bus: Bus, ids: readonly string[]): Prom
 
 export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise<Listing<DeploymentOnDevice[]>> {
   const filter = "deviceId" in scope ? deploymentStatusFilter(scope.deviceId) : `*.${scope.deploymentId}`;
-  const desired = await snapshotMap(await bus.bucket(BUCKETS.desiredState), filter);
+  const desired = await readDesiredEntries(await bus.bucket(BUCKETS.desiredState), filter);
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.deploymentStatus), filter);
-  // Most devices have the same bytes.
-  const contents = new Map<string, EntryContent | undefined>();
-  const workloads = new Map<string, PodmanV0>();
-  const share = (version: string, own: PodmanV0) => workloads.get(version) ?? (workloads.set(version, own), own);
-  const entryOf = (stored: BusEntry | undefined) => {
-    if (stored === undefined) return undefined;
-    const digest = sha256Hex(stored.value);
-    if (!contents.has(digest)) contents.set(digest, readEntryContent(stored.value, share));
-    const content = contents.get(digest);
-    return content && { ...content, receivedAtMs: stored.receivedAtMs };
-  };
   const found = allKeys(desired, statuses).filter((key) => !key.endsWith(`.${GENERATION_TOKEN}`)).sort().map((key) => ({
     deviceId: key.slice(0, key.indexOf(".")),
     deploymentId: key.slice(key.indexOf(".") + 1),
-    desired: decodeEntry(desired.get(key), desiredEntry, DESIRED_STATE_MAX_BYTES),
-    entry: entryOf(desired.get(key)),
+    ...desired.get(key) ?? { desired: { kind: "absent" as const }, entry: undefined },
     status: decodeEntry(statuses.get(key), deploymentStatus, DEPLOYMENT_STATUS_MAX_BYTES),
   }));
   return { found };
+}
+
+/** Most devices have the same bytes, which may be many. They are decoded once, and not kept. */
+async function readDesiredEntries(bucket: KvBucket, filter: string) {
+  const found = new Map<string, Pick<DeploymentOnDevice, "desired" | "entry">>();
+  const decoded = new Map<string, { desired: DeploymentOnDevice["desired"]; content: EntryContent | undefined }>();
+  const workloads = new Map<string, PodmanV0>();
+  const share = (version: string, own: PodmanV0) => workloads.get(version) ?? (workloads.set(version, own), own);
+  await bucket.snapshot(filter, (stored) => {
+    const { deleted, key, receivedAtMs, value } = stored;
+    if (deleted) return void found.delete(key);
+    const digest = sha256Hex(value);
+    const known = decoded.get(digest) ??
+      { desired: decodeEntry(stored, desiredEntry, DESIRED_STATE_MAX_BYTES), content: readEntryContent(value, share) };
+    decoded.set(digest, known);
+    const desired = { ...known.desired, receivedAtMs };
+    found.set(key, { desired, entry: known.content && { ...known.content, receivedAtMs } });
+  });
+  return found;
 }
 
 export async function readSystemUpgrades(bus: Bus, deviceId: string): Promise<Listing<SystemUpgradeOnDevice[]>> {
