@@ -10,7 +10,8 @@ export type Readings = Record<string, number>;
 
 export function renderNumber(value: number): string {
   if (!Number.isFinite(value)) return "-";
-  return Number.isInteger(value) ? `${value}` : threeDigits(value);
+  if (Number.isInteger(value)) return `${value}`;
+  return Math.abs(value) < 0.1 ? value.toPrecision(2) : threeDigits(value);
 }
 
 /** One column per fleet size. Each figure is followed by its growth from the previous size. */

@@ -28,6 +28,8 @@ Deno.test("readDeployments() holds one copy of an entry that many devices have, 
   const [first, second] = found.map(({ desired }) => reportedValue(desired));
   assertEquals(first?.name, desiredWeb.name);
   assertStrictEquals(first, second);
-  const times = found.map(({ desired, entry }) => [desired.kind === "value" && desired.receivedAtMs, entry?.receivedAtMs]);
+  const times = found.map((
+    { desired, entry },
+  ) => [desired.kind === "value" && desired.receivedAtMs, entry?.receivedAtMs]);
   assertEquals(times, [5_000, 2_000].map((agoMs) => [fleet.brokerNowMs - agoMs, fleet.brokerNowMs - agoMs]));
 });
