@@ -9,8 +9,8 @@ import { ageOf } from "../display/format.ts";
 
 /** The periods that the dashboard and the metrics offer, in days. */
 export const UNPATCHED_DAYS = [7, 30, 90] as const;
-/** After this long the age stands out in a list, in ms. */
-const OVERDUE_AFTER_MS = 30 * 86_400_000;
+/** After this many days the age stands out in a list. */
+const OVERDUE_AFTER_DAYS = 30;
 
 /** Includes a device that has never been upgraded, but not a retired one, which no task reaches. */
 export function isUnpatchedSince({ spec, status }: Device, sinceMs: number): boolean {
@@ -23,7 +23,8 @@ export function patchedColumn(nowMs: number): Column<Device> {
     cell: (device) => {
       const at = device.status?.systemUpgradedAt;
       if (at === undefined) return toned("never", "faint");
-      return toned(ageOf(at, nowMs), isUnpatchedSince(device, nowMs - OVERDUE_AFTER_MS) ? "busy" : undefined);
+      const isOverdue = isUnpatchedSince(device, nowMs - OVERDUE_AFTER_DAYS * 86_400_000);
+      return toned(ageOf(at, nowMs), isOverdue ? "busy" : undefined);
     },
   };
 }
