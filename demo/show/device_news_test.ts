@@ -1,8 +1,9 @@
 import { assertEquals, assertStrictEquals } from "@std/assert";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
+import { systemSucceeded } from "../../testing/samples/task_documents.ts";
 import { statusComplete, statusPreparing, statusRolledBack } from "../../testing/samples/upgrade_documents.ts";
-import { changedRows, changeLine, deviceRow, noNews, withInfo, withStatus } from "./device_news.ts";
+import { changedRows, changeLine, deviceRow, noNews, withInfo, withStatus, withSystemUpgrade } from "./device_news.ts";
 
 function info(agentVersion: string, step: DeviceInfo["step"]): DeviceInfo {
   return { agentVersion, step } as DeviceInfo;
@@ -94,4 +95,14 @@ Deno.test("changeLine() has a time and the columns of the table", () => {
     changeLine(deviceRow(READY), 7_049),
     "    7.0 s  device-1  1.3.0  -             READY, nothing to do\n",
   );
+});
+
+Deno.test("a system upgrade is labeled as simulated, and shown once in each phase", () => {
+  const rebooting = withSystemUpgrade(READY, { ...systemSucceeded, phase: "rebooting" });
+  const happens = "system upgrade, with simulated apt and reboot";
+  assertEquals(changedRows(READY, rebooting), [
+    { device: "device-1", agent: "1.3.0", phase: "rebooting", happens, tone: "busy" },
+  ]);
+  assertStrictEquals(withSystemUpgrade(rebooting, { ...systemSucceeded, phase: "rebooting" }), rebooting);
+  assertEquals(deviceRow(withStatus(rebooting, statusPreparing)).phase, "preparing");
 });

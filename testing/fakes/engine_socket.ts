@@ -3,12 +3,10 @@
  *
  * @module
  */
+import { dirname } from "node:path";
 import type { ContainerSpec, EngineContainer } from "../../agent/podman/port.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FakeEngine } from "./fake_engine.ts";
-
-/** A file system in memory takes no time to sync. */
-const GRAPH_ROOT = "/dev/shm";
 
 /** A container in the format of Podman's list. */
 function listed(container: EngineContainer): Record<string, unknown> {
@@ -96,7 +94,7 @@ async function inspect(engine: FakeEngine, nameOrId: string, logFile: string): P
   return Response.json({
     Id: id,
     Name: name,
-    StaticDir: `${GRAPH_ROOT}/overlay-containers/${id}/userdata`,
+    StaticDir: `${dirname(logFile)}/overlay-containers/${id}/userdata`,
     Config: { Labels: labels },
     Mounts: volumes.map(({ name, target }) => ({ Name: name, Destination: target })),
     RestartCount: restarts,
@@ -129,7 +127,8 @@ async function answer(engine: FakeEngine, request: Request, logFile: string): Pr
     decodeURIComponent,
   );
   if (kind === "version") return Response.json({ Version: await engine.version() });
-  if (kind === "info") return Response.json({ store: { graphRoot: GRAPH_ROOT, graphDriverName: "overlay" } });
+  // A file system in memory takes no time to sync.
+  if (kind === "info") return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "overlay" } });
   if (kind === "secrets") return await secret(engine, name, request);
   if (kind === "networks") return await network(engine, name, request);
   if (kind === "volumes") {
@@ -167,8 +166,8 @@ export function serveEngine(engine: FakeEngine, path: string, logFile = ""): Den
       return await answer(engine, request, logFile);
     } catch (error) {
       // Podman's messages say which refusal it is.
-      if (isFleetError(error)) return Response.json({ message: error.message }, { status: 500 });
-      throw error;
+      if (!isFleetError(error)) throw error;
+      return Response.json({ message: error.message }, { status: error.code === "E_ENGINE_NO_CONTAINER" ? 404 : 500 });
     }
   });
 }

@@ -11,10 +11,13 @@ const COMPLETES = "preparing > stopping > starting > complete";
 const ROLLED_BACK = "preparing > stopping > starting > rolling-back > failed";
 const REFUSED = "preparing > failed";
 
-/** What must have been checked and found, white space aside. */
-const ENDS = [
+/** What must have been checked and found in the first chapter, white space aside. */
+const FIRST_ENDS = [
   "devices without a group: 5 x agent 1.0.0, NoGroups",
   ...IDS.map((id) => `${id}, 1.1.0: ${COMPLETES}; 1.1.0 is running`),
+];
+
+const LATER_ENDS = [
   `device-1, a release that starts but never reports READY: ${ROLLED_BACK} (NeverReady, version); 1.1.0 is running`,
   `device-2, a release that exits 0 before READY: ${ROLLED_BACK} (ExitedBeforeReady, version); 1.1.0 is running`,
   `device-3, a release that exits 1: ${ROLLED_BACK} (ExitedBeforeReady, version); 1.1.0 is running`,
@@ -44,9 +47,17 @@ const FIGURES = [
   /total demo time +[0-9.]+ s/,
 ];
 
-export function assertTold(output: string): void {
+function assertEnds(output: string, ends: readonly string[]): void {
   const words = output.replaceAll(/\s+/g, " ");
-  for (const end of ENDS) assertStringIncludes(words, `ok ${end}`);
+  for (const end of ends) assertStringIncludes(words, `ok ${end}`);
+}
+
+export function assertFirstUpgrade(output: string): void {
+  assertEnds(output, FIRST_ENDS);
+}
+
+export function assertTold(output: string): void {
+  assertEnds(output, [...FIRST_ENDS, ...LATER_ENDS]);
   for (const figure of FIGURES) assertMatch(output, figure);
   assertStringIncludes(output, "Podman, apt and reboots are simulated.");
   assert(!output.includes("WRONG"), output);
@@ -58,6 +69,20 @@ export function assertTold(output: string): void {
   }
   assertStringIncludes(output, "broken on purpose: exits with 1");
   assert(!output.includes("\u001b"), "plain lines have no controls");
+}
+
+/** The commands and the dashboard's address that `--keep` has printed show a fleet that follows this release. */
+export async function assertKept(demo: DemoProcess, version: string, release: string): Promise<void> {
+  const type = await demo.otherTerminal();
+  const row = new RegExp(`device-5 +Online .* ${RegExp.escape(version)} +${release} +UpToDate`);
+  assertMatch((await type("fleetctl get devices")).output, row);
+  const [status] = /fleet-updater status --root [^ ]+/.exec(demo.output) ?? [""];
+  assertStringIncludes((await type(status)).output, version);
+  const address = /Watch it in a browser:\s+(\S+)/.exec(demo.output)?.[1] ?? "";
+  const login = await fetch(address, { redirect: "manual" });
+  await login.body?.cancel();
+  const headers = { cookie: login.headers.get("set-cookie") ?? "" };
+  assertStringIncludes(await (await fetch(new URL("/devices", address), { headers })).text(), "device-5");
 }
 
 export async function assertNothingLeft(demo: DemoProcess): Promise<void> {

@@ -5,9 +5,13 @@
  */
 import { fileURLToPath } from "node:url";
 import { Child } from "../../../testing/child_process.ts";
+import { tryProgram } from "../../../testing/run_program.ts";
 
 const MAIN = fileURLToPath(new URL("../../../demo/main.ts", import.meta.url));
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+
+/** Runs a command line. */
+export type OtherTerminal = (command: string) => Promise<{ readonly code: number; readonly output: string }>;
 
 /** A running demo. */
 export class DemoProcess extends Child {
@@ -24,6 +28,19 @@ export class DemoProcess extends Child {
   /** Its story is long. */
   override printed(pattern: RegExp, timeoutMs = 360_000): Promise<RegExpExecArray> {
     return super.printed(pattern, timeoutMs);
+  }
+
+  /** Waits until `--keep` has said how to use the fleet, and gives a shell that is set up that way. */
+  async otherTerminal(): Promise<OtherTerminal> {
+    const [, setUp = "", directory = ""] = await this.printed(
+      /In another terminal:\n\n((?: {2}.*\n)+? {2}cd (.*)\n)[^]*NATS listens on/,
+    );
+    // Deno keeps its cache in the home folder, which goes with the demo.
+    const env = { PATH: "/usr/bin:/bin", HOME: directory };
+    return async (command) => {
+      const { code, err, out } = await tryProgram("/bin/sh", ["-ec", setUp + command], { clearEnv: true, env });
+      return { code, output: out + err };
+    };
   }
 
   /** What stands in its temporary folder. */

@@ -1,23 +1,32 @@
-import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { assertNothingLeft, assertTold } from "./demo_checks.ts";
+import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { assertKept, assertNothingLeft, assertTold } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
+import { assertPictured, followTutorial } from "./tutorial.ts";
 
-/** The manual shows a run; its commands and results must be those of this one. */
-async function assertPictured(output: string): Promise<void> {
-  const page = await Deno.readTextFile(new URL("../../../docs/start/tutorial.md", import.meta.url));
-  const [, picture = ""] = /<!-- demo:[^]*?```text\n([^]*?)```/.exec(page) ?? [];
-  const shown = picture.split("\n").filter((line) => /^ {2}(?:\$|ok) |^[1-9A-Z]/.test(line));
-  assert(shown.length > 15, "docs/start/tutorial.md has no picture of the demo");
-  const told = output.replaceAll(/\s+/g, " ");
-  for (const line of shown.map((text) => text.trim().replaceAll(/\s+/g, " "))) {
-    if (!line.endsWith("checks passed.")) assertStringIncludes(told, ` ${line} `);
-  }
-}
+Deno.test("the demo runs all three jobs, and the tutorial goes on from its fleet", async (t) => {
+  await using demo = await DemoProcess.start(["--plain", "--keep"]);
+  const type = await demo.otherTerminal();
 
-Deno.test("the demo runs to completion and leaves nothing behind", async () => {
-  await using demo = await DemoProcess.start(["--plain"]);
-  assertEquals(await demo.end(), 0, demo.output);
-  assertTold(demo.output);
-  await assertPictured(demo.output);
+  await t.step("the demo tells its whole story, as the tutorial pictures it", () => {
+    assertTold(demo.output);
+    assertPictured(demo.output);
+  });
+
+  await t.step("the printed commands and the dashboard work", () => assertKept(demo, "2.0.0", "agent"));
+
+  await t.step("the tutorial's commands print what it shows", () => followTutorial(type));
+
+  await t.step("no agent is pointed at the host's Podman", async () => {
+    const { output } = await type("cat ../d?/etc/harmony-fleet/agent.json | grep socket");
+    assertMatch(output, new RegExp(`^(?: +"socket": "${RegExp.escape(demo.folder)}/.*\\n){5}$`));
+  });
+
+  await t.step("a device follows the next release when the printed command deletes its own", async () => {
+    const [deleting] = /(?<=^ {2})fleetctl delete release [^ ]+/m.exec(demo.output) ?? [""];
+    assertStringIncludes((await type(deleting)).output, "agentrelease/agent deleted");
+    await demo.printed(/device-2 +1\.3\.0 +complete +1\.3\.0 is READY and committed\n[^]*device-2 +1\.3\.0 +complete/);
+  });
+
+  assertEquals(await demo.end("SIGINT"), 0, demo.output);
   await assertNothingLeft(demo);
 });

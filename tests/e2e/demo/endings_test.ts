@@ -2,39 +2,20 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { assertNothingLeft } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
 
-/** A shell script and JavaScript at once: a run that has begun may read the rest of its file as either. */
-const BROKEN_PROGRAM = `#!/bin/sh
-":" //; echo broken by the test; exit 3
-console.log("broken by the test"); Deno.exit(3);
-`;
-
 for (
-  const { moment, pattern } of [
-    { moment: "while it starts", pattern: /Harmony Fleet/ },
-    { moment: "in the middle of a switch", pattern: /stopping/ },
+  const { moment, pattern, args } of [
+    { moment: "while it starts", pattern: /Harmony Fleet/, args: ["--plain"] },
+    { moment: "in the middle of a switch", pattern: /stopping/, args: ["--plain", "--auth"] },
   ]
 ) {
   Deno.test(`Ctrl-C ${moment} cleans everything up`, async () => {
-    await using demo = await DemoProcess.start(["--plain"]);
+    await using demo = await DemoProcess.start(args);
     await demo.printed(pattern);
     assertEquals(await demo.end("SIGINT"), 130, demo.output);
     assertStringIncludes(demo.output, "Stopped by SIGINT; everything is cleaned up.");
     await assertNothingLeft(demo);
   });
 }
-
-Deno.test("a failed step shows expected and actual results, exits with 1, and keeps the logs", async () => {
-  await using demo = await DemoProcess.start([]);
-  const [, directory = ""] = await demo.printed(/FLEETCTL_CONFIG=(.*)\/fleetctl\.json/);
-  await Deno.writeTextFile(`${directory}/broken`, BROKEN_PROGRAM, { mode: 0o755 });
-  await Deno.rename(`${directory}/broken`, `${directory}/fleetctl`);
-  assertEquals(await demo.end(), 1, demo.output);
-  assertMatch(demo.output, / {2}WRONG {2}exit code of fleetctl .*\n +expected {2}0\n +found {5}3\n/);
-  assertStringIncludes(demo.output, "broken by the test");
-  assertStringIncludes(demo.output, `the logs are kept in ${directory}:`);
-  for (const log of ["operator.log", "d1/updater.log", "nats/server.log"]) await Deno.stat(`${directory}/${log}`);
-  assertEquals(await demo.processes(), 0);
-});
 
 Deno.test("a program that exits unexpectedly stops the demo at once, and its log is shown", async () => {
   await using demo = await DemoProcess.start([]);

@@ -1,36 +1,44 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { missingApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
-import { assertNothingLeft, assertTold } from "./demo_checks.ts";
+import { assertFirstUpgrade, assertKept } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
-import { tryProgram } from "../../../testing/run_program.ts";
-import { tempFolder } from "../../../testing/temp_files.ts";
 
-Deno.test("--auth --keep leaves a secured fleet whose printed commands work, until Ctrl-C", async () => {
-  // A run is too costly to have one more for the other store.
+/** A shell script and JavaScript at once: a run that has begun may read the rest of its file as either. */
+const BROKEN_PROGRAM = `#!/bin/sh
+":" //; echo broken by the test; exit 3
+console.log("broken by the test"); Deno.exit(3);
+`;
+
+// A fleet is costly, so this one also has the other store, and ends early with a failure.
+Deno.test("--auth --keep upgrades a secured fleet, and keeps it and its logs when a step fails", async (t) => {
   const store = missingApiServer() === null ? ["--kubernetes"] : [];
   await using demo = await DemoProcess.start(["--auth", "--keep", ...store]);
-  await using home = await tempFolder();
-  const [, setUp = ""] = await demo.printed(/In another terminal:\n\n((?: {2}.*\n)+)/);
+  const [, directory = ""] = await demo.printed(/FLEETCTL_CONFIG=(.*)\/fleetctl\.json/);
+  await demo.printed(/agentrelease\/agent-1-1 created\n/);
+  const fleetctl = `${directory}/fleetctl`;
+  await Deno.link(fleetctl, `${fleetctl}.good`);
+  await Deno.writeTextFile(`${fleetctl}.broken`, BROKEN_PROGRAM, { mode: 0o755 });
+  await Deno.rename(`${fleetctl}.broken`, fleetctl);
   await demo.printed(/NATS listens on tls:/);
-  assertEquals(demo.output.includes("kubectl --kubeconfig"), store.length > 0);
-  assertTold(demo.output);
-  assertMatch(demo.output, /ok +a valid token without the device role: refused/);
-  const inOtherTerminal = async (command: string): Promise<string> => {
-    const env = { PATH: "/usr/bin:/bin", HOME: home.dir };
-    const { out, err } = await tryProgram("/bin/sh", ["-ec", `${setUp}${command}`], { clearEnv: true, env });
-    return out + err;
-  };
-  const [deleting] = /(?<=^ {2})fleetctl delete release [^ ]+/m.exec(demo.output) ?? [""];
-  const [status] = /fleet-updater status --root [^ ]+/.exec(demo.output) ?? [""];
-  assertMatch(await inOtherTerminal("fleetctl get devices"), /device-5 +Online .* 2\.0\.0 +agent +UpToDate/);
-  assertStringIncludes(await inOtherTerminal(status), "2.0.0");
-  const address = /Watch it in a browser:\s+(\S+)/.exec(demo.output)?.[1] ?? "";
-  const login = await fetch(address, { redirect: "manual" });
-  await login.body?.cancel();
-  const headers = { cookie: login.headers.get("set-cookie") ?? "" };
-  assertStringIncludes(await (await fetch(new URL("/devices", address), { headers })).text(), "device-5");
-  assertStringIncludes(await inOtherTerminal(deleting), "agentrelease/agent deleted");
-  await demo.printed(/device-2 +1\.3\.0 +complete +1\.3\.0 is READY and committed\n[^]*device-2 +1\.3\.0 +complete/);
-  assertEquals(await demo.end("SIGINT"), 0, demo.output);
-  await assertNothingLeft(demo);
+  await Deno.rename(`${fleetctl}.good`, fleetctl);
+
+  await t.step("only devices log in, and they upgrade", () => {
+    assertMatch(demo.output, /ok +a valid token without the device role: refused/);
+    assertFirstUpgrade(demo.output);
+  });
+
+  await t.step("the failed step shows expected and actual results", () => {
+    assertMatch(demo.output, / {2}WRONG {2}exit code of fleetctl get releases\n +expected {2}0\n +found {5}3\n/);
+    assertStringIncludes(demo.output, "broken by the test");
+  });
+
+  await t.step("the printed commands and the dashboard work", async () => {
+    assertEquals(demo.output.includes("kubectl --kubeconfig"), store.length > 0);
+    await assertKept(demo, "1.1.0", "agent-1-1");
+  });
+
+  assertEquals(await demo.end("SIGINT"), 1, demo.output);
+  assertStringIncludes(demo.output, `the logs are kept in ${directory}:`);
+  for (const log of ["operator.log", "d1/updater.log", "nats/server.log"]) await Deno.stat(`${directory}/${log}`);
+  assertEquals(await demo.processes(), 0);
 });
