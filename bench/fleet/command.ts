@@ -21,6 +21,28 @@ import { measureWatched } from "./watched_fleet.ts";
 
 const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;
 
+/** The benchmarks that take a list of fleet sizes, by option, in the order in which they run. */
+const SERIES = {
+  agents: measureAgents,
+  restart: measureAgentsRestart,
+  scripted: measureScripted,
+  watched: measureWatched,
+  logins: measureLogins,
+  joins: measureJoins,
+  apply: measureApply,
+};
+type Series = keyof typeof SERIES;
+const SERIES_NAMES = Object.keys(SERIES) as Series[];
+
+/** What runs if no benchmark is named. */
+const DEFAULTS = {
+  agents: "1000,10000",
+  scripted: "2000,20000",
+  watched: "2000,10000",
+  apply: "10000",
+  traffic: "220",
+};
+
 const USAGE = `usage: ./dev bench fleet [OPTIONS]
 
   --agents N,...     fleets of real agents: at rest, a server restart, one release
@@ -36,20 +58,14 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
   --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}
 
-Without sizes: --agents 1000,10000 --scripted 2000,20000 --watched 2000,10000 --apply 10000 --traffic 220.
+Without sizes: ${Object.entries(DEFAULTS).map(([option, value]) => `--${option} ${value}`).join(" ")}.
 Ends with one line of JSON.
 `;
 
 const REST_MAX_S = 86_400;
 
 interface FleetRequest {
-  readonly agents: readonly number[];
-  readonly restart: readonly number[];
-  readonly scripted: readonly number[];
-  readonly watched: readonly number[];
-  readonly logins: readonly number[];
-  readonly joins: readonly number[];
-  readonly apply: readonly number[];
+  readonly sizes: ReadonlyMap<Series, readonly number[]>;
   readonly traffic: { readonly watchS: number; readonly isRealTime: boolean } | undefined;
   readonly hawkbitJar: string | undefined;
   readonly restS: number;
@@ -71,13 +87,7 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
   try {
     const text = { type: "string" } as const;
     const options = {
-      agents: text,
-      restart: text,
-      scripted: text,
-      watched: text,
-      logins: text,
-      joins: text,
-      apply: text,
+      ...Object.fromEntries(SERIES_NAMES.map((name) => [name, text])) as Record<Series, typeof text>,
       traffic: text,
       "real-time": { type: "boolean" } as const,
       hawkbit: text,
@@ -85,26 +95,18 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
       heartbeat: text,
     };
     const { values } = parseArgs({ args: [...args], options });
-    const lists: typeof values =
-      (values.agents ?? values.restart ?? values.scripted ?? values.watched ?? values.logins ?? values.joins ??
-          values.apply ??
-          values.traffic) ===
-          undefined
-        ? { agents: "1000,10000", scripted: "2000,20000", watched: "2000,10000", apply: "10000", traffic: "220" }
-        : values;
+    const isAnyNamed = [...SERIES_NAMES, "traffic"].some((name) => name in values);
+    const lists: typeof values = isAnyNamed ? values : DEFAULTS;
     if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
-    const sizes = (option: "agents" | "restart" | "scripted" | "watched" | "logins" | "joins" | "apply") =>
-      lists[option]?.split(",").map((size) => wholeNumber(option, size, FLEET_SIZE_MAX)) ?? [];
+    const sizes = new Map<Series, number[]>();
+    for (const name of SERIES_NAMES) {
+      const list = lists[name]?.split(",").map((size) => wholeNumber(name, size, FLEET_SIZE_MAX));
+      if (list !== undefined) sizes.set(name, list);
+    }
     const restS = wholeNumber("rest", values.rest ?? "60", REST_MAX_S);
     const heartbeatS = wholeNumber("heartbeat", values.heartbeat ?? `${HEARTBEAT_S}`, HEARTBEAT_S);
     return {
-      agents: sizes("agents"),
-      restart: sizes("restart"),
-      scripted: sizes("scripted"),
-      watched: sizes("watched"),
-      logins: sizes("logins"),
-      joins: sizes("joins"),
-      apply: sizes("apply"),
+      sizes,
       traffic: lists.traffic === undefined
         ? undefined
         : { watchS: wholeNumber("traffic", lists.traffic, REST_MAX_S), isRealTime: values["real-time"] ?? false },
@@ -123,7 +125,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { agents, apply, hawkbitJar, heartbeatS, joins, logins, restart, restS, scripted, traffic, watched } = request;
+  const { hawkbitJar, heartbeatS, restS, traffic } = request;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
@@ -147,19 +149,10 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   }
 
   write(`machine: ${await describeMachine(directory)}; load ${loadPerProcessor().toFixed(2)} per processor\n`);
-  await series("agents", agents, measureAgents);
-  await series("restart", restart, measureAgentsRestart);
-  await series("scripted", scripted, measureScripted);
-  await series("watched", watched, measureWatched);
-  await series("logins", logins, measureLogins);
-  await series("joins", joins, measureJoins);
-  await series("apply", apply, measureApply);
+  for (const [name, sizes] of request.sizes) await series(name, sizes, SERIES[name]);
   if (hawkbitJar !== undefined) {
-    await series(
-      "hawkbit",
-      scripted.slice(0, 1),
-      (run) => measureHawkbit(run, hawkbitJar, results.scripted?.[run.size]),
-    );
+    const first = request.sizes.get("scripted")?.slice(0, 1) ?? [];
+    await series("hawkbit", first, (run) => measureHawkbit(run, hawkbitJar, results.scripted?.[run.size]));
   }
   const links = traffic && await measureTraffic({ ...traffic, directory, report: complain }).catch((error) => {
     write(`failed: traffic: ${errorText(error)}\n`);

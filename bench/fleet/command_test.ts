@@ -2,27 +2,22 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { parseFleetArgs } from "./command.ts";
 
 Deno.test("parseFleetArgs() uses the default sizes only if none are given", () => {
-  const others = {
-    restart: [],
-    watched: [],
-    logins: [],
-    joins: [],
-    apply: [],
-    traffic: undefined,
-    hawkbitJar: undefined,
-    restS: 60,
-    heartbeatS: 30,
+  const parsed = (...args: string[]) => {
+    const request = parseFleetArgs(args);
+    return typeof request === "string"
+      ? request
+      : { ...Object.fromEntries(request.sizes), traffic: request.traffic?.watchS };
   };
-  assertEquals(parseFleetArgs([]), {
+  assertEquals<unknown>(parsed("--rest", "30"), {
     agents: [1_000, 10_000],
     scripted: [2_000, 20_000],
-    ...others,
     watched: [2_000, 10_000],
     apply: [10_000],
-    traffic: { watchS: 220, isRealTime: false },
+    traffic: 220,
   });
-  assertEquals(parseFleetArgs(["--agents", "1,100000"]), { agents: [1, 100_000], scripted: [], ...others });
-  assertEquals(parseFleetArgs(["--logins", "5"]), { agents: [], scripted: [], ...others, logins: [5] });
+  assertEquals<unknown>(parsed("--agents", "1,100000"), { agents: [1, 100_000], traffic: undefined });
+  assertEquals<unknown>(parsed("--logins", "5"), { logins: [5], traffic: undefined });
+  assertEquals<unknown>(parsed("--traffic", "5"), { traffic: 5 });
 });
 
 Deno.test("parseFleetArgs() explains invalid arguments", () => {

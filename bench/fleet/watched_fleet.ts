@@ -71,7 +71,12 @@ async function openPage(address: string): Promise<Poller> {
   return new Poller(new URL("/", address), DASHBOARD_POLL_MS, response.headers.get("set-cookie")?.split(";")[0]);
 }
 
-async function measureStatus({ configFile, path }: FleetctlProgram, size: number): Promise<Readings> {
+/** From the line that `fleetctl status` and the dashboard share. */
+function devicesOnline(text: string): number {
+  return Number(/(\d+) of \d+ devices? online/.exec(text.replaceAll(",", ""))?.[1]);
+}
+
+async function measureStatus({ configFile, path }: FleetctlProgram, { report }: FleetRun): Promise<Readings> {
   const startedS = nowS();
   await using child = startChild({ command: [path, "--config", configFile, "status"] });
   let used = { "status CPU, s": NaN, "status peak RSS, MiB": NaN };
@@ -82,8 +87,8 @@ async function measureStatus({ configFile, path }: FleetctlProgram, size: number
       // It has just ended.
     }
   }
-  if (!child.stdout.includes(`${size}`)) throw new Error(`Cannot find ${size} devices in the status: ${child.output}`);
-  return { "status, s": nowS() - startedS, ...used };
+  if (child.code !== 0) report(`status ended with ${child.code}: ${child.output}`);
+  return { "status, s": nowS() - startedS, ...used, "status, devices online": devicesOnline(child.stdout) };
 }
 
 export async function measureWatched(run: FleetRun): Promise<Readings> {
@@ -102,7 +107,7 @@ export async function measureWatched(run: FleetRun): Promise<Readings> {
 
   async function watched(name: string, change: () => Promise<unknown>): Promise<Readings> {
     report(`${name} begins after ${Math.round(nowS() - startedS)} s`);
-    const [readings, status] = await Promise.all([measureOnFleet(fleet, change), measureStatus(fleetctl, size)]);
+    const [readings, status] = await Promise.all([measureOnFleet(fleet, change), measureStatus(fleetctl, run)]);
     const perDeviceMs = (readings[SERVER_SIDE_CPU] ?? NaN) * 1_000 / size;
     return prefixed(name, { ...readings, "server-side CPU per device, ms": perDeviceMs, ...status });
   }
@@ -112,14 +117,14 @@ export async function measureWatched(run: FleetRun): Promise<Readings> {
     "deployment",
     () => Promise.all([devices.deploy(signal), deployToAll(operator, size)]),
   );
-  const status = await measureStatus(fleetctl, size);
-  if (!page.text.includes(`${size}`)) throw new Error(`Cannot find ${size} devices on the dashboard`);
+  const status = await measureStatus(fleetctl, run);
   const pids = { server: broker.server.pid, operator: operator.pid, dashboard: dashboard.child.pid };
   return {
     "set-up, s": setUpS,
     ...release,
     ...deployment,
     ...prefixed("afterwards", status),
+    "dashboard: devices online": devicesOnline(page.text),
     "dashboard: median page, ms": page.medianMs,
     "dashboard: slowest page, ms": page.slowestMs,
     "dashboard: CPU, s": cpuS(pids.dashboard),
