@@ -195,7 +195,7 @@ export class Session {
     const systemUpgrades = new SystemUpgrades({
       ...upgrading,
       heartbeats: this.heartbeats,
-      freeBytes: async () => ({ usr: await freeBytes(`${root}/usr`), var: await freeBytes(`${root}/var`) }),
+      freeBytes: async () => ({ usr: freeBytes(`${root}/usr`), var: freeBytes(`${root}/var`) }),
     });
     this.upgrades = new IntentLoop({
       reconcilers: [this.agentUpgrades, systemUpgrades],
@@ -323,7 +323,7 @@ export class Session {
       isChanging: () => this.upgrades.isActive || this.statuses.isAnyPending,
       vitals: async () => {
         this.#blockers.set("disk", await diskProblem(ports.fileSystem, paths));
-        return await gatherVitals({
+        return gatherVitals({
           root,
           paths,
           clockSkewMs: await this.#clockSkew.readMs(),

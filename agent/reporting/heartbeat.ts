@@ -103,9 +103,19 @@ export class HeartbeatLoop {
       const usualMs = intervalMs + Math.min(HEARTBEAT_JITTER_MS, intervalMs / 10) * (2 * random() - 1);
       const retryMs = failures === 0 ? Infinity : RETRY_FIRST_MS * 2 ** (failures - 1) * (1 - random() / 2);
       const quietMs = (this.#quietUntilMs ?? Infinity) - clock.monotonicMs();
-      await pause(clock, gapMs, signal);
-      await this.#wakeUp.pause(Math.max(0, Math.min(usualMs, retryMs, quietMs) - gapMs), signal);
+      await this.#pause(Math.min(usualMs, retryMs, quietMs), gapMs, signal);
     }
+  }
+
+  /** A wake-up shortens the pause to the gap. Without one, a single timer does. */
+  async #pause(ms: number, gapMs: number, signal: AbortSignal): Promise<void> {
+    const { clock } = this.#options;
+    const gapEndMs = clock.monotonicMs() + gapMs;
+    await this.#wakeUp.pause(ms, signal);
+    if (clock.monotonicMs() >= gapEndMs) return;
+    await pause(clock, gapEndMs - clock.monotonicMs(), signal);
+    // The next heartbeat answers further wake-ups too.
+    await this.#wakeUp.pause(0, signal);
   }
 
   /** @returns false if it should be tried again soon. The end of an outage wakes the loop anyway */

@@ -8,12 +8,12 @@ import { deploymentStatusFilter, deploymentStatusKey } from "../../contracts/buc
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { type DeploymentStatus, deploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { DEPLOYMENT_STATUS_MAX_BYTES, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { NATS_RETRY } from "../config.ts";
+import { LOOP_IDLE_MS, NATS_RETRY } from "../config.ts";
 import type { Blockers } from "../reporting/heartbeat.ts";
 import { OwnDocument } from "../reporting/own_document.ts";
 import type { Rereads } from "../reporting/rereads.ts";
@@ -94,7 +94,7 @@ export class StatusPublisher {
         this.#dirty = true;
       }
       if (!this.#dirty || this.#views === null || !bus.connected) {
-        await this.#wakeUp.pause(HEARTBEAT_INTERVAL_MS, signal);
+        await this.#wakeUp.pause(LOOP_IDLE_MS, signal);
         // A pass uses the network only for the documents whose reread is due.
         this.#dirty = true;
         continue;
