@@ -84,7 +84,8 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
       EXEC_PLUGINS,
       `--allow-env=SSL_CERT_FILE,SSL_CERT_DIR,KUBERNETES_SERVICE_*,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
     ],
-    v8Flags: ["--max-semi-space-size=4"],
+    // What a batch of reconciles allocates must die young, or the old space takes it.
+    v8Flags: ["--max-semi-space-size=16"],
   },
   "fleetctl": {
     name: "fleetctl",

@@ -7,7 +7,7 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { aborted, EventLoopSlice, onAbort, pause } from "../../lib/async.ts";
+import { EventLoopSlice, onAbort, pause } from "../../lib/async.ts";
 import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
 
 /** Delay after a lost compare-and-set, in ms: enough for the watch to deliver the winner's write. */
@@ -44,8 +44,8 @@ export interface WorkQueueOptions {
   readonly random?: () => number;
 }
 
-/** Without a reason, every wake-up would build an exception and its stack trace. */
-const WOKEN = "woken";
+/** Without a reason, every abort would build an exception and its stack trace. */
+const REPLACED = "replaced";
 
 /** Keys that wait for a handler. */
 export class WorkQueue {
@@ -61,9 +61,9 @@ export class WorkQueue {
   readonly #delayed = new DelayQueue<string>();
   readonly #failures = new Map<string, number>();
   #paused = false;
-  #wake: AbortController | undefined;
-  /** When the wait ends by itself, by the monotonic clock. */
-  #waitsUntilMs = Number.POSITIVE_INFINITY;
+  #wake: (() => void) | undefined;
+  /** Wakes the loop for the next delayed key. It outlasts a wait, since most waits end with an event. */
+  #alarm: { readonly dueMs: number; readonly stop: AbortController } | undefined;
 
   constructor(options: WorkQueueOptions) {
     this.#options = options;
@@ -84,7 +84,7 @@ export class WorkQueue {
     if (this.#running.has(key)) this.#again.add(key);
     else if (!this.#waiting.has(key)) {
       this.#waiting.add(key);
-      this.#wake?.abort(WOKEN);
+      this.#wake?.();
     }
   }
 
@@ -93,7 +93,7 @@ export class WorkQueue {
     const dueMs = this.#clock.monotonicMs() + Math.max(0, delayMs);
     this.#delayed.add(key, dueMs);
     // Events arrive in bursts, so wake the loop only if it would oversleep.
-    if (dueMs < this.#waitsUntilMs) this.#wake?.abort(WOKEN);
+    if (dueMs < (this.#alarm?.dueMs ?? Infinity)) this.#wake?.();
   }
 
   /** Starts no more handlers until {@link resume}. Keys are still accepted. */
@@ -103,13 +103,12 @@ export class WorkQueue {
 
   resume(): void {
     this.#paused = false;
-    this.#wake?.abort(WOKEN);
+    this.#wake?.();
   }
 
   /** Handles keys until the signal aborts, then waits for running handlers. */
   async run(signal: AbortSignal): Promise<void> {
-    // One listener for all waits: a signal derived for each of them would pile up on one that lives for weeks.
-    using _ = onAbort(signal, () => this.#wake?.abort(WOKEN));
+    using _ = onAbort(signal, () => this.#wake?.());
     const slice = new EventLoopSlice(this.#options.sliceMs);
     while (!signal.aborted) {
       this.#takeDue();
@@ -117,6 +116,8 @@ export class WorkQueue {
       if (slice.isOver) await slice.renew();
       else await this.#untilWork();
     }
+    this.#alarm?.stop.abort(REPLACED);
+    this.#alarm = undefined;
     await Promise.all(this.#running.values());
   }
 
@@ -156,19 +157,25 @@ export class WorkQueue {
     } finally {
       this.#running.delete(key);
       if (this.#again.delete(key)) this.#waiting.add(key);
-      this.#wake?.abort(WOKEN);
+      this.#wake?.();
     }
   }
 
   /** Waits until something may have changed. */
   async #untilWork(): Promise<void> {
-    const wake = new AbortController();
-    this.#wake = wake;
-    const dueMs = this.#delayed.nextDueMs;
-    this.#waitsUntilMs = dueMs ?? Number.POSITIVE_INFINITY;
-    if (dueMs === undefined) await aborted(wake.signal);
-    else await pause(this.#clock, dueMs - this.#clock.monotonicMs(), wake.signal);
+    const dueMs = this.#delayed.nextDueMs ?? Infinity;
+    if (dueMs < (this.#alarm?.dueMs ?? Infinity)) void this.#wakeAt(dueMs);
+    await new Promise<void>((resolve) => this.#wake = resolve);
     this.#wake = undefined;
+  }
+
+  async #wakeAt(dueMs: number): Promise<void> {
+    this.#alarm?.stop.abort(REPLACED);
+    const { stop: { signal } } = this.#alarm = { dueMs, stop: new AbortController() };
+    await pause(this.#clock, dueMs - this.#clock.monotonicMs(), signal);
+    if (signal.aborted) return;
+    this.#alarm = undefined;
+    this.#wake?.();
   }
 }
 
