@@ -10,8 +10,11 @@ import { type Clock, systemClock } from "../deadline.ts";
 import { matchesFilter } from "./key.ts";
 import type { BusEntry, KvBucket, WatchEvent } from "./port.ts";
 
-/** How long a watch may take to catch up, in ms. One that is further behind may be dead, and reading is quicker. */
-const CATCH_UP_MS = 250;
+/**
+ * How long a watch that is behind may deliver nothing before it is suspected dead, in ms. One that delivers is worth
+ * waiting for: its reader is busy, and reads would only add to the work.
+ */
+const STALL_MS = 1_000;
 
 /** A write. Its time tells it from one with the same revision in a recreated bucket. */
 type Position = Pick<BusEntry, "revision" | "receivedAtMs">;
@@ -67,7 +70,7 @@ export class WatchProgress {
   }
 
   /**
-   * Waits a moment for the watch to deliver every write that was made before this call.
+   * Waits for the watch to deliver every write that was made before this call.
    *
    * @returns false if it has not, or if that is unknown; the caller must then read what it needs. Never rejects
    */
@@ -91,7 +94,7 @@ export class WatchProgress {
     const target = (last && !matchesFilter(filter, last.key) ? await bucket.last?.(filter) : last) ?? EMPTY_BUCKET;
     // The watch had seen more before we asked: a stale replica has answered, or the bucket was restored or recreated.
     if (!isAtOrPast(target, position)) return false;
-    if (!isAtOrPast(run.position, target)) await this.#until(run, target);
+    if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#until(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
     run.caughtUpTo = last ?? EMPTY_BUCKET;
     return true;
@@ -102,7 +105,10 @@ export class WatchProgress {
     run.onAdvance = () => {
       if (!run.isCurrent || isAtOrPast(run.position, target)) waiting.abort("over");
     };
-    await pause(this.#clock, CATCH_UP_MS, waiting.signal);
+    for (let before; run.position !== before && !waiting.signal.aborted;) {
+      before = run.position;
+      await pause(this.#clock, STALL_MS, waiting.signal);
+    }
     run.onAdvance = undefined;
   }
 }

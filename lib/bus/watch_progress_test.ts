@@ -53,6 +53,18 @@ Deno.test("a watch has caught up only once its reader has finished with the last
   }
 });
 
+Deno.test("a slow watch is waited for as long as it delivers", async () => {
+  using world = await open();
+  for (const key of ["a.2", "a.3", "a.4"]) await world.put(key);
+  const answer = world.progress.catchUp();
+  await settle();
+  for (let count = 0; count < 3; count++) {
+    await world.clock.advance(900);
+    await world.next();
+  }
+  assertEquals(await answer, true);
+});
+
 Deno.test("a write outside the filter neither holds a watch back nor hides an earlier write from it", async () => {
   using world = await open();
   await world.put("b.1");

@@ -128,10 +128,10 @@ export class Devices implements DeviceAccess {
 
   async readView(id: string): Promise<DeviceView | undefined> {
     const { groups } = this.#context;
-    const device = await readDevice(this.#context, id);
+    const [device, documents] = await Promise.all([readDevice(this.#context, id), this.#documents.all(id)]);
     if (device === null) return undefined;
     const names = await (await groups.read([id])).groupsOf(device);
-    return this.#view(await this.#documents.all(id), device, names);
+    return this.#view(documents, device, names);
   }
 
   #view(documents: DeviceRecord["documents"], device: Device, names: Groups["names"]): DeviceView {
