@@ -105,10 +105,11 @@ export class WatchProgress {
     run.onAdvance = () => {
       if (!run.isCurrent || isAtOrPast(run.position, target)) waiting.abort("over");
     };
-    for (let before; run.position !== before && !waiting.signal.aborted;) {
+    let before: Position;
+    do {
       before = run.position;
       await pause(this.#clock, STALL_MS, waiting.signal);
-    }
+    } while (run.position !== before && !waiting.signal.aborted);
     run.onAdvance = undefined;
   }
 }

@@ -182,7 +182,11 @@ export class Devices implements DeviceAccess {
     // Most events are heartbeats, and most heartbeats change nothing but a timestamp.
     const isRoutine = bucket === BUCKETS.deviceHeartbeat && !affectsStatus(record?.device ?? null, before, document);
     if (bucket === BUCKETS.deviceHeartbeat && before === null) this.#context.onPresence?.(id);
-    if (sharedIdChanged || !isRoutine) this.enqueue(id);
+    if (isRoutine && !sharedIdChanged) return;
+    // An upgrade brings several documents in a row, and the status can show none of them before its throttle ends.
+    const waitMs = this.#throttle.waitMs(id);
+    if (waitMs > 0) this.#queue.addAfter(id, waitMs);
+    else this.enqueue(id);
   }
 
   #onDocumentGone(bucket: DeviceBucket, key: string, how: Deletion): void {

@@ -17,6 +17,9 @@ type Documents = DeviceRecord["documents"];
 /** What decides an attempt. */
 const UPGRADE_BUCKETS = [BUCKETS.upgradeStatus, BUCKETS.deviceInfo, BUCKETS.upgradeIntent] as const;
 
+/** A watch that was behind changes the cache during the first check, so a second is worth it. */
+const CHECKS_MAX = 2;
+
 /** Its results are not cached: the cache must receive documents in the order of their watch. */
 export class DocumentReader {
   readonly #context: OperatorContext;
@@ -54,13 +57,16 @@ export class DocumentReader {
    */
   async #confirmed(id: string, buckets: readonly DeviceBucket[]): Promise<Documents | undefined> {
     const { fleet } = this.#context;
-    const cached = fleet.device(id)?.documents;
-    if (cached === undefined) return undefined;
-    const before = buckets.map((name) => cached[name]);
-    const areCurrent = await Promise.all(buckets.map((name) => this.#watches.get(name)?.catchUp()));
-    const after = fleet.device(id)?.documents;
-    const isConfirmed = buckets.every((name, index) => areCurrent[index] && after?.[name] === before[index]);
-    return isConfirmed ? { ...cached } : undefined;
+    for (let checks = 0; checks < CHECKS_MAX; checks++) {
+      const cached = fleet.device(id)?.documents;
+      if (cached === undefined) break;
+      const before = { ...cached };
+      const areCurrent = await Promise.all(buckets.map((name) => this.#watches.get(name)?.catchUp()));
+      if (!areCurrent.every(Boolean)) break;
+      const after = fleet.device(id)?.documents;
+      if (after && buckets.every((name) => after[name] === before[name])) return { ...after };
+    }
+    return undefined;
   }
 
   async #readUpgrade(id: string): Promise<Omit<Documents, typeof BUCKETS.deviceHeartbeat>> {
