@@ -31,6 +31,9 @@ import { Schedules } from "./schedules/schedules.ts";
 import { Tasks } from "./tasks/tasks.ts";
 import { UpgradeTimes } from "./tasks/upgrade_times.ts";
 
+/** Reconciles of a kind at a time if the store is on NATS too. They share freshness checks and system calls. */
+const NATS_CONCURRENCY = 128;
+
 /** The dependencies and settings of an {@link Operator}. */
 export interface OperatorOptions
   extends Pick<OperatorContext, "store" | "groups" | "statusWriteIntervalMs" | "foreignWriteSettleMs" | "log"> {
@@ -222,7 +225,8 @@ export class Operator {
       log.state(`reconcile ${what} ${key}`, "cannot reconcile", fields, "error");
     };
     const handle = this.#durations.timed(what, reconcile);
-    const queue = new WorkQueue({ ...PACING, sliceMs, concurrency: RECONCILE_CONCURRENCY, handle, onError, clock });
+    const concurrency = this.#context.store.namespace === undefined ? NATS_CONCURRENCY : RECONCILE_CONCURRENCY;
+    const queue = new WorkQueue({ ...PACING, sliceMs, concurrency, handle, onError, clock });
     this.#queues.set(what, queue);
     return queue;
   }

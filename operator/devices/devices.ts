@@ -3,14 +3,13 @@
  *
  * Guarantees:
  * - Every write is a compare-and-set on what the plan saw, so any number of operators can run.
- * - An attempt is written only after the device, its groups, the release and its rollout were re-read and found
- *   unchanged.
+ * - An attempt is written only after the device, its groups, the release and its rollout were found
+ *   unchanged in the store, by a read or by a watch that has just proved to be current.
  * - A failure is stored in the device's status before a new attempt can overwrite the report of that failure.
  *
  * @module
  */
-import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
@@ -23,7 +22,6 @@ import {
 } from "../../fleet/devices/device_plan.ts";
 import { isShared } from "../../fleet/devices/shared_id.ts";
 import type { LivenessBounds } from "../../fleet/liveness.ts";
-import type { AttemptContent } from "../../fleet/releases/attempt.ts";
 import { attemptIdOf, type DeviceView } from "../../fleet/releases/rollout.ts";
 import { gateOf } from "../../fleet/rollout/gate.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -31,23 +29,17 @@ import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts
 import { soonest } from "../../lib/async.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import {
-  affectsStatus,
-  DEVICE_BUCKETS,
-  type DeviceBucket,
-  type HeldDocument,
-  holdDocument,
-} from "../cache/device_documents.ts";
+import { affectsStatus, DEVICE_BUCKETS, type DeviceBucket, holdDocument } from "../cache/device_documents.ts";
 import type { DeviceRecord, ResourceChange } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore, deviceSpecGroups, readDevice } from "../cache/group_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { WriteThrottle } from "../controller/status_write.ts";
 import type { DeviceAccess, Releases } from "../releases/releases.ts";
-import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { viewOf } from "./device_view.ts";
 import { DocumentReader } from "./document_reader.ts";
+import { IntentWriter } from "./intent_writer.ts";
 import type { Joins } from "./joins.ts";
 import { deliverMetering } from "./metering.ts";
 
@@ -78,8 +70,7 @@ export class Devices implements DeviceAccess {
   readonly #queue: Queue;
   readonly #throttle: WriteThrottle;
   readonly #documents: DocumentReader;
-  /** Devices whose last write of an intent lost a race. The cause may be one that no watch reports, such as a purge. */
-  readonly #outrun = new Set<string>();
+  readonly #intents: IntentWriter;
   /** Devices whose spec has changed since their last reconcile. */
   readonly #unseen = new Set<string>();
   /** When the broker last lost its heartbeats. Silence counts anew from then, as after an outage. */
@@ -89,6 +80,7 @@ export class Devices implements DeviceAccess {
     const { clock, fleet, inform, queue, statusWriteIntervalMs, store } = this.#context = context;
     this.#throttle = new WriteThrottle(statusWriteIntervalMs, clock);
     this.#documents = new DocumentReader(context);
+    this.#intents = new IntentWriter(context);
     this.#queue = queue("device", (id) => this.reconcile(id));
     inform(storeSource(store, "Device", fleet.deviceWatch), {
       cachedKeys: () => fleet.idsWhere(({ device, deviceProblem }) => device !== null || deviceProblem !== null),
@@ -279,7 +271,6 @@ export class Devices implements DeviceAccess {
       intent: intent === null
         ? null
         : { revision: intent.revision, attempt: intent.value, receivedAtMs: intent.receivedAtMs },
-      ...this.#context.otherFacts?.(device.metadata.name),
       upgrade: documents[BUCKETS.upgradeStatus]?.value ?? null,
       idIsShared: isShared(fleet.device(device.metadata.name)?.beats),
       restarts: fleet.device(device.metadata.name)?.restarts,
@@ -289,6 +280,7 @@ export class Devices implements DeviceAccess {
       }),
       groups: groups.names,
       groupsProblem: groups.error === undefined ? undefined : bounded(errorText(groups.error)),
+      ...this.#context.otherFacts?.(device.metadata.name),
     };
     return planDevice(facts, {
       releases: fleet.releases,
@@ -308,7 +300,7 @@ export class Devices implements DeviceAccess {
   async #changeIntent(record: DeviceRecord, device: Device, groups: Groups, statusObserved: boolean): Promise<boolean> {
     const { fleet, releases } = this.#context;
     const [documents, isAuthorized] = await Promise.all([
-      this.#documents.forAttempt(record, this.#outrun.delete(record.id)),
+      this.#documents.forAttempt(record, this.#intents.takeLostRace(record.id)),
       deviceMatchesStore(this.#context, record.id, device, groups.names),
     ]);
     const { attempt, gate, releaseName = "", status, statusFirst, withdraw } = this.#plan(documents, device, groups);
@@ -317,55 +309,14 @@ export class Devices implements DeviceAccess {
     if (withdraw && revision !== null) {
       // Another operator may have just opened the gate.
       if (release && status.desiredReason === gate && !await releases.matchesStore(release, true)) return false;
-      return await this.#withdraw(record.id, revision);
+      return await this.#intents.withdraw(record.id, revision);
     }
     if (attempt === null || release === undefined) return true;
     // The device has just reported a failure, which must be stored before it is overwritten.
     if (statusFirst && !statusObserved) return false;
     if (!isAuthorized || !await releases.matchesStore(release, false)) return false;
     const attemptId = attemptIdOf(release, attempt, status.upgrade?.attemptId);
-    return await this.#writeAttempt(attemptId, attempt, revision, releaseName);
-  }
-
-  async #withdraw(id: string, revision: number): Promise<boolean> {
-    const { bucket, log } = this.#context;
-    const result = await (await bucket(BUCKETS.upgradeIntent)).delete(deviceKey(id), revision);
-    if (!result.ok) return this.#onRefused(id, result);
-    log.info("attempt withdrawn", { device: id });
-    this.#cacheIntent(id, null, revision);
-    return true;
-  }
-
-  async #writeAttempt(
-    attemptId: string,
-    content: AttemptContent,
-    revision: number | null,
-    release: string,
-  ): Promise<boolean> {
-    const { bucket, log, time } = this.#context;
-    const { artifact, deviceId: id, releaseIdentity, releaseRevision, targetVersion } = content;
-    const bytes = documentBytes({ schema: AGENT_UPGRADE_SCHEMA, attemptId, ...content } satisfies AgentUpgradeAttempt);
-    const result = await compareAndSet(await bucket(BUCKETS.upgradeIntent), deviceKey(id), bytes, revision);
-    if (!result.ok) return this.#onRefused(id, result);
-    log.info("attempt written", { device: id, release, version: targetVersion, attempt: attemptId });
-    this.#cacheIntent(id, {
-      revision: result.revision,
-      receivedAtMs: time.nowMs(),
-      value: { attemptId, targetVersion, artifactSha256: artifact.sha256, releaseIdentity, releaseRevision },
-    }, result.revision);
-    return true;
-  }
-
-  /** The watch may have been quicker than the answer to our write, and what it delivered since must stay. */
-  #cacheIntent(id: string, intent: HeldDocument<typeof BUCKETS.upgradeIntent> | null, revision: number): void {
-    const { fleet } = this.#context;
-    const cached = fleet.device(id)?.documents[BUCKETS.upgradeIntent];
-    if ((cached?.revision ?? 0) <= revision) fleet.putDocument(BUCKETS.upgradeIntent, id, intent);
-  }
-
-  #onRefused(id: string, result: { readonly ok: false }): boolean {
-    if (!wasObserved(result)) this.#outrun.add(id);
-    return wasObserved(result);
+    return await this.#intents.write(attemptId, attempt, revision, releaseName);
   }
 
   /** @returns `retryMs` if the write was throttled or lost a race */
