@@ -95,6 +95,9 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   for (const note of described?.notes ?? []) visit.notes.add(note);
   // The history below has every rollout.
   const blocks = described?.blocks.filter((block) => !("title" in block && block.title === "Rollouts")) ?? [];
+  // A device's containers matter more than the timelines of its past upgrades.
+  const containers = blocks.findIndex((block) => "title" in block && block.title === "Deployments");
+  if (containers > 1) blocks.splice(1, 0, ...blocks.splice(containers, 1));
   const lead = blocks.flatMap((block) => "fields" in block ? block.fields : [])
     .map(([field, value]) => LEAD_FIELDS.includes(field) && value && [" · ", cell(value)]);
   const cards = report.findings.filter((finding) => finding.subject === subject).map((one) => findingCard(visit, one));
