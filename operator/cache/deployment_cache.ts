@@ -123,6 +123,12 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return turn !== undefined && partIn(turn, entry) === "bystander" && (entry?.round ?? 0) < since;
   }
 
+  /** The devices that cannot run the deployment, by their last plans. Scans the whole fleet, but plans nobody. */
+  *unfit(name: string): Generator<string, void, undefined> {
+    const uid = this.named(name)?.uid ?? "";
+    for (const [id, { turns }] of this.#devices) if (turns.get(uid)?.isUnfit) yield id;
+  }
+
   /** Scans the whole fleet. */
   *contributions(uid: string): Generator<readonly [id: string, Contribution], void, undefined> {
     for (const [id, record] of this.#devices) {

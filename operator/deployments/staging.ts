@@ -96,7 +96,7 @@ export class Staging {
         return known !== undefined && isGoodChange(this.staged(known));
       },
       reach,
-      unfit: (name) => Iterator.from(reach(name)).filter((id) => this.#target(name, id)?.isUnfit),
+      unfit: (name) => cache.unfit(name),
       target: (name, id) => this.#target(name, id),
       readTarget: (name, id) => this.#readTarget(name, id),
       heartbeatIntervalMs: () => heartbeatIntervalMs,
