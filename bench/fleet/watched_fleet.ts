@@ -87,8 +87,10 @@ async function measureStatus({ configFile, path }: FleetctlProgram, { report }: 
       // It has just ended.
     }
   }
-  if (child.code !== 0) report(`status ended with ${child.code}: ${child.output}`);
-  return { "status, s": nowS() - startedS, ...used, "status, devices online": devicesOnline(child.stdout) };
+  const online = devicesOnline(child.stdout);
+  // Its exit code says nothing: the server's certificate lasts only a day, which is urgent.
+  if (Number.isNaN(online)) report(`status has failed: ${child.output}`);
+  return { "status, s": nowS() - startedS, ...used, "status, devices online": online };
 }
 
 export async function measureWatched(run: FleetRun): Promise<Readings> {
