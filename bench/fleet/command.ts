@@ -40,7 +40,7 @@ const DEFAULTS = {
   scripted: "2000,20000",
   watched: "2000,10000",
   apply: "10000",
-  traffic: "220",
+  traffic: "440",
 };
 
 const USAGE = `usage: ./dev bench fleet [OPTIONS]
@@ -52,7 +52,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --joins N,...      fleets that join with one token at once, then log in by key and by token
   --apply N,...      fleetctl apply of up to 10000 Devices over a link of 50 ms: new, unchanged, all changed
-  --traffic S        watch a default and a metered device at rest for S seconds, on a fast clock; 220 cover a day
+  --traffic S        watch a default and a metered device at rest for S seconds, on a fast clock; 440 cover every read
   --real-time        do that on the true clock; a metered device first takes 15 minutes to settle
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60

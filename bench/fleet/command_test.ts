@@ -13,7 +13,7 @@ Deno.test("parseFleetArgs() uses the default sizes only if none are given", () =
     scripted: [2_000, 20_000],
     watched: [2_000, 10_000],
     apply: [10_000],
-    traffic: 220,
+    traffic: 440,
   });
   assertEquals<unknown>(parsed("--agents", "1,100000"), { agents: [1, 100_000], traffic: undefined });
   assertEquals<unknown>(parsed("--logins", "5"), { logins: [5], traffic: undefined });
