@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { readFile, stat } from "node:fs/promises";
+import { readFileSync, statSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { object, optional } from "../../contracts/codec.ts";
 import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
@@ -155,9 +156,10 @@ interface ResolvConf {
   readonly writtenMs: number;
 }
 
+/** Every pass calls this, so it avoids the runtime's pool, where each call wakes two threads. */
 async function readResolvConf(path: string): Promise<ResolvConf> {
-  const lines = (await readFile(path, "utf8")).matchAll(/^\s*nameserver\s+(\S+)/gm);
-  return { servers: [...lines].flatMap(([, server]) => server ?? []), writtenMs: (await stat(path)).mtimeMs };
+  const lines = readFileSync(path, "utf8").matchAll(/^\s*nameserver\s+(\S+)/gm);
+  return { servers: [...lines].flatMap(([, server]) => server ?? []), writtenMs: statSync(path).mtimeMs };
 }
 
 /** An unknown version counts as an old one. */
