@@ -37,6 +37,8 @@ const REPLICA_LAG_ORDINARY = 1_000;
 
 /** How long the search for lost resources runs before it lets other work run. */
 const SCAN_SLICE_MS = 2;
+/** After a search that finds nothing, one check is skipped for this many devices. A resting fleet then costs a fixed share. */
+const DEVICES_PER_SKIPPED_SCAN = 10_000;
 
 /** NATS does not report its free space, so this writes. */
 export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk"> {
@@ -137,13 +139,16 @@ export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Cloc
 export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): Check<"lost"> {
   let wasSuspect = false;
   let known: ReadonlySet<string> = new Set();
+  let toSkip = 0;
   return async () => {
     const state = stateOf();
+    if (toSkip-- > 0 && state.fleet.lost.size === 0) return undefined;
     const { deployments, devices } = state.current ? await suspects(state, known) : { devices: [], deployments: [] };
     if (state.current) known = new Set(deployments);
     // One cache may be ahead of another for a moment.
     const isRepeat = wasSuspect;
     wasSuspect = devices.length + deployments.length > 0;
+    toSkip = wasSuspect || !state.current ? 0 : Math.floor(state.fleet.size / DEVICES_PER_SKIPPED_SCAN);
     if (!isRepeat || !wasSuspect) return undefined;
     const lost = {
       devices: await confirmed(store, "Device", devices),

@@ -85,3 +85,15 @@ Deno.test("the search for lost resources lets other work run in a large fleet", 
   await lossCheck(store, () => ({ current: true, deployments, fleet: new FleetCache() }) as OperatorState)();
   assertEquals(hasRun, true);
 });
+
+Deno.test("a large fleet is searched for lost resources less often, until something is suspect", async () => {
+  const { store } = await MemoryFleet.open();
+  const [deployments, fleet] = [new DeploymentCache(), new FleetCache()];
+  Object.defineProperty(fleet, "size", { value: 20_000 });
+  const check = lossCheck(store, () => ({ current: true, deployments, fleet }) as OperatorState);
+  await check();
+  deployments.putReport("d1", "db", { name: "db", revision: 1, receivedAtMs: 0, phase: "ready" });
+  const counts = [];
+  for (let checks = 0; checks < 5; checks++) counts.push((await check())?.deployments.count ?? 0);
+  assertEquals(counts, [0, 0, 0, 1, 1]);
+});
