@@ -21,7 +21,7 @@ export async function startSlowLink(
     let delivered: Promise<unknown> = Promise.resolve();
     from.on("data", (bytes) => {
       line.freeAtMs = Math.max(line.freeAtMs, openAtMs, performance.now()) + bytes.length / bytesPerMs;
-      const arrival = sleep(line.freeAtMs + roundTripMs / 2 - performance.now());
+      const arrival = sleep(Math.max(0, line.freeAtMs + roundTripMs / 2 - performance.now()));
       delivered = Promise.all([delivered, arrival]).then(() => to.write(bytes));
     });
     from.on("close", () => delivered.then(() => to.end())).on("error", () => to.destroy()).setNoDelay();
