@@ -320,7 +320,7 @@ export class Session {
       intervalMs: bounds.heartbeatIntervalMs,
       random: ports.random,
       metering: this.#metering,
-      isChanging: () => this.upgrades.isActive || this.statuses.isAnyPending,
+      isChanging: () => this.upgrades.isActive || this.statuses.isAnyUnderWay,
       vitals: async () => {
         this.#blockers.set("disk", await diskProblem(ports.fileSystem, paths));
         return gatherVitals({

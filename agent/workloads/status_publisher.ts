@@ -50,8 +50,8 @@ export class StatusPublisher {
   }
 
   /** Whether a deployment is neither ready nor failed yet. */
-  get isAnyPending(): boolean {
-    return this.#views?.some(({ phase }) => phase === "pending") ?? false;
+  get isAnyUnderWay(): boolean {
+    return this.#views?.some(({ phase }) => phase !== "ready" && phase !== "failed") ?? false;
   }
 
   /**

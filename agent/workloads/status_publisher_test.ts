@@ -110,6 +110,15 @@ boardTest("writes each change once, and keeps the time at which the phase began"
   assert(still !== null && still.updatedAt > failed.updatedAt);
 });
 
+boardTest("counts a deployment as under way until it is ready or has failed", async (_, statuses) => {
+  const phases = ["pending", "progressing", "ready", "failed"] as const;
+  const underWay = phases.filter((phase) => {
+    statuses.show([{ ...READY, phase }], true);
+    return statuses.isAnyUnderWay;
+  });
+  assertEquals(underWay, ["pending", "progressing"]);
+});
+
 boardTest("a restarted agent adopts the published statuses without rewriting them", async (world, statuses) => {
   statuses.show([READY], true);
   await world.clock.advance(1_000);
