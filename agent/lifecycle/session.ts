@@ -162,7 +162,7 @@ export class Session {
       bucket: buckets.desiredState,
       onProgress: () => this.progress.record("desired-state"),
       onChange: () => {
-        this.heartbeats.onChange();
+        this.#onTold();
         this.#desiredChanged();
       },
     });
@@ -187,7 +187,7 @@ export class Session {
       client,
       isReady,
       wake: () => this.upgrades.wake(),
-      onIntent: () => this.heartbeats.onChange(),
+      onIntent: () => this.#onTold(),
     };
     const space = new InstallSpace(ports.fileSystem, paths);
     this.updater = new UpdaterMonitor({ ...common, client, awayAfterMs: bounds.updaterAwayAfterMs });
@@ -270,6 +270,14 @@ export class Session {
     this.statuses.onReconnected();
     this.upgrades.wake();
     this.heartbeats.wake();
+  }
+
+  /** The desired state or an intent has changed. */
+  #onTold(): void {
+    this.heartbeats.onChange();
+    this.#rereads.onChange();
+    this.statuses.wake();
+    this.upgrades.wake();
   }
 
   #blocked(): string | undefined {

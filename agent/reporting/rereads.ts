@@ -60,6 +60,14 @@ export class Rereads {
   }
 
   /**
+   * What the device is told has changed, so its statuses matter now. A restore from a backup shows in this way, even if
+   * it leaves the device info as it is.
+   */
+  onChange(): void {
+    this.#recheckAtMs = -Infinity;
+  }
+
+  /**
    * After an outage, only a document that had just changed is due at once.
    *
    * @param standsIn Whether the loss of this document makes the agent reread the others

@@ -23,7 +23,7 @@ export interface IntentCacheOptions {
   readonly log: Logger;
   /** Wakes the loop. */
   readonly wake: () => void;
-  /** Called for each intent that is new, or was written again. */
+  /** Called for each intent that is new, was written again, or has vanished from the server. */
   readonly onIntent?: () => void;
 }
 
@@ -66,7 +66,8 @@ export class IntentCache<I extends IntentHeader> {
         this.#put(entry);
         changed();
       },
-      onDelete: (key) => {
+      onDelete: (key, how) => {
+        if (how === "vanished") onIntent?.();
         this.#delete(key);
         changed();
       },

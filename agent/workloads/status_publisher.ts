@@ -62,14 +62,14 @@ export class StatusPublisher {
     if (this.#whole === whole && JSON.stringify(views) === JSON.stringify(this.#views)) return;
     this.#views = views;
     this.#whole = whole;
-    this.#wake();
+    this.wake();
   }
 
   /** The search for leftover statuses needs a consumer, so a fleet spreads it over some minutes. */
   onReconnected(): void {
     const { clock, random, rereads } = this.#options;
     this.#relistAtMs = Math.min(this.#relistAtMs, clock.monotonicMs() + rereads.putOffMs(random()));
-    this.#wake();
+    this.wake();
   }
 
   /** The server has lost data, so every status is reread and restored at once. */
@@ -78,7 +78,7 @@ export class StatusPublisher {
     this.onReconnected();
   }
 
-  #wake(): void {
+  wake(): void {
     this.#dirty = true;
     this.#wakeUp.wake();
   }

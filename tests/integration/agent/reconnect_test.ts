@@ -82,6 +82,16 @@ Deno.test("an agent with a deployment and a finished upgrade reconnects", (t) =>
       await waitUntil("the rereads", () => connection.stats().outMsgs - sent >= 3);
     });
 
+    await t.step("and replaces a status from a backup at once, although its info is the same", async () => {
+      const statuses = await operator.bucket(BUCKETS.upgradeStatus);
+      await statuses.delete(DEVICE_ID);
+      // A restore leaves the buckets that devices follow empty.
+      for (const name of [BUCKETS.desiredState, BUCKETS.upgradeIntent]) await operator.deleteBucket(name);
+      await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
+      await connection.reconnect();
+      await untilStored(BUCKETS.upgradeStatus, "complete");
+    });
+
     await t.step("and restores its documents at once if an older operator has recreated the buckets", async () => {
       for (const { name } of BUCKET_SPECS) await operator.deleteBucket(name);
       await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
