@@ -7,11 +7,9 @@
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { pause } from "../../lib/async.ts";
 import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { type ServerMove, serverMove } from "../../lib/bus/server_move.ts";
-import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
@@ -30,9 +28,8 @@ export interface MovePorts {
 
 interface MoveFollowerOptions extends MovePorts {
   readonly bus: Bus;
-  readonly clock: Clock;
   readonly log: Logger;
-  readonly rereads: Pick<Rereads, "intervalMs">;
+  readonly rereads: Pick<Rereads, "pause">;
   /** Receives why the present move cannot be adopted, or null. */
   readonly onProblem: (problem: string | null) => void;
   readonly onAdopted: () => void;
@@ -48,18 +45,18 @@ export class MoveFollower {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { clock, log, rereads } = this.#options;
+    const { log, rereads } = this.#options;
     while (!signal.aborted) {
-      let pauseMs = rereads.intervalMs;
+      let intervals = 1;
       try {
         await this.#follow(signal);
       } catch (error) {
         if (!isFleetError(error)) throw error;
         // A server that an earlier release configured has no such bucket.
-        if (error.code === "E_BUS_NO_BUCKET" || error.code === "E_BUS_AUTH") pauseMs *= READS_PER_RETRY_MAX;
+        if (error.code === "E_BUS_NO_BUCKET" || error.code === "E_BUS_AUTH") intervals = READS_PER_RETRY_MAX;
         log.state("move", "cannot look for new server addresses", { error: errorText(error) }, "debug");
       }
-      await pause(clock, pauseMs, signal);
+      await rereads.pause(intervals, signal);
     }
   }
 

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 
 /** How many times longer a metered link waits between rereads: 6 hours. */
@@ -42,6 +43,14 @@ export class Rereads {
   get intervalMs(): number {
     const { intervalMs, isMetered } = this.#options;
     return isMetered?.() === true ? intervalMs * METERED_FACTOR : intervalMs;
+  }
+
+  /** Waits in usual intervals, so that a link that is no longer metered does not sit out a long one. */
+  async pause(intervals: number, signal: AbortSignal): Promise<void> {
+    const { clock, intervalMs: stepMs } = this.#options;
+    for (let waitedMs = 0; waitedMs < intervals * this.intervalMs && !signal.aborted; waitedMs += stepMs) {
+      await pause(clock, stepMs, signal);
+    }
   }
 
   onDisconnected(): void {

@@ -31,3 +31,15 @@ Deno.test("an outage brings the reread forward, and to the reconnect itself if t
 Deno.test("further outages do not put the reread off", async () => {
   assertEquals(await dueMinute([5, 7, 9]), 11);
 });
+
+Deno.test("a long pause ends within a usual interval once the link is no longer metered", async () => {
+  const clock = new FakeClock();
+  let [isMetered, isOver] = [true, false];
+  const rereads = new Rereads({ intervalMs: 30 * MINUTE_MS, clock, isMetered: () => isMetered });
+  void rereads.pause(1, new AbortController().signal).then(() => isOver = true);
+  await clock.advance(100 * MINUTE_MS);
+  assertEquals(isOver, false);
+  isMetered = false;
+  await clock.advance(30 * MINUTE_MS);
+  assertEquals(isOver, true);
+});
