@@ -28,7 +28,9 @@ const METERED_INTERVALS = 30;
 /** How long a metered device keeps the usual pace after its start or a change, in usual intervals: 15 minutes. */
 const SETTLE_INTERVALS = 30;
 /** An acknowledgement adds a quarter to a heartbeat's cost, so only one routine heartbeat in this many asks for it. */
-const ACKNOWLEDGED_ONE_IN = 10;
+const ACKNOWLEDGED_ONE_IN = 20;
+/** From the acknowledgements of its first heartbeats the bus learns the fleet's size, and so how to spread a reconnect. */
+const ACKNOWLEDGED_FIRST = 10;
 /** Longest pause after a first failure, in ms. It doubles up to the usual interval. */
 const RETRY_FIRST_MS = 2_000;
 
@@ -162,8 +164,7 @@ export class HeartbeatLoop {
     };
     const { at, bootId, intervalMs: announcedMs, sequence } = beat;
     const [key, bytes] = [deviceKey(deviceId), new TextEncoder().encode(canonicalJson(beat))];
-    // From the first acknowledgements the bus learns how large the fleet is, and so how to spread a reconnect.
-    const isSampled = sequence <= ACKNOWLEDGED_ONE_IN || sequence % ACKNOWLEDGED_ONE_IN === 0;
+    const isSampled = sequence <= ACKNOWLEDGED_FIRST || sequence % ACKNOWLEDGED_ONE_IN === 0;
     const isRoutine = !wasUrgent && !isSampled && announcedMs === undefined;
     if (isRoutine && bus.sendHeartbeat !== undefined) return bus.sendHeartbeat(key, bytes);
     const sentMs = clock.monotonicMs();

@@ -145,12 +145,12 @@ Deno.test("HeartbeatLoop sends nothing while NATS is down, and survives writes t
     assertEquals((await last())?.sequence, 3);
   }));
 
-Deno.test("HeartbeatLoop asks for an acknowledgement at first, then once in ten, and whenever it is woken", () =>
+Deno.test("HeartbeatLoop asks for an acknowledgement at first, then once in twenty, and whenever it is woken", () =>
   beating(async ({ clock, last, link, loop }) => {
     await clock.advance(9 * HEARTBEAT_INTERVAL_MS);
     assertEquals(link.unacknowledged, 0);
     await clock.advance(21 * HEARTBEAT_INTERVAL_MS + HEARTBEAT_MIN_GAP_MS);
-    assertEquals([(await last())?.sequence, link.unacknowledged, loop.acknowledgedSince(0)?.sequence], [31, 19, 30]);
+    assertEquals([(await last())?.sequence, link.unacknowledged, loop.acknowledgedSince(0)?.sequence], [31, 20, 20]);
     loop.wake();
     await clock.advance(0);
     assertEquals(loop.acknowledgedSince(clock.monotonicMs())?.sequence, 32);

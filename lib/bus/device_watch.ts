@@ -19,9 +19,9 @@ import { untilConnected, watchKeys } from "./watch.ts";
 
 /**
  * Longest times between a device's rereads of a bucket, in watch heartbeat intervals: the cost of a lost notice. They
- * start at 5 minutes after a change, and double up to 30 minutes, or 6 hours on a metered link.
+ * start at 5 minutes after a change, and double up to an hour, or 6 hours on a metered link.
  */
-const REREAD_HEARTBEATS = { first: 10, atRest: 60, metered: 720 };
+const REREAD_HEARTBEATS = { first: 10, atRest: 120, metered: 720 };
 
 interface DeviceWatchSource {
   readonly bucket: BucketName;

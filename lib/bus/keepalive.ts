@@ -8,10 +8,8 @@ import { pause, WakeUp } from "../async.ts";
 import type { Clock } from "../deadline.ts";
 import type { BusBounds } from "./nats_settings.ts";
 
-/** Silence before a ping, in ping intervals: 70 s, since every second heartbeat draws an answer. */
-const QUIET_INTERVALS = 3.5;
-/** The wait for the answer to a ping, in the same: 25 s. */
-const ANSWER_INTERVALS = 1.25;
+/** Silence before a ping, in ping intervals: 35 s, just above the time between two heartbeats. */
+const QUIET_INTERVALS = 1.75;
 /** The same on a metered link: 150 s, just above the time between the server's own pings. */
 const METERED_QUIET_INTERVALS = 7.5;
 /** Connections in a row that must be closed after the same silence, give or take a second, to show an idle timeout. */
@@ -29,7 +27,7 @@ export interface KeptLink {
   drop(): void;
 }
 
-type PingBounds = Pick<BusBounds, "pingIntervalMs">;
+type PingBounds = Pick<BusBounds, "maxPingsOut" | "pingIntervalMs">;
 
 export class Keepalive {
   readonly #link: KeptLink;
@@ -47,10 +45,10 @@ export class Keepalive {
     this.#wakeUp = new WakeUp(clock);
   }
 
-  /** Drops a link after 95 s of silence, before the device is stale. On a metered link it is 175 s. */
+  /** Drops a link after as long a silence as the client would: 60 s. On a metered link it is 175 s. */
   async run(signal: AbortSignal): Promise<void> {
     const [link, clock] = [this.#link, this.#clock];
-    const answerMs = ANSWER_INTERVALS * this.#bounds.pingIntervalMs;
+    const answerMs = (this.#bounds.maxPingsOut + 1 - QUIET_INTERVALS) * this.#bounds.pingIntervalMs;
     while (!signal.aborted) {
       const heardAtMs = link.heardAtMs();
       const leftMs = this.#quietMs() - (link.isConnected() ? clock.monotonicMs() - heardAtMs : 0);

@@ -2,9 +2,9 @@ import { assertEquals } from "@std/assert";
 import { HEARTBEAT_INTERVAL_MS, HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { Keepalive } from "./keepalive.ts";
-import { NATS_PING_INTERVAL_MS } from "./nats_settings.ts";
+import { NATS_MAX_PINGS_OUT, NATS_PING_INTERVAL_MS } from "./nats_settings.ts";
 
-const BOUNDS = { pingIntervalMs: NATS_PING_INTERVAL_MS };
+const BOUNDS = { pingIntervalMs: NATS_PING_INTERVAL_MS, maxPingsOut: NATS_MAX_PINGS_OUT };
 
 /**
  * The server speaks after each of the gaps, and is then silent.
@@ -40,14 +40,14 @@ async function after(gapsMs: readonly number[], { isMetered = false, isClosed = 
   return events;
 }
 
-Deno.test("a device sends no ping while its heartbeats are answered, and drops a link after 95 s of silence", async () => {
-  const gapMs = 2 * (HEARTBEAT_INTERVAL_MS + HEARTBEAT_JITTER_MS);
+Deno.test("a device sends no ping while its heartbeats are answered, and drops a link after 60 s of silence", async () => {
+  const gapMs = HEARTBEAT_INTERVAL_MS + HEARTBEAT_JITTER_MS;
   const lastS = 3 * gapMs / 1_000;
-  assertEquals(await after([gapMs, gapMs, gapMs]), [`ping ${lastS + 70}`, `drop ${lastS + 95}`]);
+  assertEquals(await after([gapMs, gapMs, gapMs]), [`ping ${lastS + 35}`, `drop ${lastS + 60}`]);
 });
 
 Deno.test("a device keeps a link that answers its ping late", async () => {
-  assertEquals(await after([94_000]), ["ping 70", "ping 164", "drop 189"]);
+  assertEquals(await after([59_000]), ["ping 35", "ping 94", "drop 119"]);
 });
 
 Deno.test("a metered device leaves the pings to the server, and drops a link after 175 s of silence", async () => {

@@ -28,7 +28,6 @@ const ABSENT_KEY = "_bind";
 
 export class NatsBus implements Bus {
   readonly core: BusCore;
-  #unacknowledged = 0;
 
   constructor(core: BusCore) {
     this.core = core;
@@ -81,7 +80,7 @@ export class NatsBus implements Bus {
     connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
     pace.onUnacknowledged();
     // A ping in the same packet costs far less than one that the silence would cause later.
-    if (++this.#unacknowledged % 2 === 0) void connection.flush().catch(() => {});
+    void connection.flush().catch(() => {});
   }
 
   async flush(timeoutMs: number): Promise<void> {
