@@ -165,6 +165,9 @@ browserTest("one's own dashboard", async (page, t) => {
     await enter("Yes");
     await sees(page, "main", "must be a duration");
     await enter("Cancel");
+    await press("Meter", "every 15 minutes");
+    assertEquals((await device("till"))?.metered, true);
+    await press("Unmeter", "usual pace");
     await press("Hold", "--until=2h", { Reason: `--help ${MARKUP}`, Until: "2h" });
     await sees(page, "#details", `--help ${MARKUP}`);
     await press("End hold", "catches up");

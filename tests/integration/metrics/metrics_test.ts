@@ -76,6 +76,8 @@ Deno.test("the metrics of a working fleet", async (t) => {
   await report("device-0", "succeeded");
   const gauges = {
     'devices{liveness="online"}': 4,
+    'unpatched_devices{days="30"}': 3,
+    "never_patched_devices": 3,
     'release_devices{release="stable",state="current"}': 3,
     'release_recent_devices{release="stable",outcome="succeeded"}': 3,
     'release_recent_devices{release="stable",outcome="failed"}': 1,
