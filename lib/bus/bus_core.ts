@@ -9,6 +9,7 @@ import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { API_PREFIX, DEVICE_API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { withDeadline } from "../deadline.ts";
 import { type ApiError, apiError, busError } from "./bus_error.ts";
+import type { Keepalive } from "./keepalive.ts";
 import { errors, type NatsClient } from "./nats_core.ts";
 import { type Endpoints, requiresTls, type ResolvedBusOptions } from "./nats_settings.ts";
 import type { BusStatus } from "./port.ts";
@@ -40,6 +41,8 @@ export class BusCore {
   readonly leaderReadsDenied = new Set<BucketName>();
   /** Whether the server sent a nonce at the first login. `connection.info` loses it with the server's next update. */
   gotNonce = false;
+  /** Set for a device. */
+  keepalive: Pick<Keepalive, "expectAnswer"> | undefined;
   readonly #client: NatsClient;
   readonly #lifetime: AbortController;
   readonly #listeners = new Set<(status: BusStatus) => void>();
@@ -160,6 +163,7 @@ export class BusCore {
     let forget: (() => void) | undefined;
     this.#pending.add(reject);
     this.#timeouts.set(onTimeout, timeoutMs);
+    this.keepalive?.expectAnswer();
     try {
       forget = this.#client.request(request, (error, message) => {
         // At once: a denial names only a subject, and must find the next request that has it.

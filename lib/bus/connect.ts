@@ -210,7 +210,7 @@ function keepDeviceAlive(client: NatsClient, core: BusCore): void {
     ping: () => void client.connection.flush().catch(() => {}),
     drop: () => transport.disconnect(),
   };
-  const keepalive = new Keepalive(link, core.options.bounds, systemClock);
+  const keepalive = core.keepalive = new Keepalive(link, core.options.bounds, systemClock);
   core.onStatus(({ kind }) => {
     if (kind === "connected") transport = client.transport as BusTransport;
     if (kind === "disconnected") keepalive.onDisconnected();

@@ -12,6 +12,8 @@ import type { BusBounds } from "./nats_settings.ts";
 const QUIET_INTERVALS = 1.75;
 /** The same on a metered link: 150 s, just above the time between the server's own pings. */
 const METERED_QUIET_INTERVALS = 7.5;
+/** The wait for the answer to a request before a ping, in the same: 5 s, as if the link were not metered. */
+const ASKED_INTERVALS = 0.25;
 /** Connections in a row that must be closed after the same silence, give or take a second, to show an idle timeout. */
 const IDLE_TIMEOUT_PROOF = { closings: 3, toleranceMs: 1_000 };
 /** The part of such a timeout after which a device pings. */
@@ -37,6 +39,8 @@ export class Keepalive {
   /** How long each of the last connections had been silent when it ended. */
   #silencesMs: number[] = [];
   #idleTimeoutMs = Infinity;
+  /** When the first request after the server's last sign of life was sent, on a metered link. */
+  #askedAtMs = -Infinity;
 
   constructor(link: KeptLink, bounds: PingBounds, clock: Clock) {
     this.#link = link;
@@ -45,13 +49,13 @@ export class Keepalive {
     this.#wakeUp = new WakeUp(clock);
   }
 
-  /** Drops a link after as long a silence as the client would: 60 s. On a metered link it is 175 s. */
+  /** Drops a link after as long a silence as the client would: 60 s. On an idle metered link it is 175 s. */
   async run(signal: AbortSignal): Promise<void> {
     const [link, clock] = [this.#link, this.#clock];
     const answerMs = (this.#bounds.maxPingsOut + 1 - QUIET_INTERVALS) * this.#bounds.pingIntervalMs;
     while (!signal.aborted) {
       const heardAtMs = link.heardAtMs();
-      const leftMs = this.#quietMs() - (link.isConnected() ? clock.monotonicMs() - heardAtMs : 0);
+      const leftMs = link.isConnected() ? this.#pingAtMs(heardAtMs) - clock.monotonicMs() : this.#quietMs();
       if (leftMs > 0) {
         await this.#wakeUp.pause(leftMs, signal);
         continue;
@@ -60,6 +64,13 @@ export class Keepalive {
       await pause(clock, Math.min(answerMs, this.#quietMs()), signal);
       if (!signal.aborted && link.isConnected() && link.heardAtMs() === heardAtMs) link.drop();
     }
+  }
+
+  /** A device whose heartbeat goes unanswered would be stale before a metered link's long silence has passed. */
+  expectAnswer(): void {
+    if (!this.#link.isMetered() || this.#askedAtMs > this.#link.heardAtMs()) return;
+    this.#askedAtMs = this.#clock.monotonicMs();
+    this.#wakeUp.wake();
   }
 
   /** Learns of a proxy that closes idle connections. A reconnect costs as much as 80 pings. */
@@ -72,6 +83,11 @@ export class Keepalive {
       this.#idleTimeoutMs = shortestMs;
       this.#wakeUp.wake();
     }
+  }
+
+  #pingAtMs(heardAtMs: number): number {
+    const askedAtMs = this.#askedAtMs > heardAtMs ? this.#askedAtMs : Infinity;
+    return Math.min(heardAtMs + this.#quietMs(), askedAtMs + ASKED_INTERVALS * this.#bounds.pingIntervalMs);
   }
 
   #quietMs(): number {

@@ -10,9 +10,13 @@ const BOUNDS = { pingIntervalMs: NATS_PING_INTERVAL_MS, maxPingsOut: NATS_MAX_PI
  * The server speaks after each of the gaps, and is then silent.
  *
  * @param isClosed Whether each gap ends with a reconnect
+ * @param askAfterMs When the device sends a heartbeat, after each sign of life
  * @returns what the device did, with the second
  */
-async function after(gapsMs: readonly number[], { isMetered = false, isClosed = false } = {}): Promise<string[]> {
+async function after(
+  gapsMs: readonly number[],
+  { isMetered = false, isClosed = false, askAfterMs = Infinity } = {},
+): Promise<string[]> {
   const clock = new FakeClock();
   const startMs = clock.monotonicMs();
   const events: string[] = [];
@@ -31,12 +35,18 @@ async function after(gapsMs: readonly number[], { isMetered = false, isClosed = 
   };
   const keepalive = new Keepalive(link, BOUNDS, clock);
   void keepalive.run(new AbortController().signal);
+  const wait = async (ms: number) => {
+    await clock.advance(Math.min(ms, askAfterMs));
+    if (askAfterMs >= ms) return;
+    keepalive.expectAnswer();
+    await clock.advance(ms - askAfterMs);
+  };
   for (const gapMs of gapsMs) {
-    await clock.advance(gapMs);
+    await wait(gapMs);
     if (isClosed) keepalive.onDisconnected();
     heardAtMs = clock.monotonicMs();
   }
-  await clock.advance(1_000_000);
+  await wait(1_000_000);
   return events;
 }
 
@@ -52,6 +62,10 @@ Deno.test("a device keeps a link that answers its ping late", async () => {
 
 Deno.test("a metered device leaves the pings to the server, and drops a link after 175 s of silence", async () => {
   assertEquals(await after([120_000, 120_000], { isMetered: true }), ["ping 390", "drop 415"]);
+});
+
+Deno.test("a metered device drops a link as soon as any other once a heartbeat goes unanswered", async () => {
+  assertEquals(await after([31_000, 31_000], { isMetered: true, askAfterMs: 30_000 }), ["ping 97", "drop 122"]);
 });
 
 Deno.test("a device pings sooner once three connections in a row have been closed after the same silence", async () => {

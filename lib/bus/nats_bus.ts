@@ -74,13 +74,14 @@ export class NatsBus implements Bus {
   }
 
   sendHeartbeat(key: string, value: Uint8Array): void {
-    const { connected, connection, pace } = this.core;
+    const { connected, connection, keepalive, pace } = this.core;
     // The client would keep it for the next connection.
     if (!connected) return;
     connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
     pace.onUnacknowledged();
     // A ping in the same packet costs far less than one that the silence would cause later.
     void connection.flush().catch(() => {});
+    keepalive?.expectAnswer();
   }
 
   async flush(timeoutMs: number): Promise<void> {
