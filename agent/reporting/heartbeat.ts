@@ -102,7 +102,8 @@ export class HeartbeatLoop {
     while (!signal.aborted) {
       onProgress();
       failures = await this.#report() ? 0 : failures + 1;
-      const usualMs = intervalMs + Math.min(HEARTBEAT_JITTER_MS, intervalMs / 10) * (2 * random() - 1);
+      // Jitter only delays: an early heartbeat would cost traffic, and every operator allows for a late one.
+      const usualMs = intervalMs + Math.min(HEARTBEAT_JITTER_MS, intervalMs / 10) * random();
       const retryMs = failures === 0 ? Infinity : RETRY_FIRST_MS * 2 ** (failures - 1) * (1 - random() / 2);
       const quietMs = (this.#quietUntilMs ?? Infinity) - clock.monotonicMs();
       await this.#pause(Math.min(usualMs, retryMs, quietMs), gapMs, signal);

@@ -33,7 +33,7 @@ async function beating(
     lines: readonly string[];
     link: { isOn: boolean; isChanging: boolean; unacknowledged: number; progress: number };
   }) => Promise<void>,
-  random = 0.5,
+  random = 0,
 ): Promise<void> {
   const clock = new FakeClock();
   const bus = new MemoryBroker(() => clock.nowMs()).connect();
@@ -106,8 +106,8 @@ Deno.test("HeartbeatLoop beats at once, then at its interval", () =>
     assertEquals([second?.sequence, second?.uptimeMs], [2, HEARTBEAT_INTERVAL_MS]);
   }));
 
-for (const [random, offsetMs] of [[0, -HEARTBEAT_JITTER_MS], [1, HEARTBEAT_JITTER_MS]] as const) {
-  Deno.test(`HeartbeatLoop deviates from its interval by at most ${offsetMs} ms`, () =>
+for (const [random, offsetMs] of [[0, 0], [1, HEARTBEAT_JITTER_MS]] as const) {
+  Deno.test(`HeartbeatLoop adds ${offsetMs} ms of jitter to its interval at one extreme`, () =>
     beating(async ({ clock, last }) => {
       await clock.advance(HEARTBEAT_INTERVAL_MS + offsetMs - 1);
       assertEquals((await last())?.sequence, 1);

@@ -28,8 +28,9 @@ export const FIRST_VERSION = "1.0.0";
 /** Polling the updater costs the broker nothing, but thousands of agents doing it would take a whole core. */
 const UPDATER_POLL_MS = 30_000;
 
+/** As long as the id of a device that has joined the group `edge`, since each heartbeat carries it twice. */
 export function deviceIds(count: number, first = 0): string[] {
-  return Array.from({ length: count }, (_, index) => `device-${String(first + index).padStart(6, "0")}`);
+  return Array.from({ length: count }, (_, index) => `device-${String(first + index).padStart(10, "0")}`);
 }
 
 export function deviceFacts(version: string): DeviceFacts {
