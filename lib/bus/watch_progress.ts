@@ -1,7 +1,7 @@
 /**
  * Tells whether a cache that follows a watch is as fresh as a read would be, at one request for any number of keys and
- * callers. A watch delivers writes in order, so once it has delivered the bucket's last one, it has delivered the newest
- * value of every key. docs/decisions/0059-freshness-checks.md has the argument.
+ * callers. A watch delivers writes in order, so once it has reached the bucket's last one without skipping any, it has
+ * delivered the newest value of every key. docs/decisions/0059-freshness-checks.md has the argument.
  *
  * @module
  */
@@ -15,6 +15,8 @@ import type { BusEntry, KvBucket, WatchEvent } from "./port.ts";
  * waiting for: its reader is busy, and reads would only add to the work.
  */
 const STALL_MS = 1_000;
+/** How often one check asks for the last write. Each round leaves the watch less to catch up on. */
+const ROUNDS_MAX = 5;
 
 /** A write. Its time tells it from one with the same revision in a recreated bucket. */
 type Position = Pick<BusEntry, "revision" | "receivedAtMs">;
@@ -28,6 +30,8 @@ interface Run {
   isCurrent: boolean;
   /** The last write that the reader has finished with. */
   position: Position;
+  /** The first revision that the watch has skipped since the last question. */
+  firstSkipped: number;
   /** The bucket's last write when the watch last caught up. It may lie outside the filter. */
   caughtUpTo?: Position;
   onAdvance?: (() => void) | undefined;
@@ -47,7 +51,8 @@ export class WatchProgress {
 
   /** {@link KvBucket.watch}. The reader must have cached an event by the time it asks for the next. */
   async *watch(bucket: KvBucket, filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent> {
-    const start = (): Run => this.#run = { bucket, filter, isCurrent: false, position: EMPTY_BUCKET };
+    const start = (): Run =>
+      this.#run = { bucket, filter, isCurrent: false, position: EMPTY_BUCKET, firstSkipped: Infinity };
     let run = start();
     const lose = () => {
       run.isCurrent = false;
@@ -60,7 +65,11 @@ export class WatchProgress {
           run = start();
         }
         yield event;
-        if (event.kind === "entry") run.position = event.entry;
+        if (event.kind === "entry") {
+          const expected = run.position.revision + 1;
+          if (event.entry.revision > expected) run.firstSkipped = Math.min(run.firstSkipped, expected);
+          run.position = event.entry;
+        }
         if (event.kind === "current") run.isCurrent = true;
         run.onAdvance?.();
       }
@@ -83,10 +92,11 @@ export class WatchProgress {
     });
   }
 
-  async #check(): Promise<boolean> {
+  async #check(round = 1): Promise<boolean> {
     const run = this.#run;
     if (!run?.isCurrent || run.bucket.last === undefined) return false;
     const { bucket, filter, position, caughtUpTo } = run;
+    run.firstSkipped = Infinity;
     const last = await bucket.last?.();
     if (last && caughtUpTo && isAtOrPast(last, caughtUpTo) && isAtOrPast(caughtUpTo, last)) {
       return run.isCurrent && isAtOrPast(last, position);
@@ -96,6 +106,8 @@ export class WatchProgress {
     if (!isAtOrPast(target, position)) return false;
     if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#until(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
+    // The server skips a write that a later one has replaced. That one may lie past the target, but not past the next.
+    if (run.firstSkipped < target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
     run.caughtUpTo = last ?? EMPTY_BUCKET;
     return true;
   }

@@ -14,6 +14,13 @@ async function open() {
   const bucket = await bus.bucket(BUCKETS.deviceInfo);
   const put = (key: string) => bucket.put(key, bytes("1"));
   await put("a.1");
+  const skipped = new Set<number>();
+  const watch = bucket.watch.bind(bucket);
+  bucket.watch = async function* (...args) {
+    for await (const event of watch(...args)) {
+      if (event.kind !== "entry" || !skipped.has(event.entry.revision)) yield event;
+    }
+  };
   const progress = new WatchProgress(clock);
   const ended = new AbortController();
   const events = progress.watch(bucket, "a.>", ended.signal)[Symbol.asyncIterator]();
@@ -29,7 +36,18 @@ async function open() {
     await clock.advance(1_000);
     return await answer;
   };
-  return { afterPatience, bucket, bus, clock, next, progress, put, recreate, [Symbol.dispose]: () => ended.abort() };
+  return {
+    afterPatience,
+    bucket,
+    bus,
+    clock,
+    next,
+    progress,
+    put,
+    recreate,
+    skipped,
+    [Symbol.dispose]: () => ended.abort(),
+  };
 }
 
 Deno.test("callers share one request, unless it was sent before they called", async () => {
@@ -63,6 +81,22 @@ Deno.test("a slow watch is waited for as long as it delivers", async () => {
     await world.next();
   }
   assertEquals(await answer, true);
+});
+
+Deno.test("a watch that skips a replaced write has caught up only once it has delivered the replacement", async () => {
+  using world = await open();
+  await world.put("a.2");
+  // The real server never sends this one if the next write of its key comes first.
+  world.skipped.add(await world.put("a.1"));
+  await world.put("a.3");
+  let answer: boolean | undefined;
+  void world.progress.catchUp().then((isCurrent) => answer = isCurrent);
+  await settle();
+  await world.put("a.1");
+  for (const _ of ["a.2", "a.3"]) await world.next();
+  assertEquals(answer, undefined);
+  await world.next();
+  assertEquals(answer, true);
 });
 
 Deno.test("a write outside the filter neither holds a watch back nor hides an earlier write from it", async () => {
