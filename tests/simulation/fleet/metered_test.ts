@@ -104,3 +104,14 @@ Deno.test("a site has fallen silent together, although that shows on its metered
   await world.clock.advance(QUIET_MS);
   assertEquals(await findingsOf(world), ["SiteSilent"]);
 });
+
+Deno.test("a release is no longer blamed for an outage once that has shown on the quiet devices too", async () => {
+  await using world = await quietFleet("c1 c2 c3 d1 d2 d3");
+  await apply(world, "release", 3_600);
+  await world.run(30);
+  switchOff(world, "c1 c2 c3 d1 d2 d3");
+  await world.run(190);
+  assertEquals(await holdOf(world, "release"), "DevicesSilent");
+  await world.run(270);
+  assertEquals(await holdOf(world, "release"), "CanarySilent");
+});
