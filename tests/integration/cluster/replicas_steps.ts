@@ -5,6 +5,7 @@ import { API_PREFIX, DEVICE_API_PREFIX } from "../../../contracts/subjects.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
+import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import { BucketGroupSource, deviceMatchesStore } from "../../../operator/cache/group_source.ts";
 import { codeOf } from "../../../testing/assert/rejection.ts";
 import { bytes } from "../../../testing/bytes.ts";
@@ -124,7 +125,8 @@ export async function replicasSteps(t: Deno.TestContext): Promise<void> {
     assert(device.ok && created.ok);
     await bucket.put("a", bytes('{"schema":1,"groups":["edge"]}'));
     const groups = new BucketGroupSource({ bus: reader, log: createLogger({ sink: () => {}, format: "json" }) });
-    const isAuthorized = () => deviceMatchesStore({ store, groups }, "a", device.resource, ["edge"]);
+    const isAuthorized = () =>
+      deviceMatchesStore({ store, groups, fleet: new FleetCache() }, "a", device.resource, ["edge"]);
     assert(await isAuthorized());
 
     // A replica answers direct gets only after it has been current for a while.
