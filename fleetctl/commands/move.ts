@@ -181,7 +181,7 @@ async function importCommand(
   await runBatch({
     what: "deleting",
     items: extra,
-    waits: ({ kind }) => kind !== "Device",
+    waits: ({ kind }, previous) => kind !== "Device" || previous.kind !== "Device",
     run: async ({ kind, name }) => dryRun || await deleteResource(store, kind, name),
     done: ({ label }) => terminal.out(`${label} ${would}deleted\n`),
   }, context);
