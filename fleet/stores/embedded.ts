@@ -231,10 +231,9 @@ export class EmbeddedStore implements ResourceStore {
     const watched = progress && this.#watched;
     // After a loss the bucket may be another one, in which the same revision holds something else.
     const forget = () => watched?.clear();
+    const events = progress?.watch(this.#bucket, filter, signal, forget) ?? this.#bucket.watch(filter, signal);
     try {
-      for await (
-        const event of progress?.watch(this.#bucket, filter, signal, forget) ?? this.#bucket.watch(filter, signal)
-      ) {
+      for await (const event of events) {
         if (event.kind === "restarted") forget();
         yield event.kind === "entry" ? changeOf(kind, event.entry, watched) : event;
       }

@@ -151,14 +151,15 @@ async function reviewAndChange(
   if (change.asks) {
     await reviewChange(change.verb, { ...options, kind: "Device" }, (device) => changed(device, change), context);
   }
-  if (!options.dryRun) return await writeAll(options.names, change, context);
+  if (!options.dryRun) return await changeDevices(options.names, change, context);
   let exitCode: ExitCode = EXIT.ok;
   const { missing } = await findResources({ kind: "Device", names: options.names }, context);
   for (const name of missing) exitCode = await notFound("Device", name, context);
   return exitCode;
 }
 
-export async function writeAll(
+/** Writes the change to each device, and prints what came of it. */
+export async function changeDevices(
   names: readonly string[],
   change: DeviceChange,
   context: CommandContext,
@@ -218,7 +219,7 @@ async function replaceCommand(
     return written !== "unknown" && written.ok ? true : "retry";
   });
   await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
-  return await writeAll([from], retire, context);
+  return await changeDevices([from], retire, context);
 }
 
 /** @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped */

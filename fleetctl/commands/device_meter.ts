@@ -8,7 +8,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { selectedTargetOf, type Selection, selectorOption, type Target } from "../arguments.ts";
 import type { ExitCode } from "../errors.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
-import { type DeviceChange, writeAll } from "./device_hold.ts";
+import { changeDevices, type DeviceChange } from "./device_hold.ts";
 import { findResources, isSelected } from "./listing.ts";
 
 const HELP = `
@@ -51,9 +51,9 @@ async function changeSelected(
   change: DeviceChange,
   context: CommandContext,
 ): Promise<ExitCode> {
-  if (target.names.length > 0) return await writeAll(target.names, change, context);
+  if (target.names.length > 0) return await changeDevices(target.names, change, context);
   const { found } = await findResources(target, context);
   const names = found.filter((device) => isSelected(device, target.selector)).map(({ metadata }) => metadata.name);
   if (names.length === 0) throw new FleetError("No device matches", { code: "E_NOT_FOUND" });
-  return await writeAll(names, change, context);
+  return await changeDevices(names, change, context);
 }

@@ -83,6 +83,7 @@ export interface KvBucket {
   /**
    * Yields the newest values, `current`, then changes, until the signal aborts. Survives reconnects and server
    * restarts. A device's watch keeps the order of changes per key only, and also restarts when it may have missed one.
+   * A change may be left out if a later one of its key has replaced it.
    *
    * @param onLoss Called when the connection or the bucket is gone, so what was yielded may be stale. `restarted`
    *   follows once both are back.

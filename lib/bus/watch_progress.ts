@@ -98,6 +98,7 @@ export class WatchProgress {
     const { bucket, filter, position, caughtUpTo } = run;
     run.firstSkipped = Infinity;
     const last = await bucket.last?.();
+    // Nothing has been written since the last check, which saves the search for the last write under the filter.
     if (last && caughtUpTo && isAtOrPast(last, caughtUpTo) && isAtOrPast(caughtUpTo, last)) {
       return run.isCurrent && isAtOrPast(last, position);
     }

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { BUCKETS, meteringKey } from "../../contracts/buckets.ts";
 import { DEVICE_SCHEMA, type MeteringOrder } from "../../contracts/device.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
@@ -29,7 +30,8 @@ export async function deliverMetering(
   const [orders, key] = [await bucket(BUCKETS.systemUpgradeIntent), meteringKey(name)];
   const stored = await orders.get(key);
   const bytes = documentBytes({ schema: DEVICE_SCHEMA, metered } satisfies MeteringOrder);
-  if (isNeeded ? stored?.value.join() === bytes.join() : stored === null) return true;
+  const isDone = isNeeded ? stored !== null && Buffer.compare(stored.value, bytes) === 0 : stored === null;
+  if (isDone) return true;
   // An operator whose watch lags must not undo what another has delivered.
   if (((await store.get("Device", name))?.spec.metered ?? false) !== metered) return false;
   const written = isNeeded

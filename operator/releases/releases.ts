@@ -40,7 +40,7 @@ export interface DeviceAccess {
   readonly hasSeenAll: boolean;
   enqueue(id: string): void;
   view(id: string): DeviceView | undefined;
-  /** Bypasses the caches. @throws {FleetError} if the device or its groups cannot be read */
+  /** Never from a lagging cache. @throws {FleetError} if the device or its groups cannot be read */
   readView(id: string): Promise<DeviceView | undefined>;
 }
 

@@ -70,7 +70,7 @@ export interface RolloutKind<R extends Resource> {
   unfit?(name: string): Iterable<string>;
   /** Undefined if the device is not a target. */
   target(name: string, deviceId: string): Target | undefined;
-  /** Bypasses the caches. @throws {FleetError} if the device or its groups cannot be read */
+  /** Never from a lagging cache. @throws {FleetError} if the device or its groups cannot be read */
   readTarget(name: string, deviceId: string): Promise<Target | undefined>;
   heartbeatIntervalMs(): number;
   /** Asks for a call of {@link Rollouts.step}. */
