@@ -314,7 +314,7 @@ export function object<S extends Shape>(shape: S): Decoder<ObjectOf<S>> {
   return structured(decoder, { kind: "object", members: shape }, { type: "object", required, properties });
 }
 
-const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** Bounds of {@link parseJson}. */
 export interface ParseBounds {
@@ -335,9 +335,10 @@ export interface ParseBounds {
 export function parseJson(bytes: Uint8Array, bounds: ParseBounds): unknown {
   const { maxBytes, maxDepth = JSON_DEPTH_MAX } = bounds;
   if (bytes.byteLength > maxBytes) throw decodeError("", `has ${bytes.byteLength} bytes, at most ${maxBytes}`);
-  let source: string;
+  const source = UTF8.decode(bytes);
   try {
-    source = UTF8.decode(bytes);
+    // A strict decoder is slow, so it only decides whether a replacement character was in the bytes.
+    if (source.includes("\uFFFD")) new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {
     throw decodeError("", "is not UTF-8");
   }

@@ -7,6 +7,7 @@
 import type { ConnectionOptions, Msg, MsgHdrs, NatsConnection } from "@nats-io/nats-core";
 import {
   compare,
+  DataBuffer,
   Kind,
   NatsConnectionImpl,
   Parser,
@@ -33,15 +34,24 @@ export {
 } from "@nats-io/nats-core/internal";
 
 const LINE_FEED = 0x0a;
+/** The longest part of a line that waits for its end. It covers the first line of any message. */
+const BEGUN_MAX_BYTES = 1_024;
 
 /** Takes whole messages at once, and leaves the rest to the package, a line at a time. */
 export class WholeMessageParser extends Parser {
-  override parse(bytes: Uint8Array): void {
+  /** The start of a line whose end has not arrived. The package would copy the rest a byte at a time. */
+  #begun: Uint8Array | undefined;
+
+  override parse(arrived: Uint8Array): void {
+    const bytes = this.#begun === undefined ? arrived : DataBuffer.concat(this.#begun, arrived);
+    this.#begun = undefined;
     for (let at = 0; at < bytes.length;) {
       const msg = this.state === State.OP_START ? messageAt(bytes, at) : null;
       const end = msg?.end ?? (bytes.indexOf(LINE_FEED, at) + 1 || bytes.length);
-      if (msg === null) super.parse(bytes.subarray(at, end));
-      else this.dispatcher.push({ kind: Kind.MSG, msg, data: msg.data });
+      const isBegun = this.state === State.OP_START && bytes[end - 1] !== LINE_FEED && end - at <= BEGUN_MAX_BYTES;
+      if (msg !== null) this.dispatcher.push({ kind: Kind.MSG, msg, data: msg.data });
+      else if (isBegun) this.#begun = bytes.subarray(at);
+      else super.parse(bytes.subarray(at, end));
       at = end;
     }
   }
