@@ -24,6 +24,7 @@ import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { RolloutHistory } from "../rollout/history.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import type { Priority } from "../runtime/work_queue.ts";
 import { Secrets } from "../secrets/secrets.ts";
 import { nextDeploymentStatus } from "./deployment_status.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
@@ -73,7 +74,7 @@ export class Deployments {
       secrets,
       onRound: (name, round) => this.#onRound(name, round),
       enqueue: (name) => this.#deployments.add(name),
-      enqueueDevice: (id) => this.enqueueDevice(id),
+      enqueueDevice: (id, priority) => this.enqueueDevice(id, priority),
     }, cache);
     this.#history = new RolloutHistory(context, {
       kind: "FleetDeployment",
@@ -115,8 +116,8 @@ export class Deployments {
     });
   }
 
-  enqueueDevice(id: string): void {
-    this.#devices.add(id);
+  enqueueDevice(id: string, priority?: Priority): void {
+    this.#devices.add(id, priority);
   }
 
   /** A device has come or gone. If its desired state is lost, it first gets a moment to report what it runs. */
@@ -218,8 +219,8 @@ export class Deployments {
     this.#cache.placing.add(name);
     this.#deployments.add(name);
     const groups = [...before?.spec.allowedGroups ?? [], ...resource.spec.allowedGroups];
-    for (const id of fleet.devicesIn(groups)) this.enqueueDevice(id);
-    for (const id of this.#cache.holders(name, resourceIdentity(resource.metadata).uid)) this.enqueueDevice(id);
+    for (const id of fleet.devicesIn(groups)) this.enqueueDevice(id, "low");
+    for (const id of this.#cache.holders(name, resourceIdentity(resource.metadata).uid)) this.enqueueDevice(id, "low");
     this.#devices.add(PLACED_MARK + name);
   }
 

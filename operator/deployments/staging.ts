@@ -57,13 +57,14 @@ import type { OperatorContext } from "../controller/context.ts";
 import { Rollouts } from "../rollout/rollouts.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import type { Secrets } from "../secrets/secrets.ts";
+import type { Priority } from "../runtime/work_queue.ts";
 import { GoodWorkloadStore } from "./good_workloads.ts";
 
 export interface StagingContext extends OperatorContext {
   readonly heartbeatIntervalMs: number;
   /** Asks for a reconcile of a deployment. */
   readonly enqueue: (name: string) => void;
-  readonly enqueueDevice: (id: string) => void;
+  readonly enqueueDevice: (id: string, priority?: Priority) => void;
   readonly secrets: Secrets;
   /** Any operator has begun a round, and the deployment's devices are enqueued. */
   readonly onRound: (name: string, round: ValueRound | undefined) => void;
@@ -105,7 +106,7 @@ export class Staging {
     });
     this.#good = new GoodWorkloadStore(context, (name, isNewRound) => {
       enqueue(name);
-      for (const id of reach(name)) enqueueDevice(id);
+      for (const id of reach(name)) enqueueDevice(id, "low");
       const known = cache.named(name);
       if (isNewRound && known !== undefined) onRound(name, this.staged(known).round);
     });

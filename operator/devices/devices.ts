@@ -36,7 +36,7 @@ import type { OperatorContext, Queue } from "../controller/context.ts";
 import { WriteThrottle } from "../controller/status_write.ts";
 import type { DeviceAccess, Releases } from "../releases/releases.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
 import { viewOf } from "./device_view.ts";
 import { DocumentReader } from "./document_reader.ts";
 import { IntentWriter } from "./intent_writer.ts";
@@ -96,8 +96,8 @@ export class Devices implements DeviceAccess {
     }
   }
 
-  enqueue(id: string): void {
-    this.#queue.add(id);
+  enqueue(id: string, priority?: Priority): void {
+    this.#queue.add(id, priority);
   }
 
   /** Enqueues every device: after an outage, silence is counted from the reconnect. */

@@ -32,13 +32,14 @@ import { StatusWriter } from "../controller/status_write.ts";
 import { RolloutHistory } from "../rollout/history.ts";
 import { RELEASE_REREAD_MS, Rollouts } from "../rollout/rollouts.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
+import type { Priority } from "../runtime/work_queue.ts";
 
 /** What releases need from the device controller. A view is undefined if the device has no resource. */
 export interface DeviceAccess {
   readonly heartbeatIntervalMs: number;
   /** Whether the groups of every device have been looked up, so that a release's targets are known. */
   readonly hasSeenAll: boolean;
-  enqueue(id: string): void;
+  enqueue(id: string, priority?: Priority): void;
   view(id: string): DeviceView | undefined;
   /** Never from a lagging cache. @throws {FleetError} if the device or its groups cannot be read */
   readView(id: string): Promise<DeviceView | undefined>;
@@ -78,7 +79,7 @@ export class Releases {
       readTarget: async (name, id) => targetOf(fleet.release(name), await devices().readView(id)),
       heartbeatIntervalMs: () => devices().heartbeatIntervalMs,
       enqueue: (name) => this.#queue.add(name),
-      enqueueDevice: (id) => devices().enqueue(id),
+      enqueueDevice: (id, priority) => devices().enqueue(id, priority),
     });
     this.#history = new RolloutHistory(context, {
       kind: "AgentRelease",
@@ -204,7 +205,7 @@ export class Releases {
       this.enqueue(name);
     }
     const groups = [...before?.spec.allowedGroups ?? [], ...resource?.spec.allowedGroups ?? []];
-    for (const id of fleet.devicesIn(groups)) this.#devices().enqueue(id);
+    for (const id of fleet.devicesIn(groups)) this.#devices().enqueue(id, "low");
     if (wasUnreadable && problem === undefined) {
       // Its former groups are unknown, so search the fleet for the devices that were waiting for it.
       for (const id of fleet.idsWhere(({ device }) => device?.status?.desiredRelease === name)) {

@@ -39,7 +39,7 @@ import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
-import { LOST_RACE_PAUSE_MS, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
+import { LOST_RACE_PAUSE_MS, type Priority, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
 import { TaskReboots } from "./task_reboots.ts";
 
 /** How long one read of a resource is reused for the attempts of all devices, in ms. */
@@ -76,7 +76,7 @@ export interface RolloutKind<R extends Resource> {
   /** Asks for a call of {@link Rollouts.step}. */
   enqueue(name: string): void;
   /** The device's gate may have changed. */
-  enqueueDevice(id: string): void;
+  enqueueDevice(id: string, priority?: Priority): void;
 }
 
 type Resource = ResourceOf[ResourceKind];
@@ -358,10 +358,11 @@ export class Rollouts<R extends Resource> {
       listedIn(after).places.symmetricDifference(before ? listedIn(before).places : new Set<string>()),
       before?.hold?.id === after.hold?.id ? [] : listedIn(after).places,
       [...before?.members ?? [], ...after.members].map(({ id }) => id),
-      before && stageOf(before) === stageOf(after) ? [] : this.#kind.reach(name),
       before && hasWorked(before.cohorts) !== hasWorked(after.cohorts) ? this.#kind.unfit?.(name) ?? [] : [],
     ];
     for (const ids of affected) for (const id of ids) this.#kind.enqueueDevice(id);
+    const isNewStage = before === undefined || stageOf(before) !== stageOf(after);
+    for (const id of isNewStage ? this.#kind.reach(name) : []) this.#kind.enqueueDevice(id, "low");
     return stored;
   }
 

@@ -47,14 +47,28 @@ export interface WorkQueueOptions {
 /** Without a reason, every abort would build an exception and its stack trace. */
 const REPLACED = "replaced";
 
+/** `low` is for a pass over the whole fleet, which must not keep a single device waiting. It gets every other turn. */
+export type Priority = "normal" | "low";
+
+/** Keys in order of arrival, each at most once. */
+class Line extends Set<string> {
+  /** Kept, because a new iterator would step over the slots of all keys that were taken before. */
+  readonly #next = this.values();
+
+  take(): string | undefined {
+    // An iterator that has ended would miss later keys.
+    const key = this.size === 0 ? undefined : this.#next.next().value;
+    if (key !== undefined) this.delete(key);
+    return key;
+  }
+}
+
 /** Keys that wait for a handler. */
 export class WorkQueue {
   readonly #options: WorkQueueOptions;
   readonly #clock: Clock;
-  /** In order of arrival. */
-  readonly #waiting = new Set<string>();
-  /** Kept, because a new iterator would step over the slots of all keys that were taken before. */
-  readonly #next = this.#waiting.values();
+  readonly #waiting: Readonly<Record<Priority, Line>> = { normal: new Line(), low: new Line() };
+  #isLowNext = false;
   readonly #running = new Map<string, Promise<void>>();
   /** Keys that were added while they were being handled. */
   readonly #again = new Set<string>();
@@ -72,7 +86,7 @@ export class WorkQueue {
 
   /** Keys that wait or are being handled; delayed ones do not count. */
   get size(): number {
-    return this.#waiting.size + this.#running.size + this.#again.size;
+    return this.#waitingCount + this.#running.size + this.#again.size;
   }
 
   /** Keys that failed and have not succeeded since. */
@@ -80,10 +94,12 @@ export class WorkQueue {
     return this.#failures.size;
   }
 
-  add(key: string): void {
+  /** A key that is waiting already keeps its place, unless its priority rises. */
+  add(key: string, priority: Priority = "normal"): void {
     if (this.#running.has(key)) this.#again.add(key);
-    else if (!this.#waiting.has(key)) {
-      this.#waiting.add(key);
+    else if (!this.#waiting.normal.has(key)) {
+      if (priority === "normal") this.#waiting.low.delete(key);
+      this.#waiting[priority].add(key);
       this.#wake?.();
     }
   }
@@ -121,8 +137,12 @@ export class WorkQueue {
     await Promise.all(this.#running.values());
   }
 
+  get #waitingCount(): number {
+    return this.#waiting.normal.size + this.#waiting.low.size;
+  }
+
   #canStart(): boolean {
-    return !this.#paused && this.#waiting.size > 0 && this.#running.size < this.#options.concurrency;
+    return !this.#paused && this.#waitingCount > 0 && this.#running.size < this.#options.concurrency;
   }
 
   #takeDue(): void {
@@ -131,10 +151,10 @@ export class WorkQueue {
   }
 
   #startNext(): void {
-    // Called only while a key waits, so the iterator never ends.
-    const key = this.#next.next().value;
+    const { low, normal } = this.#waiting;
+    const key = (this.#isLowNext ? low.take() : undefined) ?? normal.take() ?? low.take();
     if (key === undefined) return;
-    this.#waiting.delete(key);
+    this.#isLowNext = !this.#isLowNext;
     // The handler's result replaces any earlier delay.
     this.#delayed.delete(key);
     // Mark the key as running before the handler starts, in case the handler adds it again.
@@ -156,7 +176,7 @@ export class WorkQueue {
       this.addAfter(key, backoffMs(failures - 1, defined({ ...retry, random })));
     } finally {
       this.#running.delete(key);
-      if (this.#again.delete(key)) this.#waiting.add(key);
+      if (this.#again.delete(key)) this.#waiting.normal.add(key);
       this.#wake?.();
     }
   }

@@ -41,6 +41,18 @@ Deno.test("a key that is added twice before it is handled is handled once", asyn
   });
 });
 
+Deno.test("keys of low priority get every other turn, and one whose priority rises is handled once", async () => {
+  const handled: string[] = [];
+  const handle = (key: string) => Promise.resolve((handled.push(key), null));
+  await withQueue({ handle }, async (queue) => {
+    for (const key of ["1", "2", "3", "4", "5"]) queue.add(key, "low");
+    for (const key of ["5", "a", "b"]) queue.add(key);
+    queue.add("a", "low");
+    await settle();
+    assertEquals(handled, ["5", "1", "a", "2", "b", "3", "4"]);
+  });
+});
+
 Deno.test("a key that is added while it is handled is handled once more, and never twice at a time", async () => {
   let atOnce = 0;
   let handled = 0;
