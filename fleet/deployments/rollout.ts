@@ -224,6 +224,7 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
     process: stage === "done" && report
       ? { id: report.spell ?? 0, boot: info?.boot, sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0) }
       : undefined,
+    soaksContainers: true,
     heartbeatAtMs,
     extraSilenceMs: extraSilenceMs(device.status),
     toldAtMs: device.status && entry !== undefined && hasChange(deployment, view)

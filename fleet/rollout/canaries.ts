@@ -42,6 +42,8 @@ export interface Target {
   readonly hasCanaryLabel: boolean;
   /** Identifies the process that has to survive the soak, and has been up at least since `sinceMs`. */
   readonly process: { readonly id: number; readonly boot?: number | undefined; readonly sinceMs: number } | undefined;
+  /** Whether that process is a deployment's containers, not the agent. Their report may come later than that of a boot. */
+  readonly soaksContainers?: boolean;
   readonly life?: Life | undefined;
   readonly heartbeatAtMs: number | undefined;
   /** See `extraSilenceMs`. */
@@ -101,14 +103,20 @@ export function hasRebooted({ soak }: Canary, target: Target | undefined): boole
   return soak?.boot !== undefined && boot !== undefined && boot !== soak.boot;
 }
 
+/** Whether another process runs than the one that began the soak. */
+export function hasRestarted({ soak }: Canary, target: Target | undefined): boolean {
+  return soak !== undefined && target?.process !== undefined && target.process.id !== soak.process;
+}
+
 export function judgeCanary(canary: Canary, target: Target, soakMs: number): CanaryVerdict {
   const { deferral, heartbeatAtMs = 0, problem = "", process, stage } = target;
   const held = (state: HoldReason, problem: string) => ({ canary, state, problem });
   if (stage === "failed") return held("CanaryFailed", problem);
   // Whoever holds a device may restart it or switch it off. That says nothing about the change, so its soak starts over.
   if (target.isOnHold) return { canary: { id: canary.id }, state: "CanaryWithdrawn", problem: "is on hold" };
-  if (canary.soak !== undefined && process !== undefined && process.id !== canary.soak.process) {
-    return held("CanaryRestarted", "restarted its agent after the upgrade");
+  if (hasRestarted(canary, target)) {
+    const what = target.soaksContainers ? "a container during its soak" : "its agent after the upgrade";
+    return held("CanaryRestarted", `restarted ${what}`);
   }
   if (hasRebooted(canary, target)) return held("CanaryRestarted", "rebooted during its soak");
   if (!target.isOnline) return held("CanarySilent", "has stopped sending heartbeats");

@@ -7,11 +7,16 @@ import { BUCKETS, documentMaxBytes, systemUpgradeFilter } from "../../contracts/
 import { decodeBytes } from "../../contracts/codec.ts";
 import type { Canary, RolloutRecord } from "../../contracts/rollout.ts";
 import { isTerminalSystemPhase, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import { hasRebooted, type Target } from "../../fleet/rollout/canaries.ts";
+import { hasRebooted, hasRestarted, type Target } from "../../fleet/rollout/canaries.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { tryDecode } from "../runtime/documents.ts";
 
 type Soak = NonNullable<Canary["soak"]>;
+
+/** A soak that begins anew at a boot may rest on the report from before it, which the containers' start then replaces. */
+function mayHaveRebooted(canary: Canary, target: Target | undefined): boolean {
+  return hasRebooted(canary, target) || (target?.soaksContainers === true && hasRestarted(canary, target));
+}
 
 /** Reads the devices' own reports, because an operator follows only those of active runs. */
 export class TaskReboots {
@@ -27,7 +32,7 @@ export class TaskReboots {
   async among(record: RolloutRecord, target: (deviceId: string) => Target | undefined): Promise<Set<string>> {
     const rebooted = new Set<string>();
     for (const { id, soak } of [...record.members, ...record.cohorts?.flatMap(({ soaks }) => soaks) ?? []]) {
-      if (!soak || this.#unexplained.has(soak) || !hasRebooted({ id, soak }, target(id))) continue;
+      if (!soak || this.#unexplained.has(soak) || !mayHaveRebooted({ id, soak }, target(id))) continue;
       if (await this.#explains(id, Date.parse(soak.since))) rebooted.add(id);
       else this.#unexplained.add(soak);
     }

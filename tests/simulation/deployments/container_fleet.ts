@@ -99,6 +99,11 @@ export class ContainerFleet extends SimulatedFleet {
     return this.#hosts.get(id)?.ran.join(" ") ?? "";
   }
 
+  /** Lets a device report its state anew, as when it has started its containers again. */
+  restartContainers(id: string): void {
+    delete this.#hosts.get(id)?.reported;
+  }
+
   /** Deletes every key of these buckets. Devices publish their reports again. */
   async lose(...buckets: BucketName[]): Promise<void> {
     for (const name of buckets) {

@@ -69,6 +69,18 @@ async function halfSoaked(world: ContainerFleet, id: string): Promise<ModelDevic
   return device;
 }
 
+function reportTask(world: ContainerFleet, id: string, phase: "rebooting" | "succeeded"): void {
+  const attempt = { attemptId: RUN_ID, deviceId: id, runId: RUN_ID };
+  const { transitions } = systemStatus(attempt, "rebooting");
+  const report = bytesOf({ ...systemStatus(attempt, phase), transitions });
+  world.broker.stream(BUCKETS.systemUpgradeStatus)?.write(systemUpgradeKey(id, RUN_ID), report, null, false);
+}
+
+function rebootForTask(world: ContainerFleet, device: ModelDevice): void {
+  reportTask(world, device.id, "rebooting");
+  Object.assign(device, { bootId: "after the task" }).restart();
+}
+
 for (const [id, who, hold] of [["c1", "a canary", "CanaryRestarted"], ["d1", "a first wave", "WaveFailed"]] as const) {
   test(`a deployment is held if ${who} reboots by itself, although its report stays the same`, async (world) => {
     Object.assign(await halfSoaked(world, id), { bootId: "after a kernel panic" }).restart();
@@ -76,15 +88,31 @@ for (const [id, who, hold] of [["c1", "a canary", "CanaryRestarted"], ["d1", "a 
   });
 
   test(`the containers of ${who} soak anew when a task reboots it`, async (world) => {
-    const device = await halfSoaked(world, id);
-    const report = bytesOf(systemStatus({ attemptId: RUN_ID, deviceId: id, runId: RUN_ID }, "rebooting"));
-    world.broker.stream(BUCKETS.systemUpgradeStatus)?.write(systemUpgradeKey(id, RUN_ID), report, null, false);
-    Object.assign(device, { bootId: "after the task" }).restart();
+    rebootForTask(world, await halfSoaked(world, id));
+    await world.run(9);
+    assertEquals(conditionOf(await world.deployment(), "Ready")?.reason, "Soaking");
+    await world.untilCondition("Ready AllReady");
+  });
+
+  test(`the containers of ${who} soak anew when their report comes later than a task's reboot`, async (world) => {
+    rebootForTask(world, await halfSoaked(world, id));
+    await world.run(3);
+    reportTask(world, id, "succeeded");
+    await world.run(2);
+    world.restartContainers(id);
     await world.run(9);
     assertEquals(conditionOf(await world.deployment(), "Ready")?.reason, "Soaking");
     await world.untilCondition("Ready AllReady");
   });
 }
+
+test("a deployment is held if a canary's containers start again, and no task explains it", async (world) => {
+  await halfSoaked(world, "c1");
+  world.restartContainers("c1");
+  await world.untilCondition("Held CanaryRestarted");
+  const { status } = await world.deployment();
+  assertEquals(status?.rollout?.hold?.message, "canary c1 restarted a container during its soak");
+});
 
 for (const [when, seconds] of [["before their silence shows", 0], ["during an outage that hides it", 12]] as const) {
   test(`devices that a workload has silenced still count, and keep it, after a retry ${when}`, async (world) => {
