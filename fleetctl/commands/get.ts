@@ -45,7 +45,8 @@ interface GetOptions extends TableOptions {
 }
 
 function parseSpanMs(text: string): number {
-  const seconds = parseSpanSeconds(text);
+  // Whoever types 30 here means days, and would get seconds.
+  const seconds = /^\d+$/.test(text) ? null : parseSpanSeconds(text);
   if (seconds === null) throw new InvalidArgumentError("Expected a duration such as 30d or 12h.");
   return seconds * 1_000;
 }

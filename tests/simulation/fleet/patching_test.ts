@@ -52,6 +52,8 @@ Deno.test("the first operator that records patches takes them from the results t
 
 Deno.test("--unpatched-for takes a duration, and only devices", async () => {
   await using world = new World(100);
-  assert((await world.fleetctl("get devices --unpatched-for month")).err.includes("such as 30d"));
+  for (const span of ["month", "30"]) {
+    assert((await world.fleetctl(`get devices --unpatched-for ${span}`)).err.includes("such as 30d"));
+  }
   assert((await world.fleetctl("get releases --unpatched-for 30d")).err.includes("only for devices"));
 });
