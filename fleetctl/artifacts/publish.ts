@@ -72,7 +72,9 @@ export async function checkPublished(
       const differs = found?.sha256 === sha256 ? undefined : "what is served there differs from the release folder";
       const problem = found?.problem ?? differs;
       if (problem === undefined) continue;
-      const message = `Cannot release ${withoutQuery(url)}: ${problem}`;
+      const address = withoutQuery(url);
+      const what = problem.includes(address) ? problem : `Cannot release ${address}: ${problem}`;
+      const message = url.startsWith("https:") ? `${what}; --to must serve a copy of the folder in --from` : what;
       throw new FleetError(message, { code: "E_FETCH_REJECTED", failureClass: "policy" });
     }
     await note(world.terminal, `checked ${withoutQuery(url)}`);

@@ -94,7 +94,10 @@ Deno.test("release create takes an HTTPS address only if it serves the folder, a
     const line = `--from ${folder} --to ${host.origin}/2.0.0/ --group edge -l site=lab --soak 1h`;
     const serve = (bytes: Uint8Array) => host.answer("/2.0.0/bin/script/fleet-agent", { kind: "file", bytes });
 
-    assertStringIncludes((await create(`${line} --dry-run`, EXIT.artifactRefused)).stderr, "404");
+    assertStringIncludes(
+      (await create(`${line} --dry-run`, EXIT.artifactRefused)).stderr,
+      `fleetctl: Cannot fetch ${host.origin}/2.0.0/bin/script/fleet-agent: the server answered with status 404; --to must`,
+    );
     const url = serve(script("1"));
     assertStringIncludes((await create(line, EXIT.artifactRefused)).stderr, `${url}: what is served there differs`);
     serve(script("2"));
