@@ -190,7 +190,7 @@ function* releaseLines(impact: ReleaseImpact): Iterable<string> {
 
 function* deploymentLines(impact: DeploymentImpact): Iterable<string> {
   const { changed, gained, lost, targets, unfit = [] } = impact;
-  yield `targets ${counted(targets, "device")}: ${gained} would get it, ${changed} would change containers`;
+  yield `targets ${counted(targets, "device")}: ${gained} would newly get it, ${changed} would change containers`;
   for (const { devices, error } of unfit) {
     const names = partialList(devices.toSorted().slice(0, NAMED_MAX), devices.length);
     yield `${devices.length} of them cannot run it (${names}): ${printable(error)}`;

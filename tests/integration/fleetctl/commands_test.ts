@@ -126,7 +126,7 @@ fleetctlTest("applies a deployment, and says where containers would change", asy
     "fleetdeployment/web configured (dry run)",
     '  ~ spec.targetSelector.matchLabels.site: "hall" -> "lab"',
     '  ~ spec.podmanV0.containers[app].image: "registry.example/shop/app:1.4" -> "registry.example/shop/app:1.5"',
-    "  targets 2 devices: 1 would get it, 1 would change containers",
+    "  targets 2 devices: 1 would newly get it, 1 would change containers",
     "  1 device would leave this deployment and remove its containers",
     "  no canaries, so the first wave soaks: 2 devices",
     "device/device-2 configured (dry run)",
