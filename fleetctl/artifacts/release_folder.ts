@@ -56,7 +56,10 @@ export async function readReleaseFolder(path: string): Promise<ReleaseFolder> {
 
 async function readListing(folder: string) {
   const bytes = await Deno.readFile(join(folder, "release.json")).catch(unlessMissing);
-  if (bytes === null) throw new Error("it has no release.json; --from takes a release folder, such as dist/release");
+  if (bytes === null) {
+    const problem = await Deno.stat(folder).catch(unlessMissing) === null ? "does not exist" : "has no release.json";
+    throw new Error(`it ${problem}; --from takes a release folder, such as dist/release`);
+  }
   const sums = await Deno.readTextFile(join(folder, "SHA256SUMS")).catch(unlessMissing);
   if (sums?.includes(`${digestOf(bytes)}  release.json`) === false) {
     throw new Error("release.json does not match SHA256SUMS; copy or build the folder again");

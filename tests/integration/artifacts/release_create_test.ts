@@ -134,4 +134,6 @@ Deno.test("release create names what is wrong with a folder or an option, before
     await refuses("release.json does not match SHA256SUMS");
     await Deno.remove(`${folder}/release.json`);
     await refuses("it has no release.json");
+    await Deno.remove(folder, { recursive: true });
+    await refuses("it does not exist");
   }));
