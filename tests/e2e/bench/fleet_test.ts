@@ -10,5 +10,5 @@ Deno.test("the fleet benchmark takes a tiny fleet through a release and a server
   assertEquals(Object.keys(results), ["agents", "scripted"]);
   assert(results.agents[3]["release: stored per device, KiB"] > 0, output);
   assert(results.agents[3]["restart: server peak RSS, MiB"] > 0, output);
-  assert(results.scripted[3]["server-side RSS, MiB"] > 0, output);
+  assert(results.scripted[3]["operator private memory, MiB"] > 0, output);
 });
