@@ -39,6 +39,8 @@ pure("a device's spec and status validate every field", () => {
     workloads,
     tiedReleases: ["a", "b"],
     metered: true,
+    heartbeatIntervalMs: 900_000,
+    systemUpgradedAt: time,
     sharedIdSince: time,
     fullDisks: ["/var"],
     clockWrong: true,
