@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
 
 /** Maximum size of a CA bundle, in bytes: four times a distribution's full bundle. */
@@ -97,9 +98,16 @@ function isUsable(caCerts: string[]): boolean {
   }
 }
 
+/** The digests of the file and the store that last proved usable. The proof costs as much as the handshake. */
+let lastUsable: readonly string[] = [];
+
 /** Drops certificates that the runtime cannot parse: one of them would make it reject them all. */
 function usable(certificates: string[]): string[] {
-  return isUsable(certificates) ? certificates : certificates.filter((certificate) => isUsable([certificate]));
+  const digest = sha256Hex(certificates.join(""));
+  if (lastUsable.includes(digest)) return certificates;
+  if (!isUsable(certificates)) return certificates.filter((certificate) => isUsable([certificate]));
+  lastUsable = [digest, ...lastUsable.slice(0, 1)];
+  return certificates;
 }
 
 /**
