@@ -24,8 +24,12 @@ import { startTlsNatsServer } from "../../testing/servers/nats/tls_server.ts";
 export const DEVICES_PER_HOST = 2_500;
 const PHASE_TIMEOUT_MS = 1_200_000;
 const POLL_MS = 200;
-/** Saves CPU for the server: the NATS client builds an error, with a stack trace, for every request. */
-const HOST_V8_FLAGS = "--v8-flags=--single-threaded-gc,--min-semi-space-size=32,--stack-trace-limit=0";
+/**
+ * Saves CPU for the server. Collecting the garbage of thousands of agents in one heap costs far more than it does on as
+ * many devices, and its pauses make their requests time out.
+ */
+const HOST_V8_FLAGS = "--v8-flags=--single-threaded-gc,--min-semi-space-size=256,--max-semi-space-size=256," +
+  "--initial-old-space-size=2048,--max-old-space-size=4096,--no-memory-reducer,--stack-trace-limit=0";
 const RELEASE = release({ name: "next" });
 
 export function until<T>(what: string, condition: () => Promise<T>): Promise<Exclude<T, false | null | undefined>> {
