@@ -36,12 +36,12 @@ function pipeline(): Way | Absent {
 }
 
 // A registry is asked for the manifest first, which curl is not told about: the same pipeline is beside both.
-for (const [scheme, from] of [["https", url], ["oci", reference]] as const) {
+for (const [scheme, from, maxRatio] of [["https", url, 0.95], ["oci", reference, 1]] as const) {
   compare({
     group: `fetch-hash-100mib-${scheme}`,
     ours: { run: () => fetchAndHash(from) },
     theirs: { "curl+openssl": pipeline() },
-    aims: { "curl+openssl": { maxRatio: 1 } },
+    aims: { "curl+openssl": { maxRatio } },
     runs: 3,
     sizeBytes,
   });

@@ -17,6 +17,7 @@ import { SNAPSHOT_SIZES } from "./support/snapshot_sizes.ts";
 const LIBRARY = ["kv-keys", "ordered-consumer"] as const;
 /** For 100,000 keys. */
 const TIME_AIM_MS = 600;
+const RATIO_AIM = 0.4;
 const MEMORY_AIM_MIB = 64;
 const LARGE = "100k";
 
@@ -75,7 +76,7 @@ async function compareTimes(url: string): Promise<void> {
       group: `snapshot-${name}`,
       ours: way(ours),
       theirs: { "kv-keys": way(keys), "ordered-consumer": way(ordered) },
-      aims: aim === undefined ? {} : { "kv-keys": aim, "ordered-consumer": aim },
+      aims: aim === undefined ? {} : { "kv-keys": aim, "ordered-consumer": { ...aim, maxRatio: RATIO_AIM } },
       runs: 3,
     });
   }

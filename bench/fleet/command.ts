@@ -1,5 +1,5 @@
 /**
- * `./dev bench fleet`: what a fleet costs its server and its operator. `docs/reference/performance.md` describes the method.
+ * `./dev bench fleet`: what a fleet costs its server and its operator. `docs/development/benchmarks.md` describes the method.
  *
  * @module
  */
