@@ -16,6 +16,8 @@ const JUDGED_WITHIN_MS = 90_000;
 export async function judgeLiveness(world: World, watchedSinceMs: number): Promise<void> {
   for (const { metadata: { name }, status } of await world.store.list("Device")) {
     const machine = world.machines.get(name) as Machine;
+    // It has come or gone within this tick, and notes that at the start of the next.
+    if (machine.isOnline !== machine.contact.isOnline) continue;
     const forMs = world.nowMs() - Math.max(machine.contact.sinceMs, watchedSinceMs) - JUDGED_WITHIN_MS;
     const problem = `${name} is ${status?.liveness} since ${status?.livenessSince}`;
     if (machine.contact.isOnline) assert(forMs < 0 || status?.liveness === "Online", problem);
