@@ -24,6 +24,7 @@ export async function uniteFleet(story: Story): Promise<void> {
   await story.fleetctl("apply", "-f", release.file);
   await checkEveryUpgrade(story, VERSION);
   await story.fleetctl("get", "devices");
+  await story.fleetctl("get", "releases");
   screen.say("The bad releases have made their point:");
   const bad = [...FIRST_BAD_RELEASES, ...SECOND_BAD_RELEASES].map(({ name }) => name);
   await story.fleetctl("delete", "release", ...bad, "--yes");

@@ -61,6 +61,8 @@ export function assertTold(output: string): void {
   for (const figure of FIGURES) assertMatch(output, figure);
   assertStringIncludes(output, "Podman, apt and reboots are simulated.");
   assert(!output.includes("WRONG"), output);
+  // Its device has tried two other releases since.
+  assertMatch(output.match(/^ *never-ready +1\..*/gm)?.at(-1) ?? "", /rolled-back/);
   assertMatch(output, /All [0-9]+ checks passed\./);
   // Commands as a person would type them, and what they printed. A slow one shows its progress first.
   const results = output.replaceAll(/^ {2}\.\.\. waiting: .*\n/gm, "");
