@@ -58,6 +58,7 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
   readonly #options: SystemUpgradesOptions;
   readonly #runs = new Map<string, Run>();
   #bucket: KvBucket | null = null;
+  /** Whether the last pass left something to publish soon. */
   #isFollowing = false;
 
   constructor(options: SystemUpgradesOptions) {
@@ -71,11 +72,6 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
 
   invalidate(): void {
     for (const { status } of this.#runs.values()) status.invalidate();
-  }
-
-  /** A run whose intent is still there may yet need its first heartbeat. */
-  override async reconcile(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
-    return await super.reconcile(state, signal) && this.intents.all.length === 0;
   }
 
   protected async publish(state: UpdaterState | null): Promise<boolean> {
@@ -98,21 +94,20 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
     }
     const run = await this.#run(status.runId);
     const published = await run.status.read();
-    const succeeded = status.phase === "succeeded";
-    const heartbeat = succeeded ? this.#firstHeartbeat(run, published ?? status) : null;
+    const heartbeat = status.phase === "succeeded" ? this.#firstHeartbeat(run, published ?? status) : null;
     const wanted = mirroredSystemStatus({ status, published, heartbeat, nowMs: clock.nowMs() });
     if (wanted !== null && !await this.#write(wanted)) return false;
-    const current = wanted ?? published;
-    if (!succeeded) return isTerminalSystemPhase(status.phase);
-    return !this.isReady || current === null || current.firstHeartbeat !== undefined;
+    return isTerminalSystemPhase(status.phase) && !this.#awaitsHeartbeat(wanted ?? published);
   }
 
-  /**
-   * The heartbeat that a success still lacks. Requests one until the broker has acknowledged it. Only a READY agent
-   * confirms a success: a canary whose Podman the upgrade broke must not release it to the other devices.
-   */
-  #firstHeartbeat(run: Run, { phase, firstHeartbeat }: SystemUpgradeStatus): FirstHeartbeat | null {
-    if (phase !== "succeeded" || firstHeartbeat !== undefined || !this.isReady) return null;
+  /** Only a READY agent confirms a success: a canary whose Podman the upgrade broke must not release it to others. */
+  #awaitsHeartbeat(status: SystemUpgradeStatus | null): boolean {
+    return status?.phase === "succeeded" && status.firstHeartbeat === undefined && this.isReady;
+  }
+
+  /** The heartbeat that a success still lacks. Requests one until the broker has acknowledged it. */
+  #firstHeartbeat(run: Run, status: SystemUpgradeStatus): FirstHeartbeat | null {
+    if (!this.#awaitsHeartbeat(status)) return null;
     const { clock, heartbeats } = this.#options;
     run.successSeenMs ??= clock.monotonicMs();
     const heartbeat = heartbeats.acknowledgedSince(run.successSeenMs);
@@ -135,6 +130,7 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
       // An earlier run's success is not mirrored, but needs its heartbeat too.
       const firstHeartbeat = this.#firstHeartbeat(run, published);
       if (firstHeartbeat !== null) await run.status.write({ ...published, firstHeartbeat });
+      if (this.#awaitsHeartbeat(await run.status.read())) this.#isFollowing = true;
     }
     if (decision.kind === "known" || decision.kind === "answered") return decision;
     return decideSystemIntent(intent, { ...facts, clockSkewMs: await bus.clockSkewMs(), freeBytes: await freeBytes() });

@@ -6,6 +6,8 @@ import { FakeSystemDevice, SystemUpgradeLife } from "../../testing/agent/system_
 import { runUid } from "../../testing/samples/ledger_samples.ts";
 import { UPDATER_POLL_IDLE_MS } from "../config.ts";
 
+const MINUTE_MS = 60_000;
+
 async function onDevice(test: (device: FakeSystemDevice, life: SystemUpgradeLife) => Promise<void>): Promise<void> {
   const device = await new FakeSystemDevice().prepare();
   const life = new SystemUpgradeLife(device);
@@ -47,6 +49,34 @@ Deno.test("SystemUpgrades reports a success at once, and its heartbeat when the 
     await succeed(device, 1);
     await device.untilStatus(1, "succeeded");
     await device.clock.advance(10 * UPDATER_POLL_IDLE_MS);
+    assertEquals((await device.status(1))?.firstHeartbeat, undefined);
+    device.beating = true;
+    await device.clock.advance(2 * UPDATER_POLL_IDLE_MS);
+    assert((await device.status(1))?.firstHeartbeat !== undefined);
+  }));
+
+Deno.test("SystemUpgrades polls once a minute while the intents of finished runs are still stored", () =>
+  onDevice(async (device) => {
+    device.change = new Promise(() => {});
+    await device.intend(1, { deviceId: "device-9" });
+    await device.intend(2);
+    await succeed(device, 2);
+    await device.clock.advance(2 * MINUTE_MS);
+    device.answers = 0;
+    await device.clock.advance(3 * MINUTE_MS);
+    assertEquals(device.answers, 3);
+  }));
+
+Deno.test("SystemUpgrades does not rest while the success of an earlier run lacks its heartbeat", () =>
+  onDevice(async (device) => {
+    device.change = new Promise(() => {});
+    device.beating = false;
+    await device.intend(1);
+    await succeed(device, 1);
+    await device.intend(2);
+    await device.untilStatus(2, "checking");
+    device.ledger.move("failed", "UpgradeFailed");
+    await device.untilStatus(2, "failed");
     assertEquals((await device.status(1))?.firstHeartbeat, undefined);
     device.beating = true;
     await device.clock.advance(2 * UPDATER_POLL_IDLE_MS);
@@ -282,12 +312,7 @@ Deno.test("SystemUpgrades polls at the idle rate while it cannot publish the end
     statuses.update = () => Promise.reject(new FleetError("the bucket is gone", { code: "E_BUS_NO_BUCKET" }));
     device.ledger.move("failed", "UpgradeFailed");
     await device.clock.advance(UPDATER_POLL_IDLE_MS);
-    let polls = 0;
-    const answer = device.ledger.answer.bind(device.ledger);
-    device.ledger.answer = (request) => {
-      polls++;
-      return answer(request);
-    };
+    device.answers = 0;
     await device.clock.advance(10 * UPDATER_POLL_IDLE_MS);
-    assertEquals([polls, (await device.status(1))?.phase], [10, "checking"]);
+    assertEquals([device.answers, (await device.status(1))?.phase], [10, "checking"]);
   }));

@@ -36,6 +36,10 @@ export class FakeSystemDevice {
   beats: number[] = [];
   /** Whether heartbeats come as soon as they are asked for. */
   beating = true;
+  /** When set, a request for a change is answered when it resolves. Otherwise at once, as by an older updater. */
+  change: Promise<void> | null = null;
+  /** How many requests the updater has answered. */
+  answers = 0;
 
   readonly client = updaterClient(async (document) => {
     await Promise.resolve();
@@ -43,6 +47,8 @@ export class FakeSystemDevice {
       const options = { code: "E_SOCKET_UNREACHABLE", retry: "transient", failureClass: "environment" } as const;
       throw new FleetError("Cannot reach the updater", options);
     }
+    if (JSON.stringify(document).includes("knownDigest")) await this.change;
+    this.answers++;
     return this.ledger.answer(document);
   });
 
