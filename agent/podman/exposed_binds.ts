@@ -20,9 +20,9 @@ async function resolved(path: string): Promise<string> {
 }
 
 /** Protects the managed paths, the device's secrets and the Podman socket. */
-export function exposedBinds({ nats, podman, root }: AgentConfig): ExposedBinds {
+export function exposedBinds({ identity, nats, podman, root }: AgentConfig): ExposedBinds {
   const own = [...protectedPaths(root), ...natsSecretFiles(nats).map(({ path }) => path)]
-    .concat(podman?.socket ?? [], podman?.registryAuthFile ?? []);
+    .concat(identity?.keyFile ?? [], podman?.socket ?? [], podman?.registryAuthFile ?? []);
   return async (source) => {
     const target = await resolved(source);
     for (const path of own) {

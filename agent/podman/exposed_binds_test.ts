@@ -29,3 +29,14 @@ Deno.test("exposedBinds() resolves symlinks on both sides", async () => {
     await Deno.remove(directory, { recursive: true });
   }
 });
+
+Deno.test("exposedBinds() protects the key for an issuer, wherever it is kept", async () => {
+  const keyFile = "/no-such-disk/keys/device.json";
+  const exposed = exposedBinds(agentConfig({
+    deviceId: "device-1",
+    nats: { servers: ["tls://nats.example"] },
+    identity: { issuer: "https://issuer.example", projectId: "1", keyFile },
+  }, ""));
+  assertEquals(await exposed("/no-such-disk/keys"), keyFile);
+  assertEquals(await exposed("/no-such-disk/shop"), undefined);
+});
