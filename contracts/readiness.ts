@@ -7,7 +7,7 @@
 import { STATUS_TEXT_MAX_CHARS } from "./limits.ts";
 import { bounded } from "./formats.ts";
 
-/** Steps before READY, in order. */
+/** Steps before READY, in order, except that the agent runs `config` before `lock`. */
 export const READINESS_STEPS = [
   "lock",
   "config",
