@@ -162,7 +162,7 @@ export class Session {
       bucket: buckets.desiredState,
       onProgress: () => this.progress.record("desired-state"),
       onChange: () => {
-        this.#onTold();
+        this.#onNewOrders();
         this.#desiredChanged();
       },
     });
@@ -187,7 +187,7 @@ export class Session {
       client,
       isReady,
       wake: () => this.upgrades.wake(),
-      onIntent: () => this.#onTold(),
+      onIntent: () => this.#onNewOrders(),
     };
     const space = new InstallSpace(ports.fileSystem, paths);
     this.updater = new UpdaterMonitor({ ...common, client, awayAfterMs: bounds.updaterAwayAfterMs });
@@ -267,13 +267,13 @@ export class Session {
     // The server may have lost our documents. The device info is read at once, and stands in for the others.
     this.#deviceInfo.invalidate();
     this.#rereads.onReconnected(this.#options.ports.random());
-    this.statuses.onReconnected();
+    this.statuses.scheduleRelist();
     this.upgrades.wake();
     this.heartbeats.wake();
   }
 
   /** The desired state or an intent has changed. */
-  #onTold(): void {
+  #onNewOrders(): void {
     this.heartbeats.onChange();
     this.#rereads.onChange();
     this.statuses.wake();

@@ -65,8 +65,8 @@ export class StatusPublisher {
     this.wake();
   }
 
-  /** The search for leftover statuses needs a consumer, so a fleet spreads it over some minutes. */
-  onReconnected(): void {
+  /** Searches for leftover statuses again. That needs a consumer, so a fleet spreads it over some minutes. */
+  scheduleRelist(): void {
     const { clock, random, rereads } = this.#options;
     this.#relistAtMs = Math.min(this.#relistAtMs, clock.monotonicMs() + rereads.putOffMs(random()));
     this.wake();
@@ -75,7 +75,7 @@ export class StatusPublisher {
   /** The server has lost data, so every status is reread and restored at once. */
   invalidate(): void {
     for (const document of this.#documents.values()) document.invalidate();
-    this.onReconnected();
+    this.scheduleRelist();
   }
 
   wake(): void {

@@ -78,7 +78,7 @@ Deno.test("an agent with a deployment and a finished upgrade reconnects", (t) =>
       const sent = connection.stats().outMsgs;
       skippedMs += 6 * MINUTE_MS;
       session.upgrades.wake();
-      session.statuses.onReconnected();
+      session.statuses.scheduleRelist();
       await waitUntil("the rereads", () => connection.stats().outMsgs - sent >= 3);
     });
 
