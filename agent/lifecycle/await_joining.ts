@@ -1,11 +1,11 @@
 /**
- * Keeps the service manager content while a device waits to join, which may take days. A service that stays in its
- * start for that long holds up the boot, so the agent says READY early. Its status still names a startup step.
+ * Answers to the service manager while a device waits to join, which may take days. A service that takes that long to
+ * start holds up the boot, so the agent says READY early. Its status still names a startup step.
  *
  * @module
  */
-import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { isCandidate } from "../upgrade/updater_client.ts";
 import { stepOf, withClock } from "./connect_nats.ts";
 import type { Joining } from "./joining.ts";
 import { ReadinessReporter } from "./readiness.ts";
@@ -30,7 +30,7 @@ export async function awaitJoining(
   ports: HostPorts,
   starting: AbortSignal,
 ): Promise<string> {
-  const { clock, log, notifier, watchdogMs } = ports;
+  const { client, clock, log, notifier, watchdogMs } = ports;
   const reporter = new ReadinessReporter(notifier, log);
   let hasSaidReady = false;
   // Two agents would make two keys.
@@ -39,7 +39,8 @@ export async function awaitJoining(
     await reporter.enter("nats", "joining the fleet");
     return await joining.join(async (problem) => {
       await reporter.wait(stepOf(problem, clock), withClock(problem, clock), null);
-      if (hasSaidReady || await wouldProveUpgrade(ports, starting)) return;
+      // A release that cannot read the device's key must be rolled back, not committed.
+      if (hasSaidReady || await isCandidate(client, starting)) return;
       hasSaidReady = true;
       await notifier.notify({ ready: true }, starting);
       if (watchdogMs === null) return;
@@ -49,10 +50,4 @@ export async function awaitJoining(
   } finally {
     lock.release();
   }
-}
-
-/** A release that cannot read the device's key must be rolled back, not committed. */
-function wouldProveUpgrade({ client }: HostPorts, signal: AbortSignal): Promise<boolean> {
-  const state = client.status(SOCKET_STATUS_TIMEOUT_MS, signal);
-  return state.then(({ transaction }) => transaction?.phase === "activating", () => false);
 }

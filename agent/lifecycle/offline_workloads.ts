@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/errors.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -15,15 +15,12 @@ import { type AgentConfig, UNUSED_IMAGES_KEPT } from "../config.ts";
 import { exposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { Blockers } from "../reporting/heartbeat.ts";
-import type { UpdaterClient } from "../upgrade/updater_client.ts";
+import { isCandidate, type UpdaterClient } from "../upgrade/updater_client.ts";
 import { NOTHING_HELD } from "../workloads/desired_state.ts";
 import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
 import { WorkloadLoop } from "../workloads/workload_loop.ts";
 import type { Connector } from "./connect_nats.ts";
-
-/** How long to wait for the updater's state, in ms. */
-const UPDATER_ANSWER_MS = 5_000;
 
 interface Ports {
   readonly client: Pick<UpdaterClient, "status">;
@@ -93,15 +90,5 @@ async function runOffline(
   } catch (error) {
     // A defect here must not keep the agent from the network, where its fix is.
     options.log.error("cannot tend the workloads without NATS", { error: errorText(error) });
-  }
-}
-
-/** An updater that does not answer is activating nothing, and must not keep a crashing workload in place. */
-async function isCandidate(client: Ports["client"], signal: AbortSignal): Promise<boolean> {
-  try {
-    return (await client.status(UPDATER_ANSWER_MS, signal)).transaction?.phase === "activating";
-  } catch (error) {
-    if (!isFleetError(error) && !signal.aborted) throw error;
-    return false;
   }
 }

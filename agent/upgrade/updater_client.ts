@@ -87,6 +87,16 @@ export function updaterClient(exchange: Exchange, agentVersion?: string): Update
   };
 }
 
+/** Whether the updater has yet to commit this agent. An updater that does not answer is activating nothing. */
+export async function isCandidate(client: Pick<UpdaterClient, "status">, signal: AbortSignal): Promise<boolean> {
+  try {
+    return (await client.status(SOCKET_STATUS_TIMEOUT_MS, signal)).transaction?.phase === "activating";
+  } catch (error) {
+    if (!isFleetError(error) && !signal.aborted) throw error;
+    return false;
+  }
+}
+
 interface UpdaterMonitorOptions {
   readonly client: UpdaterClient;
   readonly clock: Clock;
