@@ -8,16 +8,17 @@ import { join } from "node:path";
 import { decodeBytes, type Decoded, integer, map, nullable, object, optional } from "../../contracts/codec.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { REDACTED } from "../../lib/printable.ts";
-import { engineError, refusalOf } from "../podman/engine_error.ts";
-import { anyString, refusalText } from "../podman/podman_answers.ts";
-import { PODMAN_ANSWER_MAX_BYTES, PodmanHttp } from "../podman/podman_http.ts";
+import { engineError } from "../podman/engine_error.ts";
+import { anyString } from "../podman/podman_answers.ts";
+import { containerPath, decoded, PodmanApi } from "../podman/podman_api.ts";
+import { PODMAN_ANSWER_MAX_BYTES } from "../podman/podman_http.ts";
 import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
 import { type LogEnd, readLogFile } from "./log_file.ts";
 
 /** Shorter lines of a secret are not hidden, in characters: a `}` would turn up everywhere. */
 const SECRET_LINE_MIN_CHARS = 4;
 
-/** Two names for one format. */
+/** Podman's log drivers that write a file. Both use the same format. */
 const FILE_DRIVERS = ["k8s-file", "json-file"];
 
 const inspected = object({
@@ -56,20 +57,19 @@ interface PodmanOutputOptions {
 
 export class PodmanOutput implements ContainerOutput {
   readonly #options: PodmanOutputOptions;
-  readonly #http: PodmanHttp;
+  readonly #api: PodmanApi;
 
   constructor(options: PodmanOutputOptions) {
     this.#options = options;
-    this.#http = new PodmanHttp(options.socket);
+    this.#api = new PodmanApi(options.socket);
   }
 
   async open(nameOrId: string, signal: AbortSignal): Promise<OwnContainer | null> {
     const what = `inspect ${nameOrId}`;
-    const path = `/libpod/containers/${encodeURIComponent(nameOrId)}/json`;
-    const { body, status } = await this.#http.ask({ what, method: "GET", path, signal });
-    if (status === 404) return null;
-    if (status !== 200) throw refusalOf(what, status, refusalText(body));
-    const found = decodeBytes(inspected, Buffer.from(body), PODMAN_ANSWER_MAX_BYTES);
+    const path = `${containerPath(nameOrId)}/json`;
+    const answer = await this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
+    if (answer.status === 404) return null;
+    const found = decoded(what, inspected, answer);
     const owner = ownershipOf(this.#options.deviceId, { name: found.Name, labels: found.Config.Labels ?? {} });
     return owner && {
       id: found.Id,

@@ -81,7 +81,7 @@ export class PodmanNetworking implements Networking {
     if (network !== undefined && isBefore(Version, 5, 0) && !isBefore(KernelVersion, 5, 10)) {
       spec = { ...spec, sysctls: { ...QUICK_ARP, ...sysctls } };
     }
-    // It would write the word itself into /etc/hosts.
+    // Before 4.7, Podman writes the word `host-gateway` into /etc/hosts instead of an address.
     if (needsGateway && isBefore(Version, 4, 7)) {
       const address = await this.#deviceAddress(image);
       spec = {
@@ -120,34 +120,33 @@ export class PodmanNetworking implements Networking {
   }
 
   async nameServers(): Promise<string[]> {
-    return (await this.#deviceResolvConf())?.servers ?? [];
+    return this.#deviceResolvConf()?.servers ?? [];
   }
 
   async lacksNameServers(id: string): Promise<boolean> {
-    const device = await this.#deviceResolvConf();
+    const device = this.#deviceResolvConf();
     if (device === undefined) return false;
     const request = { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
     const { HostConfig, ResolvConfPath: own } = await this.#api.get(request, inspectedFiles);
     if (!own) return false;
     const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
     // A file that is newer than the device's would come out the same again.
-    return (await this.#resolvConfs(paths)).some(({ servers, writtenMs }) =>
+    return this.#resolvConfs(paths).some(({ servers, writtenMs }) =>
       writtenMs <= device.writtenMs && !device.servers.some((server) => servers.includes(server)) &&
       (servers.length === 0 || servers.includes(FALLBACK_NAME_SERVER))
     );
   }
 
   /** With only the servers that Podman hands to every container: IPv4, and not on loopback. */
-  async #deviceResolvConf(): Promise<ResolvConf | undefined> {
-    return (await this.#resolvConfs(DEVICE_RESOLV_CONFS))
+  #deviceResolvConf(): ResolvConf | undefined {
+    return this.#resolvConfs(DEVICE_RESOLV_CONFS)
       .map((file) => ({ ...file, servers: file.servers.filter((server) => /^(?!127\.)[0-9.]+$/.test(server)) }))
       .find(({ servers }) => servers.length > 0);
   }
 
   /** Leaves out those that cannot be read. */
-  async #resolvConfs(paths: readonly string[]): Promise<ResolvConf[]> {
-    const files = await Promise.allSettled(paths.map((path) => readResolvConf(this.#machineRoot + path)));
-    return files.flatMap((file) => file.status === "fulfilled" ? [file.value] : []);
+  #resolvConfs(paths: readonly string[]): ResolvConf[] {
+    return paths.flatMap((path) => readResolvConf(this.#machineRoot + path) ?? []);
   }
 }
 
@@ -157,9 +156,13 @@ interface ResolvConf {
 }
 
 /** Every pass calls this, so it avoids the runtime's pool, where each call wakes two threads. */
-async function readResolvConf(path: string): Promise<ResolvConf> {
-  const lines = readFileSync(path, "utf8").matchAll(/^\s*nameserver\s+(\S+)/gm);
-  return { servers: [...lines].flatMap(([, server]) => server ?? []), writtenMs: statSync(path).mtimeMs };
+function readResolvConf(path: string): ResolvConf | null {
+  try {
+    const lines = readFileSync(path, "utf8").matchAll(/^\s*nameserver\s+(\S+)/gm);
+    return { servers: [...lines].flatMap(([, server]) => server ?? []), writtenMs: statSync(path).mtimeMs };
+  } catch {
+    return null;
+  }
 }
 
 /** An unknown version counts as an old one. */

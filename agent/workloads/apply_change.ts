@@ -264,7 +264,10 @@ async function areProven(
     if (waiting.length === 0 && !verdicts.includes(false)) return true;
     const own = waiting.length === 0 ? [] : [
       ...presentIn(options.replan(containers)).filter(({ owner }) => owner.deploymentId === change.deploymentId),
-      ...[...runs.keys()].flatMap((slot) => [listed(slot) ?? []].flat().map((container) => ({ ...slot, container }))),
+      ...runs.keys().flatMap((slot) => {
+        const container = listed(slot);
+        return container === undefined ? [] : [{ owner: slot.owner, container }];
+      }),
     ];
     const awaited = ({ wanted }: Incoming) => awaitedBy(wanted, change.workload, own);
     due = waiting.filter(([slot]) => awaited(slot).length === 0);
