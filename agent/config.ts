@@ -27,7 +27,7 @@ import { LOG_LEVELS } from "../lib/log.ts";
 
 /** Interval between polls of the updater's transaction while one is active, in ms. */
 export const UPDATER_POLL_ACTIVE_MS = 500;
-/** Interval between polls of the updater's transaction otherwise, in ms. */
+/** Interval between polls while an intent waits, or the updater cannot announce changes, in ms. */
 export const UPDATER_POLL_IDLE_MS = 5_000;
 /** Retry interval of a startup step that is waiting for its environment, in ms. */
 export const STARTUP_RETRY_MS = 1_000;
@@ -45,10 +45,7 @@ export const LOOP_IDLE_MS = 90_000;
 export const DRAIN_MUTATION_TIMEOUT_MS = 40_000;
 /** Interval between checks of the containers when nothing has changed, in ms: each one starts Podman's service. */
 export const WORKLOAD_RESYNC_MS = 60_000;
-/**
- * How long a new container must run before its predecessor is removed, in ms. A drain waits for this in addition to the
- * longest container stop.
- */
+/** How long new containers must run for a change to succeed, in ms. A drain waits for this and for the longest stop. */
 export const CONTAINER_PROVEN_MS = 5_000;
 /** Initial delay before retrying a failed container, in ms. */
 export const WORKLOAD_RETRY_MIN_MS = 2_000;

@@ -93,9 +93,7 @@ export const updaterConfig = object({
 });
 export type UpdaterConfig = Decoded<typeof updaterConfig>;
 
-// Resolves user and group names from `/etc/passwd` and `/etc/group`, because the runtime has no call for it.
-
-/** Resolves the accounts that the configuration names. @throws {FleetError} `E_NO_ACCOUNT` */
+/** Reads `/etc/passwd` and `/etc/group`, because the runtime has no call for it. @throws {FleetError} `E_NO_ACCOUNT` */
 export async function resolveAccounts(
   { agentUser, socketGroup }: UpdaterConfig,
 ): Promise<{ user: AgentUser | undefined; socketGid: number | undefined }> {

@@ -18,7 +18,7 @@ import { shell } from "../../lib/shell_command.ts";
 import type { AgentBounds } from "../config.ts";
 import type { JoiningFiles, LoginPause, Member } from "./joining_files.ts";
 
-/** The first pause, in first pauses between reconnects: 5 s. */
+/** The first pause is this many times `natsReconnectMinMs`: 5 s. */
 const FIRST_PAUSE_FACTOR = 10;
 const PAUSE_GROWTH = 1.5;
 /** Longest pause while a person may approve the device at any moment, in ms. Asking then costs as much as heartbeats. */

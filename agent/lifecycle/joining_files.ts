@@ -17,7 +17,7 @@ import { splitPath } from "../../lib/durable/path.ts";
 import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts";
 
 const membership = object({ fleetId, deviceId, receipt });
-export type Membership = Decoded<typeof membership>;
+type Membership = Decoded<typeof membership>;
 
 /** A device that has joined. */
 export interface Member extends Membership {
@@ -73,7 +73,7 @@ export class JoiningFiles {
 
   async removeToken(): Promise<void> {
     if (await this.#fs.stat(this.#token) === null) return;
-    // As for the key.
+    // An agent that was killed may have left the membership's name unsynced.
     await syncDirectory(this.#fs, this.#directory);
     await this.#fs.remove(this.#token);
     await syncDirectory(this.#fs, this.#directory);

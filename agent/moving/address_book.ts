@@ -18,7 +18,7 @@ import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import { CA_BUNDLE_MAX_BYTES } from "../../lib/http/trusted_authorities.ts";
 import type { Logger } from "../../lib/log.ts";
 
-/** Those of a few moves that were never followed by a withdrawal. */
+/** Room for the CAs of four moves, since only a withdrawal drops the earlier ones. */
 const AUTHORITIES_MAX = 4 * MOVE_AUTHORITIES_MAX;
 const FILE_MAX_BYTES = 128 * 1_024;
 
@@ -32,7 +32,7 @@ const adoptedShape = object({
   /** Whether `nats.caFile` is still trusted. */
   keepsCaFile: flag,
 });
-export type Adopted = Decoded<typeof adoptedShape>;
+type Adopted = Decoded<typeof adoptedShape>;
 
 const bookFile = object({
   /** `nats.servers` at the time. Once root names other servers, what was adopted is void. */

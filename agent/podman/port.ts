@@ -71,7 +71,7 @@ export interface ContainerNetwork {
 
 export interface ContainerSpec extends ContainerContent {
   readonly name: string;
-  /** For the network mode `deployment`. It is created if it is missing. */
+  /** Set for a container with `sharedNetwork`. The network is created if it is missing. */
   readonly network?: ContainerNetwork;
   /** Used instead of new volumes, at the paths that the image declares and `volumes` leaves free. */
   readonly inheritedVolumes?: readonly AnonymousVolume[];

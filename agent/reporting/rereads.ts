@@ -11,7 +11,7 @@ import type { Clock } from "../../lib/deadline.ts";
 const METERED_FACTOR = 12;
 /** A server that loses power may lose this many ms of writes: it syncs every 2 minutes, and is missed after up to 3. */
 const UNSYNCED_MS = 5 * 60_000;
-/** Intervals between the rereads of a document for which another stands in: 2 hours. */
+/** Intervals between the rereads of a status: 2 hours. The device info stands in for it, and shows a loss sooner. */
 const STOOD_IN_FOR_INTERVALS = 4;
 /** When a fleet rereads after an outage, in intervals: from 1 minute, when all of it is back, to 10 minutes. */
 const SPREAD = { from: 1 / 30, to: 1 / 3 };

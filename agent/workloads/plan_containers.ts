@@ -25,7 +25,7 @@ export interface Problem {
   readonly error: string;
 }
 
-export interface DeploymentPlan {
+interface DeploymentPlan {
   /** To be remembered for the next plan. */
   readonly record: DeploymentRecord;
   /** Identifies the desired content and revision; undefined while they are unknown. */

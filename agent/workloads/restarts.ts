@@ -133,7 +133,7 @@ export class Restarts {
     watched.look = look;
     watched.total += restarts;
     watched.recent += restarts;
-    // Those since a look long ago may have been far apart.
+    // After a long gap, the new restarts may have been far apart too, so they count as one.
     watched.burst = isClose ? watched.burst + restarts : Math.min(1, restarts);
     // It takes two looks: a container that has recovered since the first must keep running.
     watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;

@@ -53,7 +53,7 @@ export interface SlotHistoryOptions {
 }
 
 /** Identifies what a slot should hold. A new target resets its history. */
-export function targetOf({ owner, wanted }: Pick<SlotPlan, "owner" | "wanted">): string {
+function targetOf({ owner, wanted }: Pick<SlotPlan, "owner" | "wanted">): string {
   return wanted === undefined ? "gone" : digestsOf(owner);
 }
 

@@ -19,7 +19,7 @@ import { DEVICE_ID } from "../samples/agent_samples.ts";
 import { heldOf, IMAGE } from "../samples/workload_samples.ts";
 
 /** The loop of one agent process. */
-export class WorkloadLife {
+class WorkloadLife {
   readonly gate = new MutationGate();
   readonly blockers = new Blockers();
   /** What was shown, newest last, as `web-1 ready` or `web-1 failed StartFailed`. */

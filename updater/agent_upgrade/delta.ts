@@ -22,7 +22,7 @@ export const DELTA_RANGES_MAX = 32;
 const DELTA_DOWNLOAD_MAX_PERCENT = 50;
 
 /** The bytes from `start` up to, but not including, `end`. */
-export interface Segment {
+interface Segment {
   readonly start: number;
   readonly end: number;
   /** The file that has them; null if they must be downloaded. */

@@ -28,7 +28,7 @@ export const REPAIR_LOOK_AGAIN_MS = 250;
 
 const MEMBERSHIP_MAX_BYTES = 4_096;
 
-export interface RepairCommand {
+interface RepairCommand {
   readonly paths: ManagedPaths;
   readonly fs: FileSystem;
   readonly clock: Clock;

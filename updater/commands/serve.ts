@@ -36,9 +36,9 @@ import type { BootFacts } from "../system_upgrade/transitions.ts";
 import { readHold } from "./hold.ts";
 import { readPackageProblem, trialEnded } from "./takeover.ts";
 
-/** Least time between checks of the journal and the reserves, in ms. Each request asks for one. */
+/** Least time between checks of the journal and the reserves, in ms. A request on the socket triggers the next. */
 const STORE_CHECK_MIN_MS = 10_000;
-/** The time between them while no agent asks, in ms. */
+/** Time between those checks while all is well and no request arrives, in ms. */
 const STORE_CHECK_MAX_MS = 10 * 60_000;
 /** How long a stopping updater waits for work in progress, in ms; the journal makes a longer wait unnecessary. */
 export const UPDATER_SHUTDOWN_MS = 5_000;

@@ -56,7 +56,7 @@ import { standInAttempt } from "./replace_records.ts";
 
 const selection = object({
   version,
-  /** The id of a device that has joined: the command can read the agent's files, and the sandboxed updater cannot. */
+  /** The device's id. Once a device has joined, only the command can read it: the updater's sandbox hides the file. */
   joinedAs: optional(deviceId),
 });
 type Selection = Decoded<typeof selection>;

@@ -15,7 +15,7 @@ import { KILL_GRACE_MS, markedProcesses, sendSignal, signalGroup } from "./proce
 /** How long to keep reading a process's output after it exits, in ms: a descendant may hold the pipe forever. */
 export const OUTPUT_GRACE_MS = 500;
 
-export interface RunBounds {
+interface RunBounds {
   readonly timeoutMs: number;
   /** Bytes of standard output and standard error together. */
   readonly maxOutputBytes: number;

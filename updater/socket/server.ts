@@ -61,7 +61,7 @@ export interface SocketBounds {
   readonly upgradeTimeoutMs?: number;
 }
 
-export interface UpdaterSocketOptions extends UnixSocketPlace {
+interface UpdaterSocketOptions extends UnixSocketPlace {
   readonly handlers: UpdaterHandlers;
   readonly onRequest?: () => void;
   readonly log: Logger;

@@ -84,7 +84,7 @@ function checkCapacity({ entries, clockMs }: Ledger, nowMs: number): Refused | u
 }
 
 /** Times in ms since the epoch. */
-export interface ClockFacts {
+interface ClockFacts {
   readonly nowMs: number;
   /** The latest time at which an attempt was accepted. */
   readonly ledgerClockMs: number;

@@ -23,7 +23,7 @@ export const REBOOT_SHOWS_WITHIN_MS = 30_000;
 /** Time in which a reboot that is under way must end this process, in ms: twice systemd's own bound on one job. */
 export const REBOOT_UNDER_WAY_MS = 15 * 60_000;
 
-export interface LinuxHostOptions {
+interface LinuxHostOptions {
   readonly fs: FileSystem;
   readonly clock: Clock;
   readonly log: Logger;

@@ -20,7 +20,7 @@ export const SPACE_PATHS = ["/", "/usr", "/var", "/var/cache/apt/archives", "/bo
 export type SpacePath = (typeof SPACE_PATHS)[number];
 
 /** The size of one kernel on a boot path. */
-export interface BootFiles {
+interface BootFiles {
   readonly kernelBytes: number;
   readonly initrdBytes: number;
 }
@@ -34,7 +34,7 @@ export interface Space {
   readonly boot?: BootFiles;
 }
 
-export interface UpgradeLoad {
+interface UpgradeLoad {
   /** Total size of the archives. */
   readonly archiveBytes: number;
   /** Size of the archives that are not downloaded yet. */
@@ -44,7 +44,7 @@ export interface UpgradeLoad {
 }
 
 /** Space to leave free. */
-export interface SpaceReserves {
+interface SpaceReserves {
   readonly rootBytes: number;
   readonly varBytes: number;
   /** For a boot partition with no recognizable kernel to measure. */

@@ -43,7 +43,7 @@ export interface ProcessServiceBounds extends ServiceBounds {
   readonly watchdogMs?: number;
 }
 
-export interface ProcessServiceOptions extends AgentSurroundings {
+interface ProcessServiceOptions extends AgentSurroundings {
   readonly paths: Pick<
     ManagedPaths,
     "agentLink" | "agentConfig" | "processRecord" | "agentOutput" | "notifySocket"

@@ -65,7 +65,7 @@ function processEnd(result: StartResult, unit: UnitProperties): Pick<Failed, "ex
   return defined({ signal: signalName(unit.execStatus) });
 }
 
-export interface StartFacts {
+interface StartFacts {
   readonly job: JobEnd;
   /** The unit right after the job, before anything stops it; null if systemd did not answer. */
   readonly unit: UnitProperties | null;
@@ -109,7 +109,7 @@ function readyOf(unit: UnitProperties | null): StartOutcome {
   return defined({ kind: "ready", invocationId: unit?.invocationId || undefined });
 }
 
-export interface StopFacts {
+interface StopFacts {
   readonly job: JobEnd;
   readonly unit: UnitProperties | null;
   /** Whether a process is left in the unit's control group. */

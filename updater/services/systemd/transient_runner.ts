@@ -111,7 +111,7 @@ const LIFECYCLE =
 type Specifiers = Readonly<Record<string, string>>;
 
 /** One setting, as `Name=value`. */
-export type Setting = string;
+type Setting = string;
 
 /** A trailing backslash continues a line; comments in between are skipped (systemd.syntax(7)). */
 function logicalLines(text: string): string[] {

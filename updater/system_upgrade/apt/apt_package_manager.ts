@@ -61,7 +61,7 @@ const KERNELS_TIMEOUT_MS = 20 * 60_000;
 /** Maximum number of fetch failures not caused by a lock: a syncing mirror is consistent again within a minute. */
 export const APT_FETCH_TRIES_MAX = 4;
 
-export interface AptPackageManagerOptions {
+interface AptPackageManagerOptions {
   readonly fs: FileSystem;
   readonly paths: Pick<ManagedPaths, "systemUpgradeDirectory">;
   readonly clock: Clock;

@@ -32,7 +32,7 @@ export interface UnitChange {
   readonly timeoutMs: number;
 }
 
-export interface ChangeContext {
+interface ChangeContext {
   readonly fs: FileSystem;
   readonly clock: Clock;
   readonly tool: SystemTool;

@@ -15,7 +15,7 @@ import type { CommandEnd } from "../ports.ts";
 /** The step decides the reason if no rule matches. `begin` means that the command never started. */
 export type AptStep = "begin" | "inspect" | "refresh" | "simulate" | "download" | "configure" | "upgrade";
 
-export interface Judgement {
+interface Judgement {
   readonly reason: FailureReason;
   /** The matching line, or else the most relevant error. */
   readonly error: string;

@@ -28,7 +28,7 @@ export const UNIT_STARTS_MAX = 5;
 
 export const STEP_UNIT = "fleet-system-upgrade-step.service";
 
-export interface UnitCommandOptions {
+interface UnitCommandOptions {
   readonly clock: Clock;
   readonly tool: SystemTool;
   readonly run?: typeof runBounded;

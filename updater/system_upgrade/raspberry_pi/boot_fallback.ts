@@ -34,7 +34,7 @@ const BOOT_CONFIG_FILES_MAX = 64;
 /** Timeout for copying or checking the boot files, in ms: 200 MiB on a card that writes 200 KiB/s. */
 const BOOT_COPY_TIMEOUT_MS = 20 * 60_000;
 
-export interface PiBootFallbackOptions {
+interface PiBootFallbackOptions {
   readonly fs: FileSystem;
   readonly log: Logger;
   readonly command: UnitCommand;
