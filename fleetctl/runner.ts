@@ -12,12 +12,14 @@ import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import { storeName } from "../fleet/access/open_store.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
-import type { OnMalformed } from "../fleet/resource_store.ts";
+import { STAGED } from "../fleet/kinds/staged.ts";
+import type { OnMalformed, StagedKind } from "../fleet/resource_store.ts";
 import { recordingStore } from "../fleet/rollout/changes.ts";
 import { onAbort } from "../lib/async.ts";
 import type { BusCore } from "../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/clear_login.ts";
 import { NatsBus } from "../lib/bus/nats_bus.ts";
+import { systemClock } from "../lib/deadline.ts";
 import { printable } from "../lib/printable.ts";
 import { openBus } from "./connection/open_fleet.ts";
 import {
@@ -29,6 +31,9 @@ import {
 import { EXIT, type ExitCode } from "./errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "./manifest/read_manifest.ts";
 import { note, type Terminal, withProgress } from "./render/terminal.ts";
+
+/** How long an interrupt waits for the writes that are under way, in ms. A second Ctrl-C exits at once. */
+const WRITES_GRACE_MS = 3_000;
 
 /** Everything outside the process that `fleetctl` touches. */
 export interface FleetctlWorld {
@@ -52,6 +57,9 @@ export interface CommandContext {
   readonly author?: ChangeAuthor;
   /** The resources that lists have skipped so far, by qualified name, each with its problem. */
   readonly malformed?: ReadonlyMap<string, string>;
+  readonly signal?: AbortSignal;
+  /** Until the result is disposed of, an interrupt gives the command a moment to print what it has written, and end. */
+  readonly deferInterrupt?: () => Disposable;
 }
 
 type Action<Options, Context> = (options: Options, context: Context, signal: AbortSignal) => Promise<ExitCode>;
@@ -59,6 +67,7 @@ type Action<Options, Context> = (options: Options, context: Context, signal: Abo
 export class CommandRunner {
   readonly world: FleetctlWorld;
   readonly #flags: () => ConnectionFlags;
+  #isInterruptDeferred = false;
   exitCode: ExitCode = EXIT.ok;
   /** The running command and its manifests, for the history. */
   command = "fleetctl";
@@ -112,11 +121,18 @@ export class CommandRunner {
 
   /** On an interrupt, abandons the work and throws the signal's reason. */
   async interruptible<T>(work: () => Promise<T>): Promise<T> {
-    const { signal } = this.world;
+    const { signal, terminal } = this.world;
     signal.throwIfAborted();
     const interrupt = Promise.withResolvers<never>();
-    using _ = onAbort(signal, () => interrupt.reject(signal.reason));
-    return await Promise.race([interrupt.promise, work()]);
+    const ended = new AbortController();
+    using _ = onAbort(signal, async () => {
+      if (this.#isInterruptDeferred) {
+        const warning = "some writes got no answer; use 'fleetctl get' to see what took effect";
+        await systemClock.sleep(WRITES_GRACE_MS, ended.signal).then(() => note(terminal, warning)).catch(() => {});
+      }
+      interrupt.reject(signal.reason);
+    });
+    return await Promise.race([interrupt.promise, work()]).finally(() => ended.abort());
   }
 
   #author({ auth }: ConnectionSettings): ChangeAuthor {
@@ -143,16 +159,25 @@ export class CommandRunner {
         const problem = `the fleet is in ${storeName(activeStore)}, but this command uses ${storeName(fleet.store)}`;
         await note(terminal, `warning: ${problem}; --namespace selects the store`);
       }
-      const warn = (kind: string, name: string, problem: string) =>
+      const warn = (kind: StagedKind, name: string, problem: string) =>
         note(
           terminal,
-          `warning: the history of ${
-            kind === "AgentRelease" ? "release" : "deployment"
-          }/${name} will not name you as the author: ${problem}`,
+          `warning: the history of ${STAGED[kind].noun}/${name} will not name you as the author: ${problem}`,
         );
+      const deferInterrupt = () => {
+        this.#isInterruptDeferred = true;
+        return { [Symbol.dispose]: () => void (this.#isInterruptDeferred = false) };
+      };
       const author = this.#author(settings);
       const store = recordingStore(fleet, author, warn);
-      this.exitCode = await command({ fleet: { ...fleet, store }, author, malformed, terminal });
+      this.exitCode = await command({
+        fleet: { ...fleet, store },
+        author,
+        deferInterrupt,
+        malformed,
+        signal,
+        terminal,
+      });
     } finally {
       for (const [name, problem] of [...malformed].slice(0, FLEETCTL_PROBLEMS_MAX)) {
         await note(terminal, `warning: skipping unreadable ${name}: ${problem}`);

@@ -23,6 +23,8 @@ interface Batch<Item, Result> {
   /** For the progress line, such as `applying`. */
   readonly what: string;
   readonly items: readonly Item[];
+  /** An interrupt then need not wait for the items in flight. */
+  readonly onlyReads?: boolean | undefined;
   /** Whether an item must wait until all before it have succeeded. */
   readonly waits?: (item: Item, previous: Item) => boolean;
   readonly run: (item: Item) => Promise<Result>;
@@ -31,17 +33,19 @@ interface Batch<Item, Result> {
 }
 
 /**
- * Runs several items at once, with progress. After a failure it starts no more, and lets those in flight finish.
+ * Runs several items at once, with progress. After a failure or an interrupt it starts no more, and lets those in
+ * flight finish.
  *
- * @throws the error of the first item that failed
+ * @throws the reason of the interrupt, or the error of the first item that failed
  */
 export function runBatch<Item, Result>(
-  { done, items, run, waits, what }: Batch<Item, Result>,
-  { fleet: { store }, terminal }: CommandContext,
+  { done, items, onlyReads, run, waits, what }: Batch<Item, Result>,
+  { deferInterrupt, fleet: { store }, signal, terminal }: CommandContext,
 ): Promise<void> {
   const widthMax = store.namespace === undefined ? NATS_IN_FLIGHT_MAX : KUBERNETES_IN_FLIGHT_MAX;
   const width = Math.min(widthMax, Math.ceil(items.length / ROUNDS));
   return withProgress(terminal, what, async (report, aside) => {
+    using _ = onlyReads ? undefined : deferInterrupt?.();
     const inFlight: { readonly item: Item; readonly result: Promise<Result> }[] = [];
     const errors: unknown[] = [];
     let hasFailed = false;
@@ -61,12 +65,13 @@ export function runBatch<Item, Result>(
     for (const item of items) {
       const previous = inFlight.at(-1);
       await finishAllBut(previous && waits?.(item, previous.item) ? 0 : width - 1);
-      if (hasFailed) break;
+      if (hasFailed || signal?.aborted) break;
       const result = run(item);
       result.catch(() => hasFailed = true);
       inFlight.push({ item, result });
     }
     await finishAllBut(0);
+    signal?.throwIfAborted();
     if (hasFailed) throw errors[0];
   });
 }
@@ -95,7 +100,7 @@ export async function readNamed<K extends ResourceKind>(
       if (!isFleetError(error, "E_STORE_MALFORMED")) throw error;
     }
   };
-  await runBatch({ what, items: names, run: read }, context);
+  await runBatch({ what, items: names, onlyReads: true, run: read }, context);
   return found;
 }
 

@@ -244,7 +244,8 @@ async function applyAll({ inputs, output }: ApplyRequest, context: CommandContex
     if (output === "json") await terminal.out(printableJson({ dryRun: false, results: inFileOrder }));
     if (results.size > 0 && results.size < inputs.length) {
       const progress = `${results.size} of ${inputs.length} documents`;
-      await note(terminal, `${progress} were applied before the error; run the same command again to continue`);
+      const end = context.signal?.aborted ? "interrupt" : "error";
+      await note(terminal, `${progress} were applied before the ${end}; run the same command again to continue`);
     }
   }
 }

@@ -1,10 +1,13 @@
-import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { systemClock } from "../../lib/deadline.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { EXIT } from "../errors.ts";
 
 function device(name: string, metadata = {}) {
@@ -71,6 +74,44 @@ Deno.test("apply stops at a failed write, and reports exactly the writes that we
   assertEquals([code, out.match(/d\d+/g)?.sort()], [5, stored]);
   assert(stored.length < 35, out);
   assertStringIncludes(err, `${stored.length} of 100 documents were applied before the error`);
+});
+
+/** Applies 100 devices. The reply to the 31st write waits for `delay`, which must interrupt the command. */
+async function applyInterrupted(fleet: MemoryFleet, delay: (interrupt: () => void) => Promise<unknown>) {
+  const [terminal, stop] = [new MemoryTerminal(), new AbortController()];
+  const create = fleet.store.create.bind(fleet.store);
+  fleet.store.create = async (kind, input) => {
+    const written = await create(kind, input);
+    if (input.name === "d30") await delay(() => stop.abort(new Error("stopped")));
+    return written;
+  };
+  const changes = { ...manifest(devices(100)), signal: stop.signal, terminal };
+  await assertRejects(() => runLine(fleet, "apply -f x", changes), Error, "stopped");
+  return terminal;
+}
+
+Deno.test("apply starts no write after an interrupt, and prints all that it has stored", async () => {
+  const fleet = await MemoryFleet.open();
+  const { stderr: err, stdout: out } = await applyInterrupted(fleet, (interrupt) => Promise.resolve(interrupt()));
+  const stored = (await fleet.store.list("Device")).map(({ metadata }) => metadata.name);
+  assertEquals(out.match(/d\d+/g)?.sort(), stored);
+  assert(stored.length <= 35, out);
+  assertStringIncludes(err, `${stored.length} of 100 documents were applied before the interrupt`);
+});
+
+Deno.test("an interrupted apply gives up on a write that gets no answer, and says so", async () => {
+  const reply = Promise.withResolvers<void>();
+  const terminal = await applyInterrupted(await MemoryFleet.open(), (interrupt) => {
+    const { sleep } = systemClock;
+    Object.assign(systemClock, { sleep: () => Promise.resolve() });
+    interrupt();
+    Object.assign(systemClock, { sleep });
+    return reply.promise;
+  });
+  assertStringIncludes(terminal.stderr, "some writes got no answer");
+  // A real program would have exited by now.
+  reply.resolve();
+  await waitUntil("the abandoned batch to end", () => terminal.stderr.includes("were applied"));
 });
 
 Deno.test("apply --dry-run warns of a secret that is not set for a deployment's targets", async () => {

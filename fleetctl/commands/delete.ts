@@ -53,6 +53,7 @@ export async function deleteCommand(options: Target & DeleteOptions, context: Co
   await runBatch({
     what: dryRun ? "reading the fleet" : "deleting",
     items: [...new Set(names)],
+    onlyReads: dryRun,
     waits: () => kind !== "Device",
     run: (name) => dryRun ? exists(store, kind, name) : deleteResource(store, kind, name),
     done: async (name, existed) => {

@@ -39,6 +39,7 @@ export async function findResources(
   await runBatch({
     what,
     items: [...new Set(names)],
+    onlyReads: true,
     run: (name) => onSkipped ? getOrSalvage(store, kind, name) : store.get(kind, name),
     done: (name, resource) => {
       if (resource === null) missing.push(name);
