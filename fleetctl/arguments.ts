@@ -5,7 +5,7 @@
  */
 import { Argument, type Command, InvalidArgumentError, Option } from "commander";
 import { isFleetError } from "../contracts/errors.ts";
-import { labels } from "../contracts/formats.ts";
+import { groupName, labels } from "../contracts/formats.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/resource.ts";
 import { kebab } from "../fleet/display/format.ts";
 import type { Labels } from "../fleet/kind.ts";
@@ -78,6 +78,11 @@ export function addDevicesCommand(parent: Command, kind: ResourceKind, phases: r
 /** The parser of a repeatable option. */
 export function collect(value: string, previous: readonly string[] = []): string[] {
   return [...previous, value];
+}
+
+/** The parser of a repeatable `--group`. */
+export function collectGroups(command: Command): (group: string, previous?: string[]) => string[] {
+  return (group, previous) => collect(checked(command, () => groupName(group, "--group")), previous);
 }
 
 export function parseTimeout(command: Command, value: string): number {

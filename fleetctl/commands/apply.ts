@@ -36,6 +36,7 @@ import { FLEETCTL_PROBLEMS_MAX, type PlacedProblem, readManifest, repeatedInputs
 import { indented } from "../render/description.ts";
 import { note, type Terminal } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
+import { groupsOf, misspelledGroups } from "./listing.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
 
@@ -155,11 +156,16 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   const wanted = inputs.map((input, index) => ({ ...input, ...mended[index]?.wanted }) as ManifestInput);
   const { after, impact, tasks, schedules, ...preview } = await predictApply(wanted, before, context);
   const unset = await unsetSecretWarnings(wanted, ofKind(after, "Device"), context.fleet);
+  const groups = groupsOf(ofKind(after, "Device"));
+  const typos = wanted.map(({ spec }) => {
+    const placed = "template" in spec ? spec.template : spec;
+    return "allowedGroups" in placed ? misspelledGroups(placed.allowedGroups, groups) : [];
+  });
   const results = preview.results.map((planned, index) => {
     const result = mended[index]?.result ?? planned;
-    return { ...result, warnings: [...result.warnings, ...unset[index] ?? []] };
+    return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...unset[index] ?? []] };
   });
-  return { results, impact, tasks, schedules };
+  return { results, groups, impact, tasks, schedules };
 }
 
 async function predictApply(inputs: readonly ManifestInput[], before: FleetState, { fleet }: CommandContext) {

@@ -137,3 +137,14 @@ Deno.test("apply --dry-run warns of a secret that is not set for a deployment's 
   await runLine(fleet, "secret set db --group edge", input("shared"));
   assertEquals(await warnings([shop, ...devices(3)]), "");
 });
+
+Deno.test("the previews of apply and task run suggest a device's group for a misspelled one", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("d0", ["edge"]);
+  const { apiVersion, kind, spec } = deployment({ name: "shop", allowedGroups: ["edge", "egde", "harbour"] });
+  const shop = manifest([{ apiVersion, kind, metadata: { name: "shop" }, spec }]);
+  for (const line of ["apply -f x", "task run patch --group edge --group egde --group harbour"]) {
+    const { err } = await runLine(fleet, `${line} --dry-run`, shop);
+    assertEquals(err.match(/no device is in .*/g), ["no device is in group egde; did you mean edge?"], line);
+  }
+});

@@ -5,10 +5,9 @@
  */
 import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
-import { groupName } from "../../contracts/formats.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";
-import { checked, checkedName, collect } from "../arguments.ts";
+import { checkedName, collect, collectGroups } from "../arguments.ts";
 import { convertCompose, type ConvertOptions } from "../compose/convert.ts";
 import { type Finding, pathText, waiversOf } from "../compose/findings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -33,7 +32,7 @@ export function addFromCompose(deployment: Command, runner: CommandRunner): void
     .requiredOption(
       "--group <group>",
       "group whose devices run it; repeatable",
-      (group, groups?: string[]) => collect(checked(command, () => groupName(group, "--group")), groups),
+      collectGroups(command),
     )
     .option("--env <variable=value>", "set a variable, overriding .env; repeatable", collectPair)
     .option("--env-file <file>", "read this instead of .env; repeatable", collect)

@@ -6,7 +6,6 @@
 import { relative } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { AgentRelease, ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { groupName } from "../../contracts/formats.ts";
 import { SOAK_MAX_S } from "../../contracts/limits.ts";
 import { ociTag } from "../../contracts/oci_artifact.ts";
 import { type OciReference, ociReferenceText, parseOciReference } from "../../contracts/oci_reference.ts";
@@ -14,7 +13,7 @@ import { API_VERSION } from "../../contracts/resource.ts";
 import type { Labels } from "../../fleet/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { inputError } from "../../lib/program.ts";
-import { checked, checkedName, collect, parseSelector, parseSpanSeconds } from "../arguments.ts";
+import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../arguments.ts";
 import { checkPublished, pushAgents, type RegistryOptions } from "../artifacts/publish.ts";
 import { pinnedUrl, plannedArtifacts, type PushPlan } from "../artifacts/push_plan.ts";
 import { readReleaseFolder, type ReleaseFolder } from "../artifacts/release_folder.ts";
@@ -28,6 +27,7 @@ import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 import { applyCommand, readPreview } from "./apply.ts";
 import { addPushOptions } from "./artifact.ts";
+import { misspelledGroups } from "./listing.ts";
 
 /** Long enough for the failures that take minutes to show, which the soak of a bare manifest misses. */
 const SOAK_DEFAULT_S = 600;
@@ -75,7 +75,7 @@ export function addReleaseCreate(release: Command, runner: CommandRunner): void 
     .option(
       "--group <group>",
       "group whose devices get it; repeatable, and required for a new release",
-      (group, groups?: string[]) => collect(checked(create, () => groupName(group, "--group")), groups),
+      collectGroups(create),
     )
     .option(
       "-l, --selector <label=value>",
@@ -170,12 +170,17 @@ async function createCommand(request: CreateRequest, context: CommandContext, wo
 }
 
 /** @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines */
-async function review(input: ManifestInput, { version, yes }: CreateRequest, context: CommandContext): Promise<void> {
+async function review(
+  input: ManifestInput,
+  { group = [], version, yes }: CreateRequest,
+  context: CommandContext,
+): Promise<void> {
   const { terminal } = context;
-  const { impact, results: [result] } = await readPreview([input], context);
+  const { groups, impact, results: [result] } = await readPreview([input], context);
   if (result === undefined || result.action === "unchanged") return;
   const lines = releasePreviewLines(result, impact, terminal.paint);
   await terminal.out(`${qualifiedName(input.kind, input.name)}\n${indentedLines(lines)}`);
+  for (const text of misspelledGroups(group, groups)) await note(terminal, `warning: ${text}`);
   if (!yes) await confirmChange(`Release ${version}? This would ${impactText(impact)}.`, [], terminal);
 }
 

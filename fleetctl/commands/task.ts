@@ -48,7 +48,7 @@ import { renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { getCommand } from "./get.ts";
-import { isSelected, notFound, printTargets } from "./listing.ts";
+import { groupsOf, isSelected, misspelledGroups, notFound, printTargets } from "./listing.ts";
 import { WATCH_FORMATS, watchCommand } from "./watch.ts";
 
 const HELP = `
@@ -141,6 +141,7 @@ export async function taskRunCommand(
   if (await store.get("TaskRun", name) !== null) throw nameTaken(name);
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
   const preview = { task: name, ...previewRun(spec, devices, fleet.nowMs()) };
+  for (const text of misspelledGroups(spec.allowedGroups, groupsOf(devices))) await note(terminal, `warning: ${text}`);
   if (!dryRun) {
     await confirmTasks([preview], options, terminal);
     await create(store, name, spec);

@@ -108,6 +108,8 @@ Deno.test("release create takes an HTTPS address only if it serves the folder, a
     assertEquals([spec?.soakSeconds, spec?.targetSelector.matchLabels], [3_600, { site: "lab" }]);
     assertEquals(spec?.artifacts.map(({ url }) => url), [url, url]);
     assertEquals((await create(line)).stdout, "agentrelease/agent unchanged\n");
+    const { stderr } = await create(`${line} --group egde`, EXIT.error, false);
+    assertStringIncludes(stderr, "warning: no device is in group egde; did you mean edge?");
   }));
 
 Deno.test("release create names what is wrong with a folder or an option, before it contacts a registry", () =>
