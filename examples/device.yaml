@@ -3,7 +3,7 @@
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: Device
 metadata:
-  name: device-1 # the device's ID
+  name: till-7 # the device's ID
   labels: # selectors choose by these; the list replaces the stored one
     site: lab
     canary: "true" # gets every change first

@@ -3,7 +3,7 @@
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: AgentRelease
 metadata:
-  name: agent # keep the name and change the version, so that "fleetctl release undo" has one to go back to
+  name: edge-agent # keep the name and change the version, so that "fleetctl release undo" has one to go back to
 spec:
   allowedGroups: [edge] # a device must be in one of these
   targetSelector: {} # all of them; or {matchLabels: {site: lab}}

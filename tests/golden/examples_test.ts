@@ -27,3 +27,12 @@ Deno.test("fleetctl applies the README's manifest", async () => {
   const [, manifest = ""] = /```yaml\n([^]*?)```/.exec(await read("README.md")) ?? [];
   assertStringIncludes(await apply(manifest), "fleetdeployment/web created");
 });
+
+Deno.test("no example replaces a resource of the tutorial, whose fleet may still be running", async () => {
+  const commands = (await read("docs/start/tutorial.md")).match(/\$ fleetctl .*/g) ?? [];
+  const taken = commands.flatMap((line) => line.split(/[ /]/));
+  for (const kind of RESOURCE_KINDS) {
+    const [, name = ""] = /^ {2}name: (\S+)/m.exec(await read(`examples/${KINDS[kind].singular}.yaml`)) ?? [];
+    assert(name !== "" && !taken.includes(name), `${kind} ${name}`);
+  }
+});
