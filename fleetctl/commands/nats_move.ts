@@ -8,6 +8,7 @@ import { type Command, Option } from "commander";
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/defined.ts";
 import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
+import { BLOCKED_CAUSES } from "../../contracts/device_blockers.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
@@ -183,7 +184,7 @@ async function readProgress(bus: Bus, fleet: FleetAccess, move: ServerMove): Pro
   }
   await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
     const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
-    if (info !== undefined && reasons.has(entry.key)) reasons.set(entry.key, whyBehind(info, move));
+    if (info !== undefined && reasons.has(entry.key)) reasons.set(entry.key, whyBehind(info, move.generation));
   });
   const behind = Map.groupBy([...reasons.keys()].filter((id) => reasons.get(id)).sort(), (id) => reasons.get(id) ?? "");
   return { total: reasons.size, behind };
@@ -197,12 +198,18 @@ function readKeys(bus: Bus): Promise<Stored<KeyRecord>[]> {
   );
 }
 
+/** Devices report what blocks them only as one text. A message may have semicolons too, so it ends at the next cause. */
+const MOVE_PROBLEM_REGEXP = new RegExp(`(?:^|; )move: (.*?)(?:; (?:${BLOCKED_CAUSES.join("|")}): |$)`);
+
 /** Null if the device has adopted the move. An agent that was rolled back to an older one reports no move at all. */
-function whyBehind({ blocked = "", serverMove: adopted }: DeviceInfo, { generation }: ServerMove): string | null {
+export function whyBehind(
+  { blocked = "", serverMove: adopted }: Pick<DeviceInfo, "blocked" | "serverMove">,
+  generation: number,
+): string | null {
   if (adopted === undefined) return "the agent is too old to move; release a newer one";
   if (adopted === generation) return null;
   if (adopted > generation) return "it has a later move, which a restore has undone here; repeat --to or --trust";
-  return /(?:^|; )move: (.*)/.exec(blocked)?.[1] ?? "not tried yet, or offline";
+  return MOVE_PROBLEM_REGEXP.exec(blocked)?.[1] ?? "not tried yet, or offline";
 }
 
 function progressText({ authorities, servers, updatedAt, withdraw }: ServerMove, { behind, total }: Progress): string {
