@@ -294,3 +294,19 @@ Deno.test("from-compose names the cause of a wrong file, which no waiver excuses
     assertEquals(code, EXIT.badDocument);
   }
 });
+
+Deno.test("from-compose reports a folder that it may not read, such as a database's, as a loss", async () => {
+  const { readDir } = Deno;
+  using restore = new DisposableStack();
+  restore.defer(() => Deno.readDir = readDir);
+  // No mode keeps root out.
+  Deno.readDir = () => {
+    throw new Deno.errors.PermissionDenied("Permission denied");
+  };
+  const [compose, files] = [web("volumes: ['./db:/db']"), { "db/table": "rows" }];
+  const { code, err } = await convert(compose, files);
+  assertStringIncludes(err, "services.web.volumes[0]: cannot be read");
+  assertEquals(code, EXIT.badDocument);
+  const { first } = await converted(compose, files, "--waive volumes");
+  assertEquals(first.volumes, [{ type: "named", source: "shop_folder_db", target: "/db" }]);
+});

@@ -6,7 +6,7 @@
 import { Buffer, isUtf8 } from "node:buffer";
 import { join, posix, relative } from "node:path";
 import { FILE_MAX_CHARS, FILES_MAX } from "../../contracts/container_settings.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { ContainerFile } from "../../lib/packed_files.ts";
 import { inputError } from "../../lib/program.ts";
 import { readInput } from "../manifest/read_input.ts";
@@ -27,6 +27,17 @@ export async function statIfPresent(path: string): Promise<Deno.FileInfo | undef
 
 /** The files at or below `path`. What cannot be carried is reported on `field`. */
 export async function readLocalFiles(path: string, target: string, field: Field): Promise<ContainerFile[]> {
+  try {
+    return await readFiles(path, target, field);
+  } catch (error) {
+    // A stack that has run here leaves data that belongs to its containers' users.
+    const cause = isFleetError(error) ? error.cause : error;
+    if (!(cause instanceof Deno.errors.PermissionDenied)) throw error;
+    return field.loss(`cannot be read (${errorText(cause)}); use a named volume if it is data`) ?? [];
+  }
+}
+
+async function readFiles(path: string, target: string, field: Field): Promise<ContainerFile[]> {
   const files: ContainerFile[] = [];
   for await (const found of walk(path, await Deno.stat(path))) {
     const shown = relative(field.file.folder, found.path);
