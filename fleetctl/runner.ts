@@ -5,6 +5,7 @@
  */
 import { basename } from "node:path";
 import { defined } from "../contracts/defined.ts";
+import { FleetError } from "../contracts/errors.ts";
 import { bounded } from "../contracts/formats.ts";
 import type { ChangeAuthor } from "../contracts/history.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
@@ -63,6 +64,13 @@ export interface CommandContext {
 }
 
 type Action<Options, Context> = (options: Options, context: Context, signal: AbortSignal) => Promise<ExitCode>;
+
+/** @throws {FleetError} `E_STATE` if the fleet's resources are in another store than the one that was opened */
+export function requireActiveStore({ activeStore = {}, isStoreUnused }: FleetAccess, verb: string): void {
+  if (!isStoreUnused) return;
+  const problem = `the fleet is in ${storeName(activeStore)}; --namespace selects the store`;
+  throw new FleetError(`Cannot ${verb}: ${problem}`, { code: "E_STATE" });
+}
 
 export class CommandRunner {
   readonly world: FleetctlWorld;

@@ -7,9 +7,9 @@ import { API_VERSION } from "../../contracts/resource.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { type Link, startSlowLink } from "../measure/slow_link.ts";
 import { closedConnectionMessages, nowS } from "./meters.ts";
-import { type FleetRun, startBroker, startOperator, until } from "./processes.ts";
+import { type FleetRun, loginOf, startBroker, startOperator, until } from "./processes.ts";
 import type { Readings } from "./report.ts";
-import { deviceIds, PASSWORD } from "./simulated_device.ts";
+import { deviceIds } from "./simulated_device.ts";
 
 /** 100 Mbit/s. */
 const LINK: Link = { bytesPerMs: 12_500, roundTripMs: 50 };
@@ -30,10 +30,10 @@ spec:
 export async function measureApply({ directory: parent, report, size }: FleetRun): Promise<Readings> {
   await using stack = new AsyncDisposableStack();
   const broker = await startBroker(stack, parent, 0);
-  const { caFile, server, server: { directory } } = broker;
+  const { server, server: { directory } } = broker;
   const { store } = await startOperator(stack, broker, size);
   const servers = [`tls://127.0.0.1:${stack.use(await startSlowLink(server.port, LINK)).port}`];
-  const fleetctl = await FleetctlProgram.create({ directory, servers, user: "operator", password: PASSWORD, caFile });
+  const fleetctl = await FleetctlProgram.create({ ...loginOf(broker), servers });
   const file = `${directory}/devices.yaml`;
   let runs = 0;
 

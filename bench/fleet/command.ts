@@ -13,10 +13,10 @@ import { measureApply } from "./apply.ts";
 import { measureHawkbit } from "./hawkbit.ts";
 import { measureJoins } from "./joins.ts";
 import { measureLogins } from "./logins.ts";
-import { type Readings, renderSizes } from "./report.ts";
+import { type Readings, renderColumns, renderSizes } from "./report.ts";
 import type { FleetRun } from "./processes.ts";
 import { measureScripted } from "./scripted_fleet.ts";
-import { measureTraffic, renderTraffic } from "./traffic.ts";
+import { measureTraffic } from "./traffic.ts";
 import { measureWatched } from "./watched_fleet.ts";
 
 const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;
@@ -158,7 +158,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
     write(`failed: traffic: ${errorText(error)}\n`);
     exitCode = 1;
   });
-  if (links) write(`\n${renderTraffic(links)}`);
+  if (links) write(`\n${renderColumns("traffic", links)}`);
   write(`\n${JSON.stringify({ ...results, traffic: links })}\n`);
   return exitCode;
 }

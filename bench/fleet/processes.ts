@@ -165,6 +165,15 @@ export function startHost(name: string, caFile: string, args: readonly string[])
   return startLineServer("env", [...trust, Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, program, ...args]);
 }
 
+/** The folders whose free space heartbeats report. All devices share them. */
+export async function makeDeviceRoot({ directory }: NatsServer): Promise<string> {
+  const root = `${directory}/root`;
+  for (const path of [managedPaths(root).binariesDirectory, `${root}/var`, `${root}/boot/firmware`]) {
+    await Deno.mkdir(path, { recursive: true });
+  }
+  return root;
+}
+
 /** Resolves when every device is up. */
 export async function startHosts(
   stack: AsyncDisposableStack,
@@ -172,10 +181,7 @@ export async function startHosts(
   kind: "agents" | "bare",
   { heartbeatS, size }: FleetRun,
 ): Promise<LineServer[]> {
-  const root = `${server.directory}/root`;
-  for (const path of [managedPaths(root).binariesDirectory, `${root}/var`, `${root}/boot/firmware`]) {
-    await Deno.mkdir(path, { recursive: true });
-  }
+  const root = await makeDeviceRoot(server);
   const hosts: LineServer[] = [];
   for (let first = 0; first < size; first += DEVICES_PER_HOST) {
     const count = Math.min(DEVICES_PER_HOST, size - first);

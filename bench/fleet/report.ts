@@ -27,3 +27,11 @@ export function renderSizes(title: string, bySize: ReadonlyMap<number, Readings>
   });
   return alignColumns(rows).map((line) => `${line}\n`).join("");
 }
+
+/** A table with a row for each figure of the first column. */
+export function renderColumns(title: string, byName: Readonly<Record<string, Readings>>): string {
+  const columns = Object.values(byName);
+  const rows = Object.keys(columns[0] ?? {})
+    .map((name) => [name, ...columns.map((column) => renderNumber(column[name] ?? NaN))]);
+  return alignColumns([[title, ...Object.keys(byName)], ...rows]).map((line) => `${line}\n`).join("");
+}

@@ -26,11 +26,11 @@ const BASELINE = "8843483531e575f64fe0fda716fb7c549c3f0119";
 const TIME_AIM = 0.6;
 const CPU_AIM = 0.5;
 
-export const TIME = "until all are counted, s";
+const TIME = "until all are counted, s";
 export const SERVER_SIDE_CPU = "server-side CPU, s";
 
 /** A server, an operator, and scripted devices that are online. */
-export interface ScriptedFleet {
+interface ScriptedFleet {
   readonly broker: Broker;
   readonly operator: Operator;
   readonly devices: ScriptedDevices;

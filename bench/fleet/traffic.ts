@@ -8,15 +8,14 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { heartbeat } from "../../contracts/device.ts";
 import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/limits.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import type { LineServer } from "../measure/line_server.ts";
-import { alignColumns } from "../measure/render_figures.ts";
 import { MIB, nowS, sum, wireBytes } from "./meters.ts";
 import {
   type FleetRun,
+  makeDeviceRoot,
   type Operator,
   registerDevices,
   releaseToAll,
@@ -25,7 +24,7 @@ import {
   startOperator,
   until,
 } from "./processes.ts";
-import { type Readings, renderNumber } from "./report.ts";
+import type { Readings } from "./report.ts";
 import { deviceIds } from "./simulated_device.ts";
 
 /** Enough to even out the jitter of rereads. */
@@ -65,13 +64,6 @@ export async function measureTraffic(run: TrafficRun): Promise<Record<string, Re
   }));
 }
 
-export function renderTraffic(byLink: Record<string, Readings>): string {
-  const columns = Object.values(byLink);
-  const rows = Object.keys(columns[0] ?? {})
-    .map((name) => [name, ...columns.map((column) => renderNumber(column[name] ?? NaN))]);
-  return alignColumns([["traffic", ...Object.keys(byLink)], ...rows]).map((line) => `${line}\n`).join("");
-}
-
 async function measureLink({ directory, report, watchS }: TrafficRun, link: Link): Promise<Readings> {
   const { aimMib, isMetered, speed } = link;
   await using stack = new AsyncDisposableStack();
@@ -81,10 +73,7 @@ async function measureLink({ directory, report, watchS }: TrafficRun, link: Link
   const { caFile, server, url } = broker;
   const operator = await startOperator(stack, broker, DEVICES);
   await registerDevices(operator, DEVICES);
-  const root = `${server.directory}/root`;
-  for (const path of [managedPaths(root).binariesDirectory, `${root}/var`, `${root}/boot/firmware`]) {
-    await Deno.mkdir(path, { recursive: true });
-  }
+  const root = await makeDeviceRoot(server);
   const host = stack.use(startHost("traffic_host.ts", caFile, [url, caFile, root, `${DEVICES}`, `${speed}`, IMAGE]));
   await host.readLine();
   await releaseToAll(operator, DEVICES, [host]);

@@ -1,5 +1,5 @@
 /**
- * What this process holds in memory, as Linux counts it.
+ * What a process holds in memory, as Linux counts it.
  *
  * @module
  */

@@ -22,7 +22,7 @@ import { copyable, lines } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
 import { type Content, h, KIND_PATHS, resourcePath, verbatim } from "../parts/markup.ts";
 
-export interface ActionRequest {
+interface ActionRequest {
   readonly action: Action;
   /** Undefined if the action creates something. */
   readonly target: { readonly kind: ResourceKind; readonly name: string } | undefined;

@@ -128,7 +128,7 @@ async function describe<K extends ResourceKind>(
   return await (kind === "Device" ? visit.read(`device ${uid} ${generation}`, load) : load(withCachedRollouts(visit)));
 }
 
-/** Except for devices, rollouts are all that the kinds read from NATS. */
+/** Every refresh describes the releases again, which must not read their history each time. */
 function withCachedRollouts(visit: Visit): FleetAccess {
   const rollouts = async (name?: string) => ({ found: await visit.rollouts(name) ?? [], unreadable: [] });
   return { ...visit.live.fleet, rollouts };

@@ -102,7 +102,6 @@ export class DemoFleet {
    * @param directory Where everything goes
    * @param signal Ends a start that is under way
    * @param onStep Told what is done
-   * @param withAuth Whether devices log in with keys instead of passwords
    */
   static async start(
     directory: string,

@@ -28,7 +28,7 @@ export function runsProgramOf(args: readonly string[], directory: string): boole
  *
  * @param directory Its directory
  */
-export async function ownProcesses(directory: string): Promise<number[]> {
+async function ownProcesses(directory: string): Promise<number[]> {
   const found: number[] = [];
   for await (const { name } of Deno.readDir("/proc")) {
     if (!/^[0-9]+$/.test(name)) continue;

@@ -14,7 +14,7 @@ import { inputError } from "../../lib/program.ts";
 import type { Environment } from "../connection/settings.ts";
 
 /** The `--registry-*` options. Each one overrides its environment variable. */
-export interface RegistryFlags {
+interface RegistryFlags {
   readonly caFile?: string;
   readonly user?: string;
   readonly passwordFile?: string;

@@ -63,7 +63,7 @@ function quietListing(runner: CommandRunner): ListResources {
 // What may come next on a command line. It is read from the commands' definitions, so new ones complete by themselves.
 
 /** Leaves the word to the shell's own completion of file names. */
-export const FILES = ":files";
+const FILES = ":files";
 type Candidates = readonly string[] | typeof FILES;
 
 type ListResources = (kind: ResourceKind) => Promise<readonly ResourceOf[ResourceKind][]>;
@@ -76,7 +76,7 @@ interface Position {
 }
 
 /** Connection options on the line are set on `root` before `list` is called. */
-export async function complete(
+async function complete(
   root: Command,
   line: string,
   home: string | undefined,
@@ -242,4 +242,4 @@ end
 complete --command fleetctl --no-files --arguments '(__fleetctl_complete)'
 `;
 
-export const SCRIPTS = { bash: BASH, zsh: ZSH, fish: FISH };
+const SCRIPTS = { bash: BASH, zsh: ZSH, fish: FISH };

@@ -38,12 +38,9 @@ Examples:
   fleetctl deployment devices web --phase pending -o name | xargs fleetctl describe`;
 
 export function addDeployment(root: Command, runner: CommandRunner): void {
-  const deployment = root.command("deployment").description(
-    "follow, pause, retry or undo a deployment, or convert a Compose file",
-  ).addHelpText(
-    "after",
-    HELP,
-  );
+  const deployment = root.command("deployment")
+    .description("follow, pause, retry or undo a deployment, or convert a Compose file")
+    .addHelpText("after", HELP);
   addRolloutCommands(deployment, "FleetDeployment", runner);
   addDevicesCommand(deployment, "FleetDeployment", DEPLOYMENT_PHASE_NAMES)
     .addHelpText("after", DEVICES_HELP)

@@ -1,5 +1,5 @@
 /**
- * `fleetctl device confirm`
+ * `fleetctl device`, and its `confirm`
  *
  * @module
  */
@@ -26,13 +26,9 @@ When two machines report under one id, for example after an SD card was cloned, 
 SharedId and gets no upgrades. Switch off the duplicate or give it a new id, then run this command.`;
 
 export function addDevice(root: Command, runner: CommandRunner): void {
-  const device = root.command("device").description(
-    "enroll, approve, hold, meter, retire, replace, revoke or confirm devices",
-  )
-    .addHelpText(
-      "after",
-      HELP,
-    );
+  const device = root.command("device")
+    .description("enroll, approve, hold, meter, retire, replace, revoke or confirm devices")
+    .addHelpText("after", HELP);
   addEnroll(device, runner);
   addApprove(device, runner);
   addDeviceHolds(device, runner);

@@ -5,8 +5,7 @@
  */
 import type { Command } from "commander";
 import { defined } from "../../contracts/defined.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { storeName } from "../../fleet/access/open_store.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
@@ -19,7 +18,7 @@ import { checkedName, outputOption, type OutputOptions, suggestion } from "../ar
 import { EXIT } from "../errors.ts";
 import { renderTable } from "../render/table.ts";
 import { note, type Terminal } from "../render/terminal.ts";
-import type { CommandRunner } from "../runner.ts";
+import { type CommandRunner, requireActiveStore } from "../runner.ts";
 import { addPlacementOptions, loginsBucket } from "./token.ts";
 
 const HELP = `
@@ -67,10 +66,7 @@ async function approveCommand(core: BusCore, options: ApproveOptions, runner: Co
     keys.flatMap(({ record: { deviceId, state } }) => state === "joined" || state === "admitted" ? [deviceId] : []),
   );
   using fleet = await runner.fleetOn(core);
-  if (fleet.isStoreUnused) {
-    const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`;
-    throw new FleetError(`Cannot approve: ${problem}`, { code: "E_STATE" });
-  }
+  requireActiveStore(fleet, "approve");
   for (const name of all ? waitingById.keys() : names) {
     const [key] = waitingById.get(name) ?? [];
     if (key === undefined && admittedIds.has(name)) {

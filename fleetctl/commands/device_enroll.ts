@@ -198,7 +198,7 @@ function savedKey(out: Folder, file: string, deviceId: string): ServiceKey | nul
 // A device's key for an OpenID issuer that does not hand out keys, as Zitadel does.
 
 /** In the format that the agent reads. */
-export function newKeyFile(deviceId: string): string {
+function newKeyFile(deviceId: string): string {
   const { privateKey, publicKey } = generateKeyPairSync("rsa", { modulusLength: 2_048 });
   // Keycloak derives this ID from an uploaded certificate, and knows the key by no other.
   const keyId = createHash("sha256").update(publicKey.export({ type: "spki", format: "der" })).digest("base64url");

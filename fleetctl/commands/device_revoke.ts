@@ -108,7 +108,7 @@ function inContext(runner: CommandRunner, command: (context: Context) => Promise
   const { signal, terminal } = runner.world;
   return runner.onServer(async (core, settings) => {
     const bus = new NatsBus(core);
-    // The server's nonce came with the same release as the callout's revocations.
+    // A server sends a nonce only if it was configured by a release whose callout knows of revocations.
     const logins = core.gotNonce ? await loginsBucket(core) : null;
     const keys = Map.groupBy(logins === null ? [] : await KEYS.list(logins), ({ record }) => record.deviceId);
     const keysOf = (deviceId: string) => keys.get(deviceId) ?? [];
@@ -143,7 +143,7 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   }
   if (!yes) await confirmChange(`${action}?`, [], terminal);
 
-  // All go out first, whatever happens to the store or the folder afterwards.
+  // Every revocation is saved first, so that it holds even if the store or the folder fails afterwards.
   const revocation = defined({ reason, revokedAt: new Date(fleet.nowMs()).toISOString() });
   if (logins !== null) { for (const name of names) await revokeDevice(logins, name, keysOf(name), revocation); }
   const endMs = systemClock.monotonicMs() + context.settings.timeoutMs;

@@ -100,7 +100,7 @@ export async function tableRows<K extends ResourceKind>(
 }
 
 /** A device that a release, deployment or task targets. */
-export interface DeviceTarget {
+interface DeviceTarget {
   readonly deviceId: string;
   /** Undefined if the device has been deleted. */
   readonly device: Device | undefined;

@@ -6,11 +6,11 @@
 import type { Command } from "commander";
 import { join } from "node:path";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { NATS_CONNECT_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { isWebSocketUrl } from "../../contracts/server_url.ts";
-import { readActiveStore, storeName } from "../../fleet/access/open_store.ts";
+import { readActiveStore } from "../../fleet/access/open_store.ts";
 import { recordRestore } from "../../fleet/schedules/past_ticks.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { EncryptionKey } from "../../lib/bus/callout_keys.ts";
@@ -32,7 +32,7 @@ import { Folder } from "../nats/folder.ts";
 import { deviceUrls } from "../nats/plan.ts";
 import { serverConfig } from "../nats/server_config.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
-import type { CommandRunner, FleetctlWorld } from "../runner.ts";
+import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../runner.ts";
 import { addInit, folderOption, INIT_HELP } from "./nats_init.ts";
 import { addMove } from "./nats_move.ts";
 
@@ -182,10 +182,7 @@ async function resumeCommand(
 async function preview(core: BusCore, restoredAt: string, runner: CommandRunner) {
   const { signal, terminal } = runner.world;
   using fleet = await runner.fleetOn(core);
-  if (fleet.isStoreUnused) {
-    const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`;
-    throw new FleetError(problem, { code: "E_STATE" });
-  }
+  requireActiveStore(fleet, "read the resources");
   // This skips unreadable resources, whose devices the operator leaves alone.
   const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
   const deleted = await deletedDeployments(fleet.store, signal);

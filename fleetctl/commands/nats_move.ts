@@ -10,7 +10,6 @@ import { defined } from "../../contracts/defined.ts";
 import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
 import { BLOCKED_CAUSES } from "../../contracts/device_blockers.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { storeName } from "../../fleet/access/open_store.ts";
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
 import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
@@ -27,7 +26,7 @@ import { checked, collect } from "../arguments.ts";
 import { parseServers } from "../connection/settings.ts";
 import { EXIT } from "../errors.ts";
 import { note, type Terminal } from "../render/terminal.ts";
-import type { CommandRunner } from "../runner.ts";
+import { type CommandRunner, requireActiveStore } from "../runner.ts";
 
 const HELP = `
 Examples:
@@ -168,11 +167,7 @@ interface Progress {
 }
 
 async function readProgress(bus: Bus, fleet: FleetAccess, move: ServerMove): Promise<Progress> {
-  if (fleet.isStoreUnused) {
-    throw stateError(
-      `Cannot count: the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`,
-    );
-  }
+  requireActiveStore(fleet, "count");
   const reasons = new Map<string, string | null>();
   for (const { record } of await readKeys(bus)) {
     if (needsApproval(record)) reasons.set(record.deviceId, "waits for approval");

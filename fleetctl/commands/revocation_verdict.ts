@@ -13,7 +13,7 @@ export type PasswordState =
   /** The folder could not be changed. */
   | { readonly state: "kept"; readonly folder: string };
 
-export interface RevocationFacts {
+interface RevocationFacts {
   readonly name: string;
   readonly hasKey: boolean;
   readonly password: PasswordState;

@@ -6,7 +6,6 @@
 import { randomBytes } from "node:crypto";
 import { type Command, Option } from "commander";
 import { defined } from "../../contracts/defined.ts";
-import { isFleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { deviceId, groupName } from "../../contracts/formats.ts";
 import { registryHost, registryOf, registryUser, SECRET_VERSION_CHARS, secretName } from "../../contracts/secrets.ts";
@@ -17,7 +16,7 @@ import { secretText, withoutValues } from "../../fleet/secrets/catalog.ts";
 import { undone, withValue } from "../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
-import { outputOption, type OutputOptions } from "../arguments.ts";
+import { checked, outputOption, type OutputOptions } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/confirm.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indentedLines } from "../render/description.ts";
@@ -86,9 +85,8 @@ export function addSecret(root: Command, runner: CommandRunner): void {
         .option("--device <id>", "for this device"),
     ).addHelpText("after", help);
   const waitOption = () =>
-    new Option("--wait", "wait until the deployments that use the secret are ready with this value").conflicts(
-      "registry",
-    );
+    new Option("--wait", "wait until the deployments that use the secret are ready with this value")
+      .conflicts("registry");
   const changeOf = (command: Command, flags: Flags): Change => (
     { ...flags, ref: refOf(command, flags), timeoutS: flags.wait ? takeTimeout(root) : undefined }
   );
@@ -118,7 +116,7 @@ function refOf(command: Command, { device, group, registry, username }: Flags): 
   if (excess.length > 0) command.error("too many arguments; a value comes from a file, standard input or a prompt");
   if ((name === undefined) === (registry === undefined)) command.error("give either a secret's name or --registry");
   if ((group ?? device) === undefined) command.error("give either --group or --device");
-  try {
+  return checked(command, () => {
     if (username !== undefined) registryUser(username, "--username");
     return defined({
       type: registry === undefined ? "secret" : "login",
@@ -126,10 +124,7 @@ function refOf(command: Command, { device, group, registry, username }: Flags): 
       group: group === undefined ? undefined : groupName(group, "--group"),
       device: device === undefined ? undefined : deviceId(device, "--device"),
     });
-  } catch (error) {
-    if (!isFleetError(error, "E_DECODE")) throw error;
-    command.error(error.message);
-  }
+  });
 }
 
 function stampOf({ author, fleet }: CommandContext) {
@@ -148,7 +143,7 @@ async function setCommand(
   if (next === secret) {
     await terminal.out(`${secretText(ref)} unchanged\n`);
     if (!options.wait || options.dryRun) return EXIT.ok;
-    // A pipeline that runs again must not pass on the typo that failed it.
+    // A pipeline that runs again must not succeed with the typo that made it fail.
     const { using } = (await readPreview(secret, context)).deployments;
     return await untilReady(using, new Map(), options, context, signal);
   }

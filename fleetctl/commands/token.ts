@@ -17,7 +17,7 @@ import { serverUrl } from "../../contracts/server_url.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf, counted } from "../../fleet/display/format.ts";
-import type { Labels } from "../../fleet/kind.ts";
+import { labelPairs, type Labels } from "../../fleet/kind.ts";
 import { idPrefix, REVOCATIONS, type TokenRecord, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
 import { confirmToken, createToken, revokeToken } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
@@ -25,6 +25,7 @@ import { busError } from "../../lib/bus/bus_error.ts";
 import { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
+import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -132,18 +133,14 @@ export function addToken(root: Command, runner: CommandRunner): void {
       return runner.onServer(async (core) => changeTokens(await loginsBucket(core), ids, revoke, "revoked", runner));
     },
   );
-  add("confirm", "trust tokens again after a restore").argument("[ids...]", "token ids").option(
-    "--all",
-    "every unconfirmed token",
-  )
+  add("confirm", "trust tokens again after a restore").argument("[ids...]", "token ids")
+    .option("--all", "every unconfirmed token")
     .action((given: string[], { all = false }) => {
       if (all === given.length > 0) token.error("give either token ids or --all");
       const ids = checkedIds(given);
       return runner.onServer(async (core) => {
         const bucket = await loginsBucket(core);
-        const unconfirmed = (await TOKENS.list(bucket)).filter(({ record }) => record.unconfirmed).map(({ name }) =>
-          name
-        );
+        const unconfirmed = (await TOKENS.list(bucket)).flatMap(({ name, record }) => record.unconfirmed ? name : []);
         if (all && unconfirmed.length === 0) await note(runner.world.terminal, "no token is unconfirmed");
         await changeTokens(bucket, all ? unconfirmed : ids, confirmToken, "confirmed", runner);
       });
@@ -169,8 +166,9 @@ async function createCommand(core: BusCore, options: CreateOptions, { settings, 
   // Only the control plane's folder knows further addresses.
   const folder = ownFolder(options, core.options);
   const servers = options.deviceServer ?? (folder ? deviceUrls(readPlan(folder)) : core.options.servers);
+  // Only the certificates: the file may also hold a key, which must not reach devices.
   const ca = settings?.caFile &&
-    certificatesIn(writtenText(await world.readInput(settings.caFile, JOIN_FILE_MAX_BYTES / 2)));
+    certificatesIn(writtenText(await world.readInput(settings.caFile, JOIN_FILE_MAX_BYTES / 2))).join("");
   const nowMs = Date.now();
   const { id, ...secret } = await createToken(bucket, {
     prefix: options.prefix ?? (accepts(idPrefix, groups[0]) ? groups[0] : "device"),
@@ -214,13 +212,6 @@ async function lacksCallout(core: BusCore): Promise<boolean> {
     !consumers.some((each) => each.push_bound && each.config.filter_subject === revocations);
 }
 
-/** A file of CAs may hold a private key too, which must not reach devices. */
-function certificatesIn(pem: string): string {
-  return (pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []).map((one) => `${one}\n`).join(
-    "",
-  );
-}
-
 async function saveSecret(path: string, text: string): Promise<void> {
   const folder = new Folder(dirname(path));
   folder.write(basename(path), text);
@@ -248,11 +239,7 @@ async function listCommand(
     { title: "STATE", cell: ({ state }) => state },
     { title: "USED", cell: ({ used, uses }) => `${used}/${uses}` },
     { title: "GROUPS", cell: ({ groups }) => groups.join() || undefined, cuttable: true },
-    {
-      title: "LABELS",
-      cell: ({ labels }) => Object.entries(labels).map((pair) => pair.join("=")).join() || undefined,
-      cuttable: true,
-    },
+    { title: "LABELS", cell: ({ labels }) => labelPairs(labels).join() || undefined, cuttable: true },
     { title: "APPROVAL", cell: ({ requiresApproval }) => requiresApproval ? "required" : undefined },
     { title: "EXPIRES", cell: ({ expiresAt }) => expiresAt },
     { title: "AGE", cell: ({ createdAt }) => ageOf(createdAt, nowMs) },

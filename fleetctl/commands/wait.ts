@@ -232,7 +232,7 @@ type Goal =
     readonly value: string | undefined;
   };
 
-export interface Verdict {
+interface Verdict {
   /** `blocked`: the goal will not be met unless somebody acts. */
   readonly state: "met" | "waiting" | "blocked";
   readonly text: string;

@@ -18,7 +18,7 @@ import { readLocalFiles, statIfPresent } from "./local_files.ts";
 import { decimal, fileMode, mebibytes, numericMode, truth } from "./units.ts";
 
 /** An item of a service's `volumes`. */
-export interface Mount {
+interface Mount {
   readonly field: Field;
   /** `local` is a path in the project or under `~`. */
   readonly kind: "volume" | "device path" | "local" | "tmpfs";
@@ -28,7 +28,7 @@ export interface Mount {
   readonly readOnly: boolean;
 }
 
-export interface MountContext {
+interface MountContext {
   readonly deployment: string;
   readonly root: Field;
   /** Those of all services. */

@@ -19,7 +19,7 @@ import { decimal, mebibytes, seconds, shellWords, truth } from "./units.ts";
 const HOST_CAPABILITIES = ["SYS_BOOT", "SYS_MODULE", "SYS_NICE", "SYS_RAWIO", "SYS_TIME"];
 
 /** Completes a name as Docker does: `redis` is `docker.io/library/redis:latest`. */
-export function qualifiedImage(name: string): string {
+function qualifiedImage(name: string): string {
   const [, registry = "docker.io", path = ""] = /^(?:(localhost|[^/]*[.:][^/]*)\/)?(.*)$/s.exec(name) ?? [];
   const isOfficial = registry === "docker.io" && !path.includes("/");
   return `${registry}/${isOfficial ? "library/" : ""}${path}${/[:@]/.test(path) ? "" : ":latest"}`;

@@ -29,7 +29,7 @@ export interface ProjectOptions {
   readonly profile?: readonly string[];
 }
 
-export interface Project {
+interface Project {
   readonly root: Field;
   /** Those that would start, with what they extend. */
   readonly services: readonly Field[];

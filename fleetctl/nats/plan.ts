@@ -168,7 +168,7 @@ export function serverUrls({ host, port }: Plan): string[] {
   return host.map((name) => `tls://${address(name, port)}`);
 }
 
-export function websocketUrls({ host, websocketPort, websocketUrl }: Plan): string[] {
+function websocketUrls({ host, websocketPort, websocketUrl }: Plan): string[] {
   if (websocketUrl !== undefined) return [websocketUrl];
   return websocketPort === undefined ? [] : host.map((name) => `wss://${address(name, websocketPort)}`);
 }

@@ -17,7 +17,7 @@ import { latestValues, memberOf, namedBy, sourceOf, takesSecrets } from "../../f
 import { byName } from "../changes/plan.ts";
 
 /** One deployment on one device. */
-export interface Use {
+interface Use {
   readonly device: Device;
   readonly entry: DeviceEntry;
   readonly isReady: boolean;
@@ -50,7 +50,7 @@ function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "n
 }
 
 /** Device ids. Those with an `earlier` value have not reported that they run the present one. */
-export type Users = Record<"devices" | "earlier", Set<string>>;
+type Users = Record<"devices" | "earlier", Set<string>>;
 
 /** Has no member for a secret that no device uses. */
 export function usersOf(secrets: readonly KnownSecret[], uses: readonly Use[]): Map<KnownSecret, Users> {

@@ -9,7 +9,7 @@ import { systemClock } from "../../../lib/deadline.ts";
 /** The runtime's pool keeps an idle thread for 10 s, so none can come and go between two looks. */
 const LOOK_MS = 1_000;
 
-export interface Activity {
+interface Activity {
   /** How often any thread came out of a wait. Being preempted does not count. */
   readonly wakeups: number;
   readonly cpuS: number;

@@ -20,8 +20,7 @@ import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
 import { memoryOf } from "../../fleet/meters.ts";
-import { type Readings, renderNumber } from "../../fleet/report.ts";
-import { alignColumns } from "../../measure/render_figures.ts";
+import { type Readings, renderColumns } from "../../fleet/report.ts";
 import { watchActivity } from "./activity.ts";
 
 /** Long enough for V8 to have shrunk its heap after the start. */
@@ -99,14 +98,6 @@ async function measureDevice(device: FleetDevice, seconds: number): Promise<Read
   return { ...Object.fromEntries(figures), "files changed": changed.length };
 }
 
-function render(ids: readonly string[], columns: readonly Readings[]): string {
-  const rows = Object.keys(columns[0] ?? {}).map((name) => [
-    name,
-    ...[...columns, AIMS].map((column) => renderNumber(column[name] ?? NaN)),
-  ]);
-  return alignColumns([["device", ...ids, "aim"], ...rows]).map((line) => `${line}\n`).join("");
-}
-
 /** Prints a table, and returns the exit code. */
 export async function benchRest(args: readonly string[], write: Write): Promise<number> {
   const { values } = parseArgs({ args: [...args], options: { seconds: { type: "string", default: "300" } } });
@@ -128,7 +119,9 @@ export async function benchRest(args: readonly string[], write: Write): Promise<
 
   write(`${seconds} s at rest, in script form, with TLS, under the process supervisor\n`);
   await systemClock.sleep(SETTLE_MS);
-  const columns = await Promise.all(fleet.devices.map((device) => measureDevice(device, seconds)));
-  write(render(fleet.devices.map(({ id }) => id), columns));
+  const columns = await Promise.all(
+    fleet.devices.map(async (device) => [device.id, await measureDevice(device, seconds)]),
+  );
+  write(renderColumns("device", { ...Object.fromEntries(columns), aim: AIMS }));
   return 0;
 }
