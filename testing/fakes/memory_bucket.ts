@@ -18,6 +18,7 @@ type Item = { readonly kind: "entry"; readonly entry: BusEntry } | { readonly ki
 export interface MemoryConnection {
   readonly connected: boolean;
   readonly closing: AbortSignal;
+  readonly skipsReplaced: boolean;
   breakNextSnapshot: boolean;
   duringNextSnapshot: (() => void) | null;
   /** Makes one request: fails as the connection does, or answers. */
@@ -178,6 +179,7 @@ export class MemoryBucket implements KvBucket {
         yield { kind: "current" };
         for (let item = await queue.take(); item?.kind !== "loss"; item = await queue.take()) {
           if (item === null) return;
+          if (this.#bus.skipsReplaced && stream.newest(item.entry.key) !== item.entry) continue;
           yield { kind: "entry", entry: copied(item.entry) };
         }
         onLoss?.();

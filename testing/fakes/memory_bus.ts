@@ -79,6 +79,11 @@ export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
   };
   /** As if the broker were another machine without TLS. */
   loginInClear = false;
+  /**
+   * Whether a watch leaves out each change that is replaced before its reader asks for it. A real server does so only
+   * while it is behind; by default this one never is, so that a test can record every write.
+   */
+  skipsReplaced = false;
   /** When set, the next write gets no answer. */
   loseNextAnswer: LostAnswer | null = null;
   /** When set, the next snapshot ends with `E_BUS_SNAPSHOT_INCOMPLETE` after its first entry. */

@@ -257,6 +257,18 @@ function testReads(test: RegisterTest): void {
     await watch.end();
   });
 
+  test("a watch may skip a replaced write, but keeps the order and delivers the newest of each key", async (world) => {
+    const bucket = await world.bus.bucket(BUCKETS.desiredState);
+    const watch = new WatchTaker(bucket, ">");
+    assertEquals(await watch.next(), "current");
+    await Promise.all(["a", "b", "a", "c", "a"].map((key) => bucket.put(key, bytes("1"))));
+    const events = await watch.takeUntil("a=1@5");
+    const replaced = ["a=1@1", "a=1@3"];
+    const written = ["a=1@1", "b=1@2", "a=1@3", "c=1@4", "a=1@5"];
+    assertEquals(events, written.filter((event) => !replaced.includes(event) || events.includes(event)));
+    await watch.end();
+  });
+
   test("watch() of an empty bucket reports current, and ends on abort", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
     const [one, two] = [new WatchTaker(bucket, "device-1"), new WatchTaker(bucket, ">")];

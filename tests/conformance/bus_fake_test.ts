@@ -9,6 +9,7 @@ import { testBus } from "./bus.ts";
 import { openMemoryBusSubject } from "./memory_bus_subject.ts";
 
 testBus("bus in memory", openMemoryBusSubject);
+testBus("bus in memory that skips replaced writes", () => openMemoryBusSubject({ skipsReplaced: true }));
 
 async function openMemoryBus(nowMs?: () => number) {
   const broker = new MemoryBroker(nowMs);

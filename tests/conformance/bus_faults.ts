@@ -67,6 +67,18 @@ export function testBusFaults(test: RegisterTest): void {
     await watch.end();
   });
 
+  test("a watch that restarts skips the writes that were replaced meanwhile", async (world) => {
+    const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
+    const watch = new WatchTaker(bucket, ">");
+    assertEquals(await watch.next(), "current");
+    await world.beginOutage();
+    await world.endOutage();
+    // It restarts only once its reader asks for the next event.
+    for (const key of ["a", "b", "a"]) await bucket.put(key, bytes("1"));
+    assertEquals(await watch.take(4), ["restarted", "b=1@2", "a=1@3", "current"]);
+    await watch.end();
+  });
+
   test("a watch can start and stop during an outage", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
     await world.beginOutage();

@@ -7,9 +7,10 @@ import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import type { BusSubject } from "../../testing/conformance/bus_subject.ts";
 
 /** Makes a broker and connects to it. */
-export function openMemoryBusSubject(): Promise<BusSubject> {
+export function openMemoryBusSubject({ skipsReplaced = false } = {}): Promise<BusSubject> {
   const broker = new MemoryBroker();
   const bus = broker.connect();
+  bus.skipsReplaced = skipsReplaced;
   return Promise.resolve({
     bus,
     deleteBucket: (name) => Promise.resolve(broker.deleteBucket(name)),
