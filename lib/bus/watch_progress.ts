@@ -107,8 +107,8 @@ export class WatchProgress {
     if (!isAtOrPast(target, position)) return false;
     if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#until(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
-    // The server skips a write that a later one has replaced. That one may lie past the target, but not past the next.
-    if (run.firstSkipped < target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
+    // The server skips a replaced write, even the target. Its replacement may lie past this target, but not the next.
+    if (run.firstSkipped <= target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
     run.caughtUpTo = last ?? EMPTY_BUCKET;
     return true;
   }

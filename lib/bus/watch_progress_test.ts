@@ -10,17 +10,11 @@ async function open() {
   const clock = new FakeClock();
   const broker = new MemoryBroker(() => clock.nowMs());
   const bus = broker.connect();
+  bus.skipsReplaced = true;
   await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
   const bucket = await bus.bucket(BUCKETS.deviceInfo);
   const put = (key: string) => bucket.put(key, bytes("1"));
   await put("a.1");
-  const skipped = new Set<number>();
-  const watch = bucket.watch.bind(bucket);
-  bucket.watch = async function* (...args) {
-    for await (const event of watch(...args)) {
-      if (event.kind !== "entry" || !skipped.has(event.entry.revision)) yield event;
-    }
-  };
   const progress = new WatchProgress(clock);
   const ended = new AbortController();
   const events = progress.watch(bucket, "a.>", ended.signal)[Symbol.asyncIterator]();
@@ -45,7 +39,6 @@ async function open() {
     progress,
     put,
     recreate,
-    skipped,
     [Symbol.dispose]: () => ended.abort(),
   };
 }
@@ -86,13 +79,25 @@ Deno.test("a slow watch is waited for as long as it delivers", async () => {
 Deno.test("a watch that skips a replaced write has caught up only once it has delivered the replacement", async () => {
   using world = await open();
   await world.put("a.2");
-  // The real server never sends this one if the next write of its key comes first.
-  world.skipped.add(await world.put("a.1"));
+  await world.put("a.1");
   await world.put("a.3");
   let answer: boolean | undefined;
   void world.progress.catchUp().then((isCurrent) => answer = isCurrent);
   await settle();
   await world.put("a.1");
+  for (const _ of ["a.2", "a.3"]) await world.next();
+  assertEquals(answer, undefined);
+  await world.next();
+  assertEquals(answer, true);
+});
+
+Deno.test("a watch that skips the last write itself has caught up only once it has delivered the replacement", async () => {
+  using world = await open();
+  for (const key of ["a.2", "a.1"]) await world.put(key);
+  let answer: boolean | undefined;
+  void world.progress.catchUp().then((isCurrent) => answer = isCurrent);
+  await settle();
+  for (const key of ["a.3", "a.1"]) await world.put(key);
   for (const _ of ["a.2", "a.3"]) await world.next();
   assertEquals(answer, undefined);
   await world.next();
