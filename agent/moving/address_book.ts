@@ -9,9 +9,9 @@ import { decodeBytes, type Decoded, flag, integer, list, object, optional } from
 import { defined } from "../../contracts/defined.ts";
 import { sha256Hex } from "../../contracts/formats.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { certificate, MOVE_AUTHORITIES_MAX, type ServerMove } from "../../contracts/server_move.ts";
 import { type Endpoints, NATS_SERVERS_MAX, type NatsSettings } from "../../lib/bus/nats_settings.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
-import { certificate, MOVE_AUTHORITIES_MAX, type ServerMove } from "../../lib/bus/server_move.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";

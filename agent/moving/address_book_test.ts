@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
+import type { ServerMove } from "../../contracts/server_move.ts";
 import { NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
-import type { ServerMove } from "../../lib/bus/server_move.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytes } from "../../testing/bytes.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";

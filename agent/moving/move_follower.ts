@@ -7,9 +7,9 @@
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type ServerMove, serverMove } from "../../contracts/server_move.ts";
 import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
-import { type ServerMove, serverMove } from "../../lib/bus/server_move.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";

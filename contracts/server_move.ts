@@ -4,24 +4,12 @@
  *
  * @module
  */
-import {
-  type Decoded,
-  decodeError,
-  flag,
-  integer,
-  list,
-  object,
-  oneOf,
-  optional,
-  refined,
-  text,
-} from "../../contracts/codec.ts";
-import { instant } from "../../contracts/formats.ts";
-import { serverUrl } from "../../contracts/server_url.ts";
-import { NATS_SERVERS_MAX } from "./nats_settings.ts";
+import { type Decoded, decodeError, flag, integer, list, object, oneOf, optional, refined, text } from "./codec.ts";
+import { instant } from "./formats.ts";
+import { serverUrl } from "./server_url.ts";
 
-/** Half of what a connection takes, so that the earlier addresses fit beside them. */
-export const MOVE_SERVERS_MAX = NATS_SERVERS_MAX / 2;
+/** Half of a connection's `NATS_SERVERS_MAX`, so that the earlier addresses fit beside them. */
+const MOVE_SERVERS_MAX = 8;
 /** Enough for a root, its successor and their intermediates. */
 export const MOVE_AUTHORITIES_MAX = 4;
 
