@@ -10,6 +10,7 @@ import { isFleetError } from "../../contracts/errors.ts";
 import { pause, WakeUp } from "../async.ts";
 import type { Clock } from "../deadline.ts";
 import type { BusEntry } from "./port.ts";
+import { isSameWrite, type Position, START } from "./position.ts";
 
 /** Time until the reread after a failed read or a listing, which a lagging replica may have served, in ms. */
 export const WATCH_RECHECK_MS = 10_000;
@@ -19,15 +20,6 @@ export const NOTICE_READ_GAP_MS = 50;
 export const NOTICE_READS_MAX = 10;
 /** Keys that a device's watch remembers, and reads one by one; for more, a consumer needs fewer round trips. */
 export const NOTICE_KEYS_MAX = 16;
-
-/** Identifies a write. The revision alone does not, because a recreated bucket counts from 1 again. */
-type Position = Pick<BusEntry, "revision" | "receivedAtMs">;
-
-const START: Position = { revision: 0, receivedAtMs: 0 };
-
-function isSameWrite(one: Position, other: Position): boolean {
-  return one.revision === other.revision && one.receivedAtMs === other.receivedAtMs;
-}
 
 interface NoticeFollowerOptions {
   readonly filter: string;

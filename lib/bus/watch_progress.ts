@@ -8,7 +8,8 @@
 import { pause } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
 import { matchesFilter } from "./key.ts";
-import type { BusEntry, KvBucket, WatchEvent } from "./port.ts";
+import type { KvBucket, WatchEvent } from "./port.ts";
+import { isAtOrPast, isSameWrite, type Position, START } from "./position.ts";
 
 /**
  * How long a watch that is behind may deliver nothing before it is suspected dead, in ms. One that delivers is worth
@@ -17,11 +18,6 @@ import type { BusEntry, KvBucket, WatchEvent } from "./port.ts";
 const STALL_MS = 1_000;
 /** How often one check asks for the last write. Each round leaves the watch less to catch up on. */
 const ROUNDS_MAX = 5;
-
-/** A write. Its time tells it from one with the same revision in a recreated bucket. */
-type Position = Pick<BusEntry, "revision" | "receivedAtMs">;
-
-const EMPTY_BUCKET: Position = { revision: 0, receivedAtMs: 0 };
 
 /** A watch from one listing until its loss. */
 interface Run {
@@ -51,8 +47,7 @@ export class WatchProgress {
 
   /** {@link KvBucket.watch}. The reader must have cached an event by the time it asks for the next. */
   async *watch(bucket: KvBucket, filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent> {
-    const start = (): Run =>
-      this.#run = { bucket, filter, isCurrent: false, position: EMPTY_BUCKET, firstSkipped: Infinity };
+    const start = (): Run => this.#run = { bucket, filter, isCurrent: false, position: START, firstSkipped: Infinity };
     let run = start();
     const lose = () => {
       run.isCurrent = false;
@@ -99,17 +94,15 @@ export class WatchProgress {
     run.firstSkipped = Infinity;
     const last = await bucket.last?.();
     // Nothing has been written since the last check, which saves the search for the last write under the filter.
-    if (last && caughtUpTo && isAtOrPast(last, caughtUpTo) && isAtOrPast(caughtUpTo, last)) {
-      return run.isCurrent && isAtOrPast(last, position);
-    }
-    const target = (last && !matchesFilter(filter, last.key) ? await bucket.last?.(filter) : last) ?? EMPTY_BUCKET;
+    if (last && caughtUpTo && isSameWrite(last, caughtUpTo)) return run.isCurrent && isAtOrPast(last, position);
+    const target = (last && !matchesFilter(filter, last.key) ? await bucket.last?.(filter) : last) ?? START;
     // The watch had seen more before we asked: a stale replica has answered, or the bucket was restored or recreated.
     if (!isAtOrPast(target, position)) return false;
     if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#until(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
     // The server skips a replaced write, even the target. Its replacement may lie past this target, but not the next.
     if (run.firstSkipped <= target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
-    run.caughtUpTo = last ?? EMPTY_BUCKET;
+    run.caughtUpTo = last ?? START;
     return true;
   }
 
@@ -125,8 +118,4 @@ export class WatchProgress {
     } while (run.position !== before && !waiting.signal.aborted);
     run.onAdvance = undefined;
   }
-}
-
-function isAtOrPast(position: Position, other: Position): boolean {
-  return position.revision >= other.revision && position.receivedAtMs >= other.receivedAtMs;
 }

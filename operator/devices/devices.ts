@@ -3,8 +3,8 @@
  *
  * Guarantees:
  * - Every write is a compare-and-set on what the plan saw, so any number of operators can run.
- * - An attempt is written only after the device, its groups, the release and its rollout were found
- *   unchanged in the store, by a read or by a watch that has just proved to be current.
+ * - An attempt is written only after the device, its groups, the release and its rollout were found unchanged in
+ *   the store, by a read or by a watch that has just proved to be current.
  * - A failure is stored in the device's status before a new attempt can overwrite the report of that failure.
  *
  * @module
@@ -28,6 +28,7 @@ import { sameJson } from "../../fleet/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
+import { isSameWrite } from "../../lib/bus/position.ts";
 import type { Deletion } from "../../lib/informer.ts";
 import { affectsStatus, DEVICE_BUCKETS, type DeviceBucket, holdDocument } from "../cache/device_documents.ts";
 import type { DeviceRecord, ResourceChange } from "../cache/fleet_cache.ts";
@@ -49,7 +50,7 @@ export interface DevicesContext extends OperatorContext {
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "rollouts">;
   /** A device appeared, disappeared, or changed its spec, labels or local hold. */
   readonly onPlacement: (id: string) => void;
-  /** A device's liveness or architecture has changed, or its first heartbeat has come. */
+  /** A device's liveness, architecture or support for workloads has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
   readonly otherFacts?: (id: string) => Pick<DeviceFacts, "entryAtMs" | "systemUpgradedAtMs">;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
@@ -140,9 +141,10 @@ export class Devices implements DeviceAccess {
     const change = this.#cache(resource);
     const record = fleet.device(id);
     if (record !== undefined) record.watched = resource;
-    if (change === "spec") this.#unseen.add(id);
-    if (change === "spec") this.enqueue(id);
     if (change === "status") this.#queue.addAfter(id, foreignWriteSettleMs);
+    if (change !== "spec") return;
+    this.#unseen.add(id);
+    this.enqueue(id);
   }
 
   #onDeviceGone(id: string, how: Deletion): void {
@@ -159,7 +161,7 @@ export class Devices implements DeviceAccess {
     if (id === undefined) return;
     const record = fleet.device(id);
     const before = record?.documents[bucket] ?? null;
-    if (before?.revision === entry.revision && before.receivedAtMs === entry.receivedAtMs) return;
+    if (before !== null && isSameWrite(before, entry)) return;
     const document = holdDocument(bucket, entry, interner);
     const upgradeBefore = record?.documents[BUCKETS.upgradeStatus]?.value;
     fleet.putDocument(bucket, id, document);
