@@ -1,6 +1,7 @@
 /**
  * Finds a device's dead connection. The NATS client pings at a fixed rate, even right after other traffic. Here anything
- * from the server counts as a sign of life, so a device whose heartbeats are answered sends no ping at all.
+ * from the server counts as a sign of life, so this sends no ping while heartbeats are answered. The answer is their
+ * acknowledgement, or else the reply to the ping that `NatsBus.sendHeartbeat` puts in the same packet.
  *
  * @module
  */
@@ -12,14 +13,14 @@ import type { BusBounds } from "./nats_settings.ts";
 const QUIET_INTERVALS = 1.75;
 /** The same on a metered link: 150 s, just above the time between the server's own pings. */
 const METERED_QUIET_INTERVALS = 7.5;
-/** The wait for the answer to a request before a ping, in the same: 5 s, as if the link were not metered. */
+/** On a metered link, the wait for an answer before a ping, in ping intervals: 5 s, as long as on any other link. */
 const ASKED_INTERVALS = 0.25;
 /** Connections in a row that must be closed after the same silence, give or take a second, to show an idle timeout. */
 const IDLE_TIMEOUT_PROOF = { closings: 3, toleranceMs: 1_000 };
 /** The part of such a timeout after which a device pings. */
 const IDLE_TIMEOUT_SHARE = 0.8;
 
-export interface KeptLink {
+interface KeptLink {
   isConnected(): boolean;
   isMetered(): boolean;
   /** When the server last sent anything, by the monotonic clock. */

@@ -50,7 +50,7 @@ async function after(
   return events;
 }
 
-Deno.test("a device sends no ping while its heartbeats are answered, and drops a link after 60 s of silence", async () => {
+Deno.test("the keepalive adds no ping while heartbeats are answered, and drops a link after 60 s of silence", async () => {
   const gapMs = HEARTBEAT_INTERVAL_MS + HEARTBEAT_JITTER_MS;
   const lastS = 3 * gapMs / 1_000;
   assertEquals(await after([gapMs, gapMs, gapMs]), [`ping ${lastS + 35}`, `drop ${lastS + 60}`]);

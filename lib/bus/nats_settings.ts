@@ -35,7 +35,7 @@ export const NATS_RECONNECT_MIN_MS = 500;
 export const NATS_RECONNECT_MAX_MS = 30_000;
 /** Timeout for one JetStream API request, in ms. */
 export const NATS_REQUEST_TIMEOUT_MS = 5_000;
-/** Client ping interval, in ms: a half-dead link is noticed within three of them. Devices ping less (`keepalive.ts`). */
+/** Client ping interval, in ms: a half-dead link is noticed within three of them. Devices differ: see `keepalive.ts`. */
 export const NATS_PING_INTERVAL_MS = 20_000;
 /** Unanswered pings after which a connection counts as dead. */
 export const NATS_MAX_PINGS_OUT = 2;
