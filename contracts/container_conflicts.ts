@@ -65,7 +65,7 @@ export function checkContainer(container: Container, path: string): void {
   }
   for (const [index, { env, name, target }] of (container.secrets ?? []).entries()) {
     const at = defaultSecretTarget(name);
-    // Volumes there were accepted before, and stored workloads must stay readable.
+    // Earlier releases accepted a volume at that path, and their stored workloads must stay readable.
     const isTaken = claims.some(({ member, place }) => place === at && !member.startsWith("volumes"));
     if ((env ?? target) === undefined && isTaken) {
       throw refuse(`secrets[${index}]`, `is mounted at ${at}, the target of another mount`);

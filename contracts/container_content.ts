@@ -22,7 +22,7 @@ export interface ContentVolume {
   readonly readOnly: boolean;
 }
 
-export interface ContentPort {
+interface ContentPort {
   readonly containerPort: number;
   readonly hostPort: number;
   readonly protocol: "tcp" | "udp" | "sctp";
@@ -38,7 +38,7 @@ export interface ContentHealthCheck {
   readonly startPeriodS: number;
 }
 
-export interface ContentSecret {
+interface ContentSecret {
   readonly name: string;
   /** The environment variable that receives it; empty for a file. */
   readonly env: string;
@@ -66,8 +66,8 @@ export interface ContainerContent extends ContainerSettings {
 }
 
 /**
- * Excludes the name, the pull policy and `healthCheck.restart`, which do not affect what runs. Every container in the fleet is labelled with
- * the digest of this result, so the result for a given container must never change.
+ * Excludes the name, the pull policy and `healthCheck.restart`, which do not affect what runs. Every container in the
+ * fleet is labelled with the digest of this result, so the result for a given container must never change.
  */
 export function containerContent(container: WorkloadContainer): ContainerContent {
   const { command, entrypoint, image, networkMode, user } = container;

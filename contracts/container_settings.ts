@@ -29,15 +29,15 @@ import { CONTAINER_MEMORY_MAX_MIB, WORKLOAD_MAX_BYTES } from "./limits.ts";
 import { described, keyedBy, withRules } from "./schema.ts";
 
 /** Maximum number of aliases per container. */
-export const ALIASES_MAX = 16;
+const ALIASES_MAX = 16;
 /** Maximum number of containers that one container waits for. More would exceed the cost that CEL allows. */
-export const DEPENDENCIES_MAX = 16;
+const DEPENDENCIES_MAX = 16;
 /** Maximum number of files per container, in `files` and again in `packedFiles`. Each is a mount. */
 export const FILES_MAX = 128;
 /** Maximum length of a file's content and of `packedFiles`, in characters. It leaves room for the rest of a workload. */
 export const FILE_MAX_CHARS = WORKLOAD_MAX_BYTES - 8 * 1_024;
 /** Maximum number of devices, sysctls, tmpfs mounts, extra hosts and variables from the device, each per container. */
-export const SETTINGS_MAX = 32;
+const SETTINGS_MAX = 32;
 /** Maximum length of a host name, in characters (RFC 1035). */
 const HOST_NAME_MAX_CHARS = 253;
 /** Maximum length of a container's own host name, in characters: Linux's HOST_NAME_MAX. */
@@ -57,7 +57,7 @@ export const ADDABLE_CAPABILITIES: readonly string[] = `AUDIT_CONTROL AUDIT_READ
   WAKE_ALARM`.split(/\s+/);
 
 /** Linux's resource limits, as `ulimit` and Compose name them. */
-export const ULIMITS: readonly string[] =
+const ULIMITS: readonly string[] =
   "as core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack".split(" ");
 
 /** The signals that programs stop on, with their numbers on x86_64 and aarch64. */

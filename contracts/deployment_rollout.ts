@@ -60,7 +60,7 @@ export const goodWorkloads: Decoder<GoodWorkloads> = object({
   entries: list(desiredDeployment, GOOD_WORKLOADS_MAX),
   round: optional(valueRound),
 });
-export type GoodWorkloads = {
+type GoodWorkloads = {
   readonly schema: number;
   /** The entries that devices got, without their values, newest first. No two have the same workload. */
   readonly entries: DesiredDeployment[];

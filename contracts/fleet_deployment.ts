@@ -297,7 +297,7 @@ export type DeploymentStatus = {
     readonly name: string;
     readonly state: ContainerState;
     readonly reason?: string;
-    /** How often it has restarted since it last ran steadily. */
+    /** How often it has restarted in total. */
     readonly restarts?: number;
   }[];
   /** When the deployment entered this phase. */

@@ -281,6 +281,8 @@ export const DEPLOYMENT_STATUS_AVERAGE_BYTES = 8 * KIB;
 export const PROGRESS_POINTS_MAX = 48;
 /** Failure reasons per record, most frequent first. A bad night has three or four. */
 export const HISTORY_REASONS_MAX = 16;
+/** How many dead devices a rollout's record names. */
+export const HISTORY_DEAD_MAX = 50;
 /** Maximum length of a remembered error, in characters: the cause is at its start. */
 export const HISTORY_ERROR_MAX_CHARS = 200;
 /** Earlier failures whose reason a device's status keeps. Together they use under half of a device's storage budget. */
@@ -364,8 +366,6 @@ export const COMMAND_REPORT_MAX_BYTES = 8 * KIB;
 export const COMMAND_NAME_MAX_CHARS = 256;
 /** Maximum size of the record of an ended run, in bytes: its spec at the limits of groups and labels. */
 export const TASK_HISTORY_MAX_BYTES = 128 * KIB;
-/** How many dead devices a rollout's record names. */
-export const HISTORY_DEAD_MAX = 50;
 /** History bytes budgeted per device: records are per run, and larger fleets have more runs. */
 export const TASK_HISTORY_DEVICE_BYTES: number = KIB;
 /** Age at which an intent expires, in s: longer than the longest deadline, so that no running attempt loses its own. */

@@ -50,13 +50,13 @@ import {
   HEALTH_TIMEOUT_MAX_S,
   PORT_MAX,
   PORTS_MAX,
-  SECRET_NAME_MAX_CHARS,
   SECRETS_MAX,
   VOLUME_PATH_MAX_CHARS,
   VOLUMES_MAX,
   WORKLOAD_MAX_BYTES,
 } from "./limits.ts";
 import { described, keyedBy, schemaOf, withRules } from "./schema.ts";
+import { secretName } from "./secrets.ts";
 
 export { containerName, image };
 
@@ -180,14 +180,7 @@ const healthCheck = object({
 });
 
 const usedSecretShape = object({
-  name: described(
-    "The secret's name in Podman.",
-    text({
-      what: "the name of a secret (letters, digits and . _ -)",
-      maxChars: SECRET_NAME_MAX_CHARS,
-      pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,
-    }),
-  ),
+  name: described("The secret's name in the fleet, or else in Podman.", secretName),
   env: described(
     "The environment variable that receives it. By default it is mounted at '/run/secrets/NAME'.",
     optional(environmentName),
@@ -256,7 +249,7 @@ const containerShape = object({
     optional(healthCheck),
   ),
   secrets: described(
-    "Secrets created on the device with 'podman secret create'.",
+    "Secrets set with 'fleetctl secret set', or created on the device with 'podman secret create'.",
     optional(list(usedSecret, SECRETS_MAX)),
   ),
   ...CONTAINER_SETTINGS,

@@ -1,5 +1,5 @@
 /**
- * The rollout of a release: the record that operators share, and its summary in the release's status.
+ * The rollout of a release or a deployment: the record that operators share, and its summary in the resource's status.
  *
  * @module
  */

@@ -2,7 +2,8 @@
  * What differs from device to device in a deployment: delivered secrets, registry logins, and labels.
  *
  * An entry names each secret and login by a version. The operator writes the value to the device's key in
- * `device-secrets` before the entry, and deletes it once none of the device's entries names it.
+ * `device-secrets` before the entry, and deletes it once none of the device's entries names it, or the device has left
+ * the group that it belongs to.
  *
  * @module
  */
@@ -18,7 +19,7 @@ export const VALUES_ENTRY_SCHEMA = 4;
 /** Maximum size of a secret's value, in bytes: a private key with its chain fits several times. */
 export const SECRET_VALUE_MAX_BYTES = 32 * 1_024;
 /** Maximum length of a registry's password, in characters. Some registries take a whole key file for one. */
-export const PASSWORD_MAX_CHARS = 16 * 1_024;
+const PASSWORD_MAX_CHARS = 16 * 1_024;
 /** Length of a version and of a {@link valuesDigest}, in hexadecimal digits. */
 export const SECRET_VERSION_CHARS = 16;
 
@@ -98,7 +99,7 @@ export const registryPassword: Decoder<string> = text({ what: "a password", maxC
 /** Decodes a secret in `device-secrets`. */
 export const deliveredSecret: Decoder<DeliveredSecret> = object({ schema: integer(1), base64: secretBase64 });
 /** The value of a secret. */
-export type DeliveredSecret = { readonly schema: number; readonly base64: string };
+type DeliveredSecret = { readonly schema: number; readonly base64: string };
 
 /** Decodes a registry login in `device-secrets`. */
 export const deliveredLogin: Decoder<DeliveredLogin> = object({
@@ -107,4 +108,4 @@ export const deliveredLogin: Decoder<DeliveredLogin> = object({
   password: registryPassword,
 });
 /** The login to a registry. */
-export type DeliveredLogin = { readonly schema: number; readonly username: string; readonly password: string };
+type DeliveredLogin = { readonly schema: number; readonly username: string; readonly password: string };

@@ -108,7 +108,7 @@ export function answerPrefix(deviceId: string): string {
   return `fleet.answer.${deviceId}`;
 }
 
-/** Subject that the buckets' account answers if devices can publish below {@link answerPrefix}, as earlier ones cannot. */
+/** Gets a reply only if the accounts let devices publish below {@link answerPrefix}. Those of earlier releases do not. */
 export const ANSWERS_PROBE_SUBJECT = "fleet.probe.answers";
 
 /**
@@ -156,6 +156,20 @@ function bucketGrants(device: string): BucketGrant[] {
   ];
 }
 
+/** The subjects in the buckets' account to which one device may publish, or all of them with `*`. */
+function deviceServices(device: string): string[] {
+  const subjects = [`${answerPrefix(device)}.*`];
+  for (const { bucket, keys, watch, write } of bucketGrants(device)) {
+    const stream = streamName(bucket);
+    const subject = keySubject(bucket, keys);
+    subjects.push(`${DEVICE_API_PREFIX}.DIRECT.GET.${stream}.${subject}`);
+    // The second is for replies to the server's flow control.
+    if (watch) subjects.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`, `$JS.FC.${stream}.*.*`);
+    if (write) subjects.push(subject);
+  }
+  return subjects;
+}
+
 /**
  * The permissions of one device. The agent binds buckets without asking for stream info, reads single keys by direct
  * get, lists with push consumers that deliver to its own subjects, and learns of changes on {@link noticeSubject}.
@@ -173,20 +187,8 @@ function bucketGrants(device: string): BucketGrant[] {
  */
 export function devicePermissions(deviceId: string): SubjectPermissions {
   const device = deviceIdFormat(deviceId, "deviceId");
-  const publish = [USER_INFO_SUBJECT, `${answerPrefix(device)}.*`];
-  for (const { bucket, keys, watch, write } of bucketGrants(device)) {
-    const stream = streamName(bucket);
-    const subject = keySubject(bucket, keys);
-    publish.push(`${DEVICE_API_PREFIX}.DIRECT.GET.${stream}.${subject}`);
-    if (watch) {
-      publish.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`);
-      // Replies to the server's flow control of a push consumer.
-      publish.push(`$JS.FC.${stream}.*.*`);
-    }
-    if (write) publish.push(subject);
-  }
   return {
-    publish: { allow: publish },
+    publish: { allow: [USER_INFO_SUBJECT, ...deviceServices(device)] },
     subscribe: { allow: [`${inboxPrefix(device)}.>`, `${deliveryPrefix(device)}.>`] },
   };
 }
@@ -211,16 +213,8 @@ export interface DeviceAccount {
  * renaming import would work too, but nats-server 2.10 panics when a device uses such an import as its reply subject.
  */
 export function deviceAccount(): DeviceAccount {
-  const services = [`${answerPrefix("*")}.*`];
-  for (const { bucket, keys, watch, write } of bucketGrants("*")) {
-    const stream = streamName(bucket);
-    const subject = keySubject(bucket, keys);
-    services.push(`${DEVICE_API_PREFIX}.DIRECT.GET.${stream}.${subject}`);
-    if (watch) services.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`, `$JS.FC.${stream}.*.*`);
-    if (write) services.push(subject);
-  }
   return {
-    services,
+    services: deviceServices("*"),
     streams: [`${DELIVERY_PREFIX}.>`],
     mappings: { [`${DEVICE_API_PREFIX}.>`]: `${API_PREFIX}.>`, [ANSWERS_PROBE_SUBJECT]: USER_INFO_SUBJECT },
   };

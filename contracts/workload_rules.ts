@@ -1,6 +1,6 @@
 /**
- * Checks made when a workload is applied: protected paths, addresses and overlapping ports. They are not part of the decoder, so
- * that stored workloads stay readable.
+ * Checks made when a workload is applied: protected paths, addresses and overlapping ports. They are not part of the
+ * decoder, so that stored workloads stay readable.
  *
  * @module
  */

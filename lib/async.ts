@@ -17,6 +17,13 @@ export function aborted(signal: AbortSignal): Promise<undefined> {
   return new Promise((resolve) => void onAbort(signal, () => resolve(undefined)));
 }
 
+/** Stops waiting for work that cannot be aborted. @throws the signal's reason */
+export async function untilAborted(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
+  const ended = Promise.withResolvers<never>();
+  using _ = onAbort(signal, () => ended.reject(signal.reason));
+  await Promise.race([ended.promise, work]);
+}
+
 /** Sleeps until the time is up or the signal aborts. Unlike {@link Clock.sleep} it never rejects. */
 export function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
   return clock.sleep(ms, signal).catch(() => {});

@@ -12,7 +12,7 @@ import { containerFiles } from "../contracts/container_settings.ts";
 import type { WorkloadContainer } from "../contracts/podman_workload.ts";
 
 /** Maximum size of the unpacked list as JSON, in bytes. */
-export const UNPACKED_FILES_MAX_BYTES = 1_024 * 1_024;
+const UNPACKED_FILES_MAX_BYTES = 1_024 * 1_024;
 
 export type ContainerFile = NonNullable<WorkloadContainer["files"]>[number];
 

@@ -6,7 +6,7 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { errorText } from "../../contracts/errors.ts";
-import { onAbort } from "../async.ts";
+import { onAbort, untilAborted } from "../async.ts";
 import { environment, type Proxy, proxyFor } from "../http/proxy.ts";
 import { trustedAuthorities } from "../http/trusted_authorities.ts";
 import { BusConnectError, type ConnectStep } from "./bus_error.ts";
@@ -188,13 +188,6 @@ export function closeQuietly(conn: ByteStream | undefined): void {
   } catch {
     // Already closed, or taken over by the TLS upgrade.
   }
-}
-
-/** Stops waiting for work that cannot be aborted. */
-export async function untilAborted(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
-  const ended = Promise.withResolvers<never>();
-  using _ = onAbort(signal, () => ended.reject(signal.reason));
-  await Promise.race([ended.promise, work]);
 }
 
 async function resolveName(hostname: string, signal: AbortSignal): Promise<void> {

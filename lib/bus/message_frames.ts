@@ -6,7 +6,7 @@
  */
 
 /** A `MSG` or `HMSG`, in the package's terms. All its bytes are views of the input. */
-export interface MessageFrame {
+interface MessageFrame {
   readonly subject: Uint8Array;
   readonly reply?: Uint8Array;
   readonly sid: number;

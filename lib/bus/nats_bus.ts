@@ -75,11 +75,11 @@ export class NatsBus implements Bus {
 
   sendHeartbeat(key: string, value: Uint8Array): void {
     const { connected, connection, keepalive, pace } = this.core;
-    // The client would keep it for the next connection.
+    // Otherwise the client would queue it, and send it late on the next connection.
     if (!connected) return;
     connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
     pace.onUnacknowledged();
-    // A ping in the same packet costs far less than one that the silence would cause later.
+    // Nothing else answers it. A ping in the same packet costs far less than the one that the keepalive would send later.
     void connection.flush().catch(() => {});
     keepalive?.expectAnswer();
   }
@@ -93,7 +93,7 @@ export class NatsBus implements Bus {
   }
 
   serve(service: Service, signal: AbortSignal): Promise<void> {
-    return serveRequests(this, service, signal);
+    return serveRequests(this.core, service, signal);
   }
 
   async close(): Promise<void> {

@@ -15,11 +15,7 @@ import type { Service } from "./port.ts";
  *
  * @throws {FleetError} `E_BUS_CLOSED` if the subscription is denied or ends for good
  */
-export async function serveRequests(
-  { core }: { readonly core: BusCore },
-  service: Service,
-  signal: AbortSignal,
-): Promise<void> {
+export async function serveRequests(core: BusCore, service: Service, signal: AbortSignal): Promise<void> {
   const { onRequest, onSubscribed, queue, subject } = service;
   const { requestTimeoutMs } = core.options.bounds;
   const subscription = core.connection.subscribe(subject, {

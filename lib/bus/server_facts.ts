@@ -28,7 +28,7 @@ export class NatsServerFacts implements ServerFacts {
   readonly #unavailable: ReadonlySet<BucketName>;
 
   /** @param unavailable Buckets not to ask about: the server logs every refusal */
-  constructor(core: BusCore, unavailable: ReadonlySet<BucketName> = new Set()) {
+  constructor(core: BusCore, unavailable: ReadonlySet<BucketName>) {
     this.#core = core;
     this.#unavailable = unavailable;
   }
@@ -46,9 +46,8 @@ export class NatsServerFacts implements ServerFacts {
   }
 
   async certificates(signal: AbortSignal): Promise<Map<string, number>> {
-    const { connection: { info }, options: { bounds, servers } } = this.#core;
+    const { connection: { info }, isWebSocket, options: { bounds, servers } } = this.#core;
     const found = new Map<string, number>();
-    const { isWebSocket } = this.#core;
     if (!isWebSocket && !info?.tls_required && !info?.tls_available) return found;
     // Devices also fail over to the servers that a cluster announces.
     const announced = (isWebSocket ? [] : info?.connect_urls ?? []).map((address) => `tls://${address}`);

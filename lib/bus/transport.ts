@@ -11,9 +11,10 @@ import { Buffer } from "node:buffer";
 import { nextTick } from "node:process";
 import type { ConnectionOptions, Server } from "@nats-io/nats-core";
 import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { untilAborted } from "../async.ts";
 import { writeAll } from "../byte_io.ts";
 import { systemClock } from "../deadline.ts";
-import { closeQuietly, dial, dialAnnounced, type DialContext, dialWebSocket, untilAborted } from "./dial.ts";
+import { closeQuietly, dial, dialAnnounced, type DialContext, dialWebSocket } from "./dial.ts";
 import type { Transport } from "./nats_core.ts";
 import type { ByteStream } from "./websocket.ts";
 

@@ -134,7 +134,7 @@ export async function readGuardedFile(path: string, options: GuardedFileOptions)
     new FleetError(`Cannot read ${what} ${path}: ${problem}`, { code, failureClass: "policy" });
   try {
     // Synchronous, since every heartbeat reads such a small file, and each call through the pool wakes two threads.
-    // Checked before opening too, because opening a named pipe blocks until it has a writer.
+    // The kind is checked before opening too, because opening a named pipe blocks until it has a writer.
     if (!Deno.statSync(path).isFile) throw refusal("E_FILE_KIND", "it is not a regular file");
     using file = Deno.openSync(path, { read: true });
     const { isFile, mode, size } = file.statSync();

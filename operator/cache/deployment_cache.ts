@@ -116,7 +116,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return this.#turns.has(name);
   }
 
-  /** Whether the device's last plan found nothing to do in a round, and rounds from `since` on pass it by too. */
+  /** Whether the device's last plan left it out of a round, and it has been in none from `since` on. */
   isBystander(id: string, uid: string, since: number): boolean {
     const record = this.#devices.get(id);
     const [turn, entry] = [record?.turns.get(uid), record?.entries.get(uid)?.content];

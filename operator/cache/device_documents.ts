@@ -18,7 +18,7 @@ import type { BusEntry } from "../../lib/bus/port.ts";
 import { type Interner, tryDecode } from "../runtime/documents.ts";
 
 /** What is cached from each per-device bucket. */
-export interface DocumentOf {
+interface DocumentOf {
   readonly [BUCKETS.deviceInfo]: InfoReport;
   readonly [BUCKETS.deviceHeartbeat]: Omit<HeartbeatReport, "receivedAtMs">;
   readonly [BUCKETS.upgradeIntent]: NonNullable<IntentFacts["attempt"]>;

@@ -69,7 +69,7 @@ interface DeviceStores {
   readonly groups: Pick<GroupSource, "read">;
 }
 
-/** The stored resource: from its watch if that proves to be current, which callers find out together, or else by a read. */
+/** The stored Device: from its watch if that proves to be current, or else by a read. Concurrent calls share the proof. */
 export async function readDevice({ fleet, store }: DeviceStores, id: string): Promise<Device | null> {
   const watched = await fleet.deviceWatch.catchUp() ? fleet.device(id)?.watched : null;
   return watched ?? await store.get("Device", id);

@@ -13,7 +13,6 @@ import { busError } from "../../lib/bus/bus_error.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { IncomingRequest } from "../../lib/bus/port.ts";
 import { readRestoreHold } from "../../lib/bus/restore_hold.ts";
-import { serveRequests } from "../../lib/bus/serve_requests.ts";
 import { systemClock as clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { counter, gauge } from "../metrics/exposition.ts";
@@ -48,7 +47,10 @@ const DROPS_LOG_GAP_MS = 10_000;
 /** Longest wait for the revocations at the start, in ms. After it, tokens are admitted without them. */
 const REGISTRY_WAIT_MS = 2_000;
 
-/** A callout without the issuer's keys must not take tokens from one that has them. In this group it gets copies. */
+/**
+ * The queue group of callouts that lack the issuer's keys. They must not take a token's login away from a callout that
+ * can verify it, so they get a copy of each request here, and answer only logins by key.
+ */
 const KEYS_ONLY_GROUP = "auth-callout-keys";
 
 const NO_REGISTRY: Verdict = { admitted: false, reason: "NoRegistry" };
@@ -147,7 +149,7 @@ export class Callout implements Monitored {
   async #serve(firstFetch: Promise<void> | undefined, signal: AbortSignal): Promise<void> {
     const bus = await connectCallout(this.#config.nats, this.#log, signal);
     const subscribe = (queue: string, onSubscribed: () => void, until: AbortSignal) =>
-      serveRequests(bus, {
+      bus.serve({
         subject: LOGIN_SUBJECT,
         queue,
         onRequest: (message) =>

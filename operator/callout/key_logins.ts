@@ -72,7 +72,8 @@ export class KeyLogins {
       ? await this.#takeBack(request, receipt)
       : known ?? (token && await this.#queueJoin(request, token.tokenId));
     if (record === null) return refuse(purpose === "join" ? "UnknownJoinToken" : "UnknownDevice", key);
-    // The receipt names the fleet id that the device signs with. After a lost bucket, a new token has another than its record.
+    // A new receipt must name the fleet id that the device signs with. After the loss of the bucket, a new token has
+    // another id than the key's record.
     const answer = this.#answer(key, typeof record === "string" ? record : { ...record, ...defined({ fleetId }) });
     if (purpose !== "device") return { key, answer };
     if (answer.state !== "admitted") return refuse(answer.state === "waiting" ? "NotApproved" : "Revoked", key);
@@ -131,8 +132,8 @@ export class KeyLogins {
     const { bucket } = this.#registry;
     while (true) {
       const stored = await TOKENS.get(bucket, tokenId);
-      // Both after the token. A use spent on this key then shows in one of the records, and a token that a restore has
-      // yet to mark as unconfirmed is not used.
+      // Read after the token, so that a use spent on this key shows in one of the two records, and so that we use no
+      // token that a restore has yet to mark as unconfirmed.
       const [known, isRestoring] = await Promise.all([this.#read(key), this.#registry.isRestoring()]);
       if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
       if (known !== undefined || stored === null) return known ?? null;

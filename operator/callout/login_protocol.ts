@@ -8,7 +8,7 @@ import { decodeBytes, object, oneOf, optional, text } from "../../contracts/code
 import { bounded } from "../../contracts/formats.ts";
 import { answerPermissions, type JoinAnswer } from "../../contracts/joining.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
-import { devicePermissions } from "../../contracts/subjects.ts";
+import { devicePermissions, type SubjectPermissions } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
 import type { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import type { Admission, Verdict } from "./verify_token.ts";
@@ -40,7 +40,7 @@ export interface LoginRequest {
   readonly client: { readonly address: string; readonly name: string };
 }
 
-/** For a device that came with a question. */
+/** For a device that has come to join, or to ask whether it is approved. */
 export interface Answer {
   readonly key: string;
   readonly answer: JoinAnswer;
@@ -90,17 +90,21 @@ export function openRequest({ encryption, signing }: CalloutKeys, sealed: Uint8A
   };
 }
 
+/** A limit of -1 is none. */
+function userRights({ publish, subscribe }: SubjectPermissions): object {
+  return { type: "user", version: 2, pub: publish, sub: subscribe, subs: -1, data: -1, payload: -1 };
+}
+
 /** A login ends up to this share of its token's remaining life early, so that a fleet is not logged out at once. */
 const EARLY_EXPIRY_SHARE = 0.1;
 
 function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: number): object {
-  const { publish, subscribe } = devicePermissions(deviceId);
   return {
     aud: DEVICES_ACCOUNT,
     // Without a name, nats-server 2.10 writes the whole token to its log.
     name: deviceId,
     exp: expiresS - Math.floor(Math.max(0, expiresS - nowS) * EARLY_EXPIRY_SHARE * random),
-    nats: { type: "user", version: 2, pub: publish, sub: subscribe, subs: -1, data: -1, payload: -1 },
+    nats: userRights(devicePermissions(deviceId)),
   };
 }
 
@@ -108,12 +112,11 @@ function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: num
 const ANSWER_STAY_S = 30;
 
 function answerClaims({ answer, key }: Answer, nowS: number): object {
-  const { publish, subscribe } = answerPermissions(key, answer);
   return {
     aud: JOINING_ACCOUNT,
     name: key,
     exp: nowS + ANSWER_STAY_S,
-    nats: { type: "user", version: 2, pub: publish, sub: subscribe, subs: -1, data: -1, payload: -1 },
+    nats: userRights(answerPermissions(key, answer)),
   };
 }
 

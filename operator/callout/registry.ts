@@ -14,13 +14,13 @@ import type { Logger } from "../../lib/log.ts";
 
 const PACING = { retry: { minMs: 100, maxMs: 1_000 }, sliceMs: 5 };
 
-export interface RegistrySource {
+interface RegistrySource {
   bucket(): Promise<KvBucket>;
   restoreHold(): Promise<RestoreHold>;
 }
 
 export class Registry {
-  /** Both by their key in the bucket. */
+  /** All three by their key in the bucket. */
   readonly #keys = new Map<string, KeyRecord>();
   readonly #revoked = new Set<string>();
   readonly #waiting = new Map<string, KeyRecord>();
@@ -29,7 +29,7 @@ export class Registry {
   readonly #source: RegistrySource;
   readonly #tried = Promise.withResolvers<void>();
   #bucket: KvBucket | undefined;
-  /** Each listing repeats them. A malformed record revokes too. */
+  /** Called for each revocation, and again with each listing. A malformed one revokes too, and comes without a record. */
   onRevocation: (deviceId: string, record: RevocationRecord | undefined) => void = () => {};
 
   constructor(source: RegistrySource, clock: Clock, log: Logger) {

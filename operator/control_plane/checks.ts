@@ -37,7 +37,7 @@ const REPLICA_LAG_ORDINARY = 1_000;
 
 /** How long the search for lost resources runs before it lets other work run. */
 const SCAN_SLICE_MS = 2;
-/** After a search that finds nothing, one check is skipped for this many devices. A resting fleet then costs a fixed share. */
+/** After a search that finds nothing, one check is skipped per this many devices, which caps its share of the CPU. */
 const DEVICES_PER_SKIPPED_SCAN = 10_000;
 
 /** NATS does not report its free space, so this writes. */

@@ -1,6 +1,6 @@
 /**
- * Creates the Devices of those that have joined, and reports who waits for approval or is revoked but not out. It runs beside the controllers
- * rather than among them, because they must not wait for a bucket that the server may deny.
+ * Creates a Device for each device that has joined, and reports those that wait for approval, or are revoked but may
+ * still be connected. It runs beside the controllers, because they must not wait for a bucket that the server may deny.
  *
  * @module
  */
@@ -41,7 +41,7 @@ export class Joins {
   readonly #keyInformer: Informer<BusEntry>;
   readonly #tokenInformer: Informer<BusEntry>;
   readonly #revocationInformer: Informer<BusEntry>;
-  /** The keys of devices that have no Device yet, by id. */
+  /** The public keys of devices that have no Device yet, by id. */
   readonly #joined = new Map<string, string>();
   /** All by their key in the bucket. */
   readonly #waiting = new Map<string, KeyRecord>();

@@ -1,7 +1,8 @@
 /**
  * Follows `fleet-secrets`, and copies each value to the devices whose entries name it.
  *
- * No value is cached: it is read when a device needs it. A fleet whose server denies these buckets has no secrets.
+ * A value is read when a device needs it, and reused for a second. A fleet whose server denies these buckets has no
+ * secrets.
  *
  * @module
  */
@@ -27,7 +28,7 @@ const REREAD_MS = 1_000;
 const AVAILABILITY_POLL_MS = 5_000;
 
 /** Whose desired state must be planned again. */
-export interface SecretListener {
+interface SecretListener {
   onRecord(secret: SecretRef): void;
   /** Another operator has written or deleted one of the device's values, or it was lost. */
   onDelivery(deviceId: string): void;

@@ -403,8 +403,8 @@ spec:
                                 description: Whether the agent restarts the container while it is unhealthy. Default false.
                                 type: boolean
                           secrets:
-                            description: Secrets created on the device with 'podman secret create'. Up to 64 items. Must not have both env and
-                              target.
+                            description: Secrets set with 'fleetctl secret set', or created on the device with 'podman secret create'. Up to 64
+                              items. Must not have both env and target.
                             type: array
                             maxItems: 64
                             items:
@@ -416,7 +416,8 @@ spec:
                                   message: must not have both env and target
                               properties:
                                 name:
-                                  description: The secret's name in Podman. The name of a secret (letters, digits and . _ -), up to 63 characters.
+                                  description: The secret's name in the fleet, or else in Podman. The name of a secret (letters, digits and . _ -), up to
+                                    63 characters.
                                   type: string
                                   minLength: 1
                                   maxLength: 63
