@@ -158,17 +158,14 @@ export function indexEntry(
     cohort: cohortName(status.arch, status.form),
     line: lineOf(status),
     life: lifeOf(status),
-    taken: takenBy(status, report ?? status.upgrade),
+    taken: takenBy(status, report),
     ended: identity !== undefined && phase && isTerminalPhase(phase) ? { identity, isToBlame, atMs } : undefined,
   };
 }
 
-/** The status still shows the attempt if a restore has lost its report. */
-function takenBy(
-  { goodBinaries }: DeviceStatus,
-  attempt: Omit<Report, "receivedAtMs"> | undefined,
-): string | undefined {
-  const { artifactSha256 = "", reason, releaseIdentity } = attempt ?? {};
+/** See `IndexEntry.taken`. The status still shows the attempt if a restore has lost its report. */
+export function takenBy({ goodBinaries, upgrade }: DeviceStatus, report?: Report | null): string | undefined {
+  const { artifactSha256 = "", reason, releaseIdentity } = report ?? upgrade ?? {};
   return reason === "Withdrawn" || goodBinaries?.includes(artifactSha256) ? undefined : releaseIdentity;
 }
 

@@ -1,17 +1,18 @@
 /**
- * Predicts who goes first: the operator's own step of each rollout, on the fleet as it would be after a change.
+ * Predicts who goes first: the operator's own steps of each rollout, on the fleet as it would be after a change.
  *
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { RolloutHold, RolloutRecord } from "../../contracts/rollout.ts";
+import type { RolloutHold } from "../../contracts/rollout.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { changeOf, isStaged, STAGED } from "../../fleet/kinds/staged.ts";
+import { takenBy } from "../../fleet/releases/rollout.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import type { Target } from "../../fleet/rollout/canaries.ts";
-import { previewRollout } from "../../fleet/rollout/preview.ts";
+import { previewRollout, type RolloutPreview } from "../../fleet/rollout/preview.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Paint } from "../render/terminal.ts";
@@ -74,14 +75,18 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
     if (source === undefined) continue;
     let isShown = isEdited(was, resource) || itemized.some((item) => item.kind === kind && item.name === name);
     const targets = new Map<string, Target>();
+    const takers: string[] = [];
+    const { attempts } = changeOf(resource);
     const targetOf = targetsOf(resource, source, nowMs);
     for (const change of changes) {
       const target = targetOf(change);
       if (target === undefined) continue;
-      targets.set(change.device.metadata.name, target);
+      const { metadata: { name: id }, status } = change.device;
+      targets.set(id, target);
+      if (status !== undefined && attempts.includes(takenBy(status) ?? "")) takers.push(id);
       isShown ||= change.isEdited || (kind === "AgentRelease" && change.was?.release !== name);
     }
-    const start = predictStart(resource, targets, source.record, nowMs);
+    const start = startOf(resource, targets, previewRollout(changeOf(resource), targets, nowMs, source.record, takers));
     courses.set(keyOf(resource), {
       start,
       isShown,
@@ -94,13 +99,11 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
   return courses;
 }
 
-function predictStart(
+function startOf(
   resource: StagedResource,
   targets: ReadonlyMap<string, Target>,
-  stored: RolloutRecord | undefined,
-  nowMs: number,
+  { gates, record }: RolloutPreview,
 ): RolloutStart {
-  const { gates, record } = previewRollout(changeOf(resource), targets, nowMs, stored);
   const { paused = false } = resource.spec;
   const members = new Set(record.members.map(({ id }) => id));
   const roles = Object.groupBy(gates.keys(), (id) => {

@@ -116,12 +116,17 @@ export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs
     return targetOf(resource, {
       status: { ...status, desiredRelease: release, desiredReason: reason === "Paused" ? "Pending" : reason },
       hasCanaryLabel: isCanary(metadata),
-      heartbeatAtMs: undefined,
-      process: undefined,
       reportRevision: undefined,
-      ...source.vitals.get(metadata.name),
+      ...source.vitals.get(metadata.name) ?? assumedVitals(status, nowMs),
     });
   };
+}
+
+/** A device that has run the version for long enough passes a new rollout's soak at once. Its status tells for how long. */
+function assumedVitals({ liveness, livenessSince, upgrade }: DeviceStatus, nowMs: number): Vitals {
+  if (liveness !== "Online") return { heartbeatAtMs: undefined, process: undefined };
+  const sinceMs = Math.max(Date.parse(livenessSince), Date.parse(upgrade?.updatedAt ?? livenessSince));
+  return { heartbeatAtMs: nowMs, process: { id: 0, sinceMs } };
 }
 
 function deploymentTargets(
