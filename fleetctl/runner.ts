@@ -15,7 +15,7 @@ import type { FleetAccess } from "../fleet/fleet_access.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
 import { STAGED } from "../fleet/kinds/staged.ts";
 import type { OnMalformed, StagedKind } from "../fleet/resource_store.ts";
-import { recordingStore } from "../fleet/rollout/changes.ts";
+import { recordingStore } from "../fleet/history/changes.ts";
 import { onAbort } from "../lib/async.ts";
 import type { BusCore } from "../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/clear_login.ts";

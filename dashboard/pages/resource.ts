@@ -13,9 +13,9 @@ import { type Description, phaseTone, placementFields } from "../../fleet/kind.t
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/resource_store.ts";
-import { changesSection, explainChanges } from "../../fleet/rollout/changes.ts";
+import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
-import { readWayBack } from "../../fleet/rollout/way_back.ts";
+import { readWayBack } from "../../fleet/history/way_back.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";

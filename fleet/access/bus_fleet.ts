@@ -23,7 +23,7 @@ import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } fro
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
 import { DEPLOYMENT_ROLLOUT_PREFIX } from "../../contracts/deployment_rollout.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
-import { storedChange } from "../rollout/changes.ts";
+import { storedChange } from "../history/changes.ts";
 import {
   readBucketUsage,
   readDeploymentChanges,

@@ -13,7 +13,7 @@ import {
   fleetDeploymentStatus,
 } from "../../contracts/fleet_deployment.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import type { PodmanV0, WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -32,6 +32,8 @@ import {
 } from "../display/blocks.ts";
 import { ageOf, counted, joined } from "../display/format.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
+import { workloadText } from "../history/content.ts";
+import { offersUndo } from "../history/way_back.ts";
 import {
   ageColumn,
   checkPlacementStep,
@@ -48,7 +50,6 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
-import { offersUndo } from "../rollout/way_back.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText } from "../secrets/catalog.ts";
 import {
@@ -219,11 +220,6 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
   ];
   return { data: { deployment, state }, blocks: [{ fields }], advice: deploymentAdvice(deployment, canUndo) };
-}
-
-/** `3fa9c2d1e07b (registry.example/shop/app:1.4)` */
-export function workloadText(workload: PodmanV0): string {
-  return `${workloadVersion(workload)} (${workload.containers.map(({ image }) => image).join(", ")})`;
 }
 
 export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): Advice[] {

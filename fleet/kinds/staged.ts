@@ -3,24 +3,18 @@
  *
  * @module
  */
-import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
-import { deploymentProgress, describeDeploymentProgress, workloadText } from "../deployments/kind.ts";
+import { deploymentProgress, describeDeploymentProgress } from "../deployments/kind.ts";
 import { deploymentChange } from "../deployments/rollout.ts";
 import type { FleetAccess, History } from "../fleet_access.ts";
+import { offersUndo } from "../history/way_back.ts";
 import type { Description } from "../kind.ts";
 import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
 import { releaseChange } from "../releases/rollout.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../resource_store.ts";
 import type { Progress, StagedNoun } from "../rollout/advice.ts";
 import type { Change } from "../rollout/rollout.ts";
-import { offersUndo } from "../rollout/way_back.ts";
-
-/** The part of a spec that devices run, and that an undo puts back. */
-export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
 
 interface StagedDefinition {
   readonly noun: StagedNoun;
@@ -54,19 +48,6 @@ export const STAGED: Readonly<Record<StagedKind, StagedDefinition>> = {
 
 export function isStaged(resource: ResourceOf[keyof ResourceOf]): resource is StagedResource {
   return resource.kind in STAGED;
-}
-
-export function contentOf(spec: Content): Content {
-  return "version" in spec ? { version: spec.version, artifacts: spec.artifacts } : { podmanV0: spec.podmanV0 };
-}
-
-/** As in the history's records. */
-export function versionOf(content: Content): string {
-  return "version" in content ? content.version : workloadVersion(content.podmanV0);
-}
-
-export function contentText(content: Content): string {
-  return "version" in content ? `version ${content.version}` : `workload ${workloadText(content.podmanV0)}`;
 }
 
 export function changeOf(resource: StagedResource): Change {

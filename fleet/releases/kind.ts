@@ -28,6 +28,7 @@ import {
 } from "../display/blocks.ts";
 import { byteSize, counted, joined, kebab } from "../display/format.ts";
 import type { FleetAccess } from "../fleet_access.ts";
+import { offersUndo } from "../history/way_back.ts";
 import {
   ageColumn,
   BREAK_TIE_STEP,
@@ -47,7 +48,6 @@ import {
   type ResourceRow,
   UPGRADE_UPDATER_STEP,
 } from "../kind.ts";
-import { offersUndo } from "../rollout/way_back.ts";
 import {
   holdAdvice,
   isWithCanaries,

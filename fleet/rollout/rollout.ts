@@ -2,7 +2,7 @@
  * The rules of a rollout: canaries go first, waves follow, the brake stops a change that keeps failing, and
  * `maxInFlight` limits how many devices take it at once. Times are the broker's.
  *
- * Nothing in this folder knows a kind of resource. A kind describes its resource as a {@link Change}, and each device as
+ * The rules know no kind of resource. A kind describes its resource as a {@link Change}, and each device as
  * a {@link Target}.
  *
  * @module

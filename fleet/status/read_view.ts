@@ -13,7 +13,7 @@ import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { overdueLiveness, staleAtMs } from "../liveness.ts";
 import { isReportOutdated } from "../devices/sections.ts";
 import { type FleetAccess } from "../fleet_access.ts";
-import { offersUndo } from "../rollout/way_back.ts";
+import { offersUndo } from "../history/way_back.ts";
 import { lateFromMs } from "../tasks/history.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { DEPLOYMENT_STUCK_AFTER_MS, talliedDeployments } from "./rollout_findings.ts";

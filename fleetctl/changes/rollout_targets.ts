@@ -13,7 +13,8 @@ import { deploymentTarget, workloadGenerationOf } from "../../fleet/deployments/
 import { grantedGroups, isOnHold } from "../../fleet/devices/holds.ts";
 import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
-import { isStaged, versionOf } from "../../fleet/kinds/staged.ts";
+import { versionOf } from "../../fleet/history/content.ts";
+import { isStaged } from "../../fleet/kinds/staged.ts";
 import { type DeviceView, targetOf } from "../../fleet/releases/rollout.ts";
 import type { StagedResource } from "../../fleet/resource_store.ts";
 import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";

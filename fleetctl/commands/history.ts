@@ -8,7 +8,7 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import type { History } from "../../fleet/fleet_access.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind } from "../../fleet/resource_store.ts";
-import { changesSection, explainChanges } from "../../fleet/rollout/changes.ts";
+import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { printableJson } from "../../lib/printable.ts";

@@ -4,7 +4,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployment_rollout.ts";
 import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../contracts/history.ts";
 import { presentEntry } from "../../fleet/deployments/entries.ts";
-import { contentOf, versionOf } from "../../fleet/kinds/staged.ts";
+import { contentOf, versionOf } from "../../fleet/history/content.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { recordOf } from "../../fleet/rollout/history.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";

@@ -15,7 +15,7 @@ import {
   rolloutHistoryRecord,
 } from "../../contracts/history.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
-import { changeRecords, storedChange } from "../../fleet/rollout/changes.ts";
+import { changeRecords, storedChange } from "../../fleet/history/changes.ts";
 import {
   type Deaths,
   isNews,

@@ -6,11 +6,8 @@
  *
  * @module
  */
-import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import {
   type ChangeAuthor,
   changeKey,
@@ -24,10 +21,11 @@ import { type FieldChange, fieldChanges, fieldChangeText } from "../display/fiel
 import { instantWithAge, withDetail } from "../display/format.ts";
 import type { FleetAccess } from "../fleet_access.ts";
 import type { ResourceStore, StagedKind, StagedResource, StoreDelete, StoreWrite } from "../resource_store.ts";
+import { fitsHistory } from "../rollout/history.ts";
 import { secretText } from "../secrets/catalog.ts";
-import { fitsHistory } from "./history.ts";
+import { contentText } from "./content.ts";
 
-type Spec = AgentReleaseSpec | FleetDeploymentSpec;
+type Spec = StagedResource["spec"];
 
 /** A record as it is stored. The largest workloads leave no room for the previous spec, or for any. */
 export function storedChange(kind: StagedKind, whole: ChangeRecord<Spec>): [key: string, record: ChangeRecord<Spec>] {
@@ -149,11 +147,4 @@ export function changesSection(changes: readonly ExplainedChange[], nowMs: numbe
     return [`${instantWithAge(at, nowMs)} ${action} by ${who}${how}`, ...details.map((line) => `  ${line}`)];
   });
   return section("Changes", { lines });
-}
-
-function contentText(spec: Spec): string {
-  if ("version" in spec) return `version ${spec.version}`;
-  return `workload ${workloadVersion(spec.podmanV0)} (${
-    spec.podmanV0.containers.map(({ image }) => image).join(", ")
-  })`;
 }

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { FleetAccess } from "../fleet_access.ts";
 import type { StagedResource } from "../resource_store.ts";
-import { lastGoodRollout } from "./undo.ts";
+import { lastGoodRollout } from "../rollout/undo.ts";
+import { versionOf } from "./content.ts";
 
 export type Destination = Pick<RolloutHistoryRecord, "generation" | "version" | "artifacts" | "podmanV0">;
 
@@ -23,7 +23,7 @@ export async function readWayBack(resource: StagedResource, fleet: FleetAccess):
   const { metadata, metadata: { name } } = resource;
   const { uid } = resourceIdentity(metadata);
   const isRelease = resource.kind === "AgentRelease";
-  const present = isRelease ? resource.spec.version : workloadVersion(resource.spec.podmanV0);
+  const present = versionOf(resource.spec);
   const { found, problem } = await (isRelease ? fleet.rollouts(name) : fleet.deploymentRollouts(name));
   const records = found.filter((record) => record.uid === uid);
   if (isRelease || records.some(({ version }) => version !== present)) {
@@ -31,7 +31,7 @@ export async function readWayBack(resource: StagedResource, fleet: FleetAccess):
   }
   // The history may have been lost. Only it can tell whether a good workload was undone, if the present one is good too.
   const good = (await fleet.goodWorkloads(name, uid)).found
-    .map((entry) => ({ ...entry, version: workloadVersion(entry.podmanV0) }));
+    .map((entry) => ({ ...entry, version: versionOf(entry) }));
   return { lastGood: good.some(({ version }) => version === present) ? undefined : good[0], records, problem };
 }
 
