@@ -64,7 +64,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     silence(status, details),
     startup(status, name),
     restarting(status),
-    failedUpgrade(status),
+    failedUpgrade(status, details),
     rollback(status, details),
     blockedRelease(status, details),
     ...workloadAdvice(details),
@@ -172,7 +172,7 @@ function restarting({ restartingSince: since }: DeviceStatus): Advice | undefine
   return advise("Restarting", `The agent has kept restarting since ${since}`, [CHECK_AGENT_LOG]);
 }
 
-function failedUpgrade(status: DeviceStatus): Advice | undefined {
+function failedUpgrade(status: DeviceStatus, { isReleaseStopped }: DeviceDetails): Advice | undefined {
   const { quarantined, upgrade, desiredReason, desiredRelease = "NAME" } = status;
   if (quarantined || (desiredReason !== "Failed" && desiredReason !== "RolledBack")) return undefined;
   const earlier = status.earlierFailures?.find(({ blocking }) => blocking);
@@ -188,16 +188,17 @@ function failedUpgrade(status: DeviceStatus): Advice | undefined {
   const outcome = desiredReason === "RolledBack"
     ? "and was rolled back; the previous agent is running again"
     : "before the switch; the previous agent never stopped";
-  return advise(desiredReason, `${failure} ${outcome}`, failureSteps(upgrade));
+  return advise(desiredReason, `${failure} ${outcome}`, failureSteps(upgrade, isReleaseStopped));
 }
 
-function failureSteps({ failureClass, releaseName = "NAME" }: DeviceUpgrade): string[] {
+function failureSteps({ failureClass, releaseName = "NAME" }: DeviceUpgrade, isReleaseStopped: boolean): string[] {
   const retry = `then retry, which is not automatic: ${shell`fleetctl release retry ${releaseName}`}`;
+  const pause = shell`fleetctl release pause ${releaseName}`;
   switch (failureClass) {
     case "version":
       return [
         "the new binary is at fault; read the post-mortem above",
-        `keep it from reaching more devices: ${shell`fleetctl release pause ${releaseName}`}`,
+        ...isReleaseStopped ? [] : [`keep it from reaching more devices: ${pause}`],
         "fix it and release a new version",
       ];
     case "environment":

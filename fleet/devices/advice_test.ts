@@ -4,7 +4,17 @@ import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
-import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
+import {
+  ago,
+  FLEET_NOW_MS,
+  MemoryFleet,
+  sampleDeviceStatus,
+  sampleHeartbeat,
+  sampleReleaseStatus,
+} from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { addDevices, target } from "../../testing/fleetctl/troubled_fleet.ts";
+import { digest } from "../../testing/samples/operator_samples.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS, deviceAdvice, INTENT_PENDING_WARNING_MS } from "./advice.ts";
 import type { DeviceDetails } from "./sections.ts";
@@ -32,6 +42,7 @@ function view(status: Partial<DeviceStatus> | null, changes: Partial<DeviceDetai
     upgradeIntent: { kind: "absent" },
     deployments: { found: [] },
     placed: [],
+    isReleaseStopped: false,
     systemUpgrades: { found: [] },
     nowMs: FLEET_NOW_MS,
     ...changes,
@@ -116,6 +127,30 @@ Deno.test("deviceAdvice() gives different steps for each failure class", () => {
   assert(text(failed(undefined)).includes("journalctl -u fleet-updater"));
   assert(text({ desiredRelease: "r", desiredReason: "Failed" }).includes("failed here earlier"));
   assertEquals(codes({ ...failed("version"), desiredReason: "RolledBack" }), ["RolledBack"]);
+});
+
+Deno.test("no command advises pausing a release that is already paused or held", async () => {
+  const hold = { id: "h", reason: "BrakeApplied", message: "3 of 3 finished upgrades failed" };
+  const rollout = {
+    identity: digest("a"),
+    rule: "AllAtOnce",
+    startedAt: ago(0),
+    canaries: 0,
+    canariesPassed: 0,
+  } as const;
+  for (const state of ["running", "paused", "held"]) {
+    const fleet = await MemoryFleet.open();
+    const failed = upgrade({ releaseName: "agent", failureClass: "version" });
+    await fleet.device("d1", ["edge"], sampleDeviceStatus({ ...target("RolledBack"), upgrade: failed }));
+    await addDevices(fleet, "broken", 2, target("Quarantined"));
+    await addDevices(fleet, "next", 1, target("Pending"));
+    const status = { targets: 4, quarantined: 2, rollout: state === "held" ? { ...rollout, hold } : rollout };
+    await fleet.release("agent", { paused: state === "paused" }, sampleReleaseStatus(status));
+    for (const line of ["describe device d1", "describe release agent", "status"]) {
+      const { out } = await runLine(fleet, line);
+      assertEquals(out.includes("fleetctl release pause agent"), state === "running", `${line}, ${state}:\n${out}`);
+    }
+  }
 });
 
 Deno.test("deviceAdvice() reports the age of a silent device's last heartbeat", () => {

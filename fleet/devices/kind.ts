@@ -8,7 +8,6 @@ import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import { type Device, DEVICE_ID_LABEL, deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { deviceId } from "../../contracts/formats.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { conditionOf } from "../conditions.ts";
@@ -27,6 +26,7 @@ import {
   type ResourceRow,
 } from "../kind.ts";
 import { deviceReason, deviceState } from "../releases/device_list.ts";
+import { isStopped } from "../rollout/advice.ts";
 import { clockSkewText, deviceAdvice } from "./advice.ts";
 import { deviceProblems } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
@@ -160,19 +160,19 @@ function clearLoginWarnings(devices: readonly Device[]): string[] {
 
 async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { name } = stored.metadata;
-  const [heartbeat, upgradeStatus, upgradeIntent, deployments, placed, systemUpgrades] = await Promise.all([
+  const [heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades] = await Promise.all([
     fleet.heartbeat(name),
     fleet.upgradeStatus(name),
     fleet.upgradeIntent(name),
     fleet.deployments({ deviceId: name }),
-    placedOn(stored, fleet),
     fleet.systemUpgrades(name),
   ]);
   const heard = "receivedAtMs" in heartbeat
     ? { atMs: heartbeat.receivedAtMs, heartbeatIntervalMs: reportedValue(heartbeat)?.intervalMs }
     : undefined;
   const device = withCurrentLiveness(stored, heard, nowMs);
-  const details = { device, heartbeat, upgradeStatus, upgradeIntent, deployments, placed, systemUpgrades, nowMs };
+  const reports = { heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades };
+  const details = { device, ...reports, ...await readRollouts(stored, fleet), nowMs };
   return {
     data: { device: stored, ...reportsData(details) },
     blocks: [
@@ -185,14 +185,18 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
   };
 }
 
-async function placedOn(device: Device, { store }: FleetAccess): Promise<FleetDeployment[]> {
-  try {
-    return (await store.list("FleetDeployment", () => {})).filter((deployment) => isPlacedOn(deployment, device));
-  } catch (error) {
-    // A role that may only read devices still gets the rest of the description.
-    if (!isFleetError(error)) throw error;
-    return [];
-  }
+async function readRollouts(device: Device, { store }: FleetAccess) {
+  // A role that may only read devices still gets the rest of the description.
+  const ignore = (error: unknown) => isFleetError(error) ? null : Promise.reject(error);
+  const { phase, releaseName } = device.status?.upgrade ?? {};
+  const [deployments, release] = await Promise.all([
+    store.list("FleetDeployment", () => {}).catch(ignore),
+    phase === "failed" && releaseName !== undefined ? store.get("AgentRelease", releaseName).catch(ignore) : null,
+  ]);
+  return {
+    placed: deployments?.filter((deployment) => isPlacedOn(deployment, device)) ?? [],
+    isReleaseStopped: release !== null && isStopped(release),
+  };
 }
 
 function identityFields({ device, nowMs }: DeviceDetails): Field[] {

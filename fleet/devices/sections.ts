@@ -40,6 +40,8 @@ export interface DeviceDetails {
   readonly deployments: Listing<readonly DeploymentOnDevice[]>;
   /** The deployments that target it. */
   readonly placed: readonly FleetDeployment[];
+  /** Whether the release of its last upgrade is known to be paused or held. */
+  readonly isReleaseStopped: boolean;
   readonly systemUpgrades: Listing<readonly SystemUpgradeOnDevice[]>;
   readonly nowMs: number;
 }

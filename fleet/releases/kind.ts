@@ -13,7 +13,6 @@ import {
 } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import type { RolloutHold } from "../../contracts/rollout.ts";
 import { shell } from "../../lib/shell_command.ts";
 import {
   type Advice,
@@ -50,6 +49,7 @@ import {
 } from "../kind.ts";
 import {
   holdAdvice,
+  isStopped,
   isWithCanaries,
   pausedAdvice,
   type Progress,
@@ -274,15 +274,10 @@ export function releaseAdvice(release: AgentRelease, canUndo = false): Advice[] 
   if (status === undefined) return [NO_STATUS_ADVICE];
   return [
     ...placementAdvice(release),
-    ...holdAdvice("release", name, effectiveHold(status), canUndo),
-    ...failureAdvice(name, status),
+    ...holdAdvice("release", name, holdInForce(status.rollout, status.current, status.targets), canUndo),
+    ...failureAdvice(name, status, isStopped(release)),
     ...spec.paused && status.current !== status.targets ? [pausedAdvice("release", name)] : [],
   ];
-}
-
-/** The hold, unless it keeps no device waiting because the release is everywhere or has been superseded. */
-export function effectiveHold(status: AgentReleaseStatus | undefined): RolloutHold | undefined {
-  return status && holdInForce(status.rollout, status.current, status.targets);
 }
 
 function placementAdvice(release: AgentRelease): Advice[] {
@@ -306,7 +301,7 @@ function placementAdvice(release: AgentRelease): Advice[] {
   }
 }
 
-function failureAdvice(name: string, status: AgentReleaseStatus): Advice[] {
+function failureAdvice(name: string, status: AgentReleaseStatus, hasStopped: boolean): Advice[] {
   const advise = (
     count: (typeof PROBLEMS)[number] | "updaterTooOld",
     code: string,
@@ -324,7 +319,7 @@ function failureAdvice(name: string, status: AgentReleaseStatus): Advice[] {
   ];
   return [
     ...advise("quarantined", "Quarantined", "could not restore the previous agent and must be repaired locally", [
-      `stop the rollout: ${shell`fleetctl release pause ${name}`}`,
+      ...hasStopped ? [] : [`stop the rollout: ${shell`fleetctl release pause ${name}`}`],
       "on each device, as root: fleet-updater repair",
     ]),
     ...advise("lost", "Lost", "stopped reporting during the upgrade", [

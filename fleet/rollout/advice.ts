@@ -40,6 +40,13 @@ export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
   return rollout?.rule === "CanariesFirst" && rollout.openedAt === undefined;
 }
 
+/** Whether no more devices get the change. */
+export function isStopped(
+  { spec, status }: { readonly spec: RolloutSettings; readonly status?: { readonly rollout?: RolloutStatus } },
+): boolean {
+  return spec.paused === true || status?.rollout?.hold !== undefined;
+}
+
 export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | undefined, canUndo: boolean): Advice[] {
   if (hold === undefined) return [];
   const command = (verb: string) => shell`fleetctl ${noun} ${verb} ${name}`;

@@ -8,6 +8,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { LIVENESS_OVERDUE_MS } from "../liveness.ts";
 import { age, byteSize, counted, joined, partialList, someNames } from "../display/format.ts";
+import { isStopped } from "../rollout/advice.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "./control_plane_findings.ts";
@@ -170,8 +171,9 @@ function* quarantined(view: FleetView, nowMs: number): Iterable<Finding> {
     const urgent = times.filter((at) =>
       nowMs - Date.parse(at) <= RELEASE_FAILING_WINDOW_MS
     ).length >= QUARANTINED_URGENT_MIN;
-    const isSpreading = name !== undefined && view.releases.get(name)?.spec.paused === false &&
-      view.releaseCounts.countsOf(name).pending > 0;
+    const release = view.releases.get(name ?? "");
+    const isSpreading = release !== undefined && !isStopped(release) &&
+      view.releaseCounts.countsOf(release.metadata.name).pending > 0;
     yield {
       code: "DevicesQuarantined",
       urgent,

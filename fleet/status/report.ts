@@ -14,6 +14,7 @@ import { deploymentState } from "../deployments/kind.ts";
 import type { Tone } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";
 import { releaseState } from "../releases/kind.ts";
+import { isStopped, isWithCanaries } from "../rollout/advice.ts";
 import { unprovenState } from "../rollout/conditions.ts";
 import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { withControlPlane } from "./control_plane_findings.ts";
@@ -24,7 +25,7 @@ import { fleetFindings, withoutEchoedSilence } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { leftForDead } from "./hold_findings.ts";
 import { resourceFindings } from "./resource_health.ts";
-import { isStopped, rolloutFindings } from "./rollout_findings.ts";
+import { rolloutFindings } from "./rollout_findings.ts";
 import { taskFindings } from "./task_findings.ts";
 
 /** How far back finished devices set the pace from which an end is estimated, in ms: about one system upgrade. */
@@ -135,7 +136,6 @@ export function deploymentActivity(view: FleetView, deployment: FleetDeployment,
   const { failed = 0, pending = 0, ready: succeeded = 0, rollout, targets = 0 } = status ?? {};
   const { openedAt, rule, startedAt = metadata.creationTimestamp } = rollout ?? {};
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid) ?? new Tally();
-  const isWithCanaries = rule === "CanariesFirst" && openedAt === undefined;
   return {
     subject: `deployment/${metadata.name}`,
     state: deploymentState(deployment),
@@ -143,7 +143,7 @@ export function deploymentActivity(view: FleetView, deployment: FleetDeployment,
     succeeded,
     failed,
     canariesDoneAt: rule === "CanariesFirst" ? openedAt : undefined,
-    ...course(tally, startedAt, isStopped(deployment) || isWithCanaries ? 0 : pending, nowMs),
+    ...course(tally, startedAt, isStopped(deployment) || isWithCanaries(rollout) ? 0 : pending, nowMs),
   };
 }
 

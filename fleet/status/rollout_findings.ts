@@ -44,11 +44,6 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   ];
 }
 
-/** Whether no more devices get the change. */
-export function isStopped({ spec, status }: AgentRelease | FleetDeployment): boolean {
-  return spec.paused === true || status?.rollout?.hold !== undefined;
-}
-
 function* failures(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
   const { metadata: { name }, spec } = release;
   const subject = `release/${name}`;
