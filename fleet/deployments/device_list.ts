@@ -5,7 +5,7 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { place } from "../../contracts/placement.ts";
+import { place, type PlacementRule } from "../../contracts/placement.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { DEPLOYMENT_TARGET_STATES, entryState } from "./deployment_counts.ts";
 import type { Column } from "../display/blocks.ts";
@@ -26,7 +26,7 @@ function targetState(deployment: FleetDeployment, { entry, status }: DeploymentO
     : "pending";
 }
 
-export function isPlacedOn({ spec }: FleetDeployment, device: Device): boolean {
+export function isPlacedOn({ spec }: { readonly spec: PlacementRule }, device: Device): boolean {
   return device.spec.retired === undefined &&
     place(spec, { groups: device.spec.groups, labels: device.metadata.labels ?? {} }).placed;
 }

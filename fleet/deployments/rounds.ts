@@ -44,7 +44,7 @@ function setOf(versions: readonly string[]): ReadonlySet<string> {
   return SETS.get(versions) as ReadonlySet<string>;
 }
 
-/** Whether a device waits for no values for now: it is away with a workload that may be bad, and must keep its place. */
+/** Whether a device gets no new values for now. It is away with a workload that may be bad, and must keep its place. */
 export function keepsValues(
   deployment: StagedDeployment,
   { device, entry, isOnHold }: Pick<WorkloadView, "device" | "entry" | "isOnHold">,

@@ -125,6 +125,7 @@ function canTakeBack(deployment: StagedDeployment, facts: AssignmentFacts): bool
   return interim !== undefined && ranWell(deployment, facts)[0] === workloadVersion(interim.podmanV0);
 }
 
+/** Whether the record lists the device as having started the change. */
 export function hasTaken({ device, record }: AssignmentFacts): boolean {
   return record !== undefined && listedIn(record).taken.has(device.metadata.name);
 }

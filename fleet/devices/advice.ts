@@ -5,6 +5,7 @@
  */
 import type { DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
 import { INSTALL_RESERVE_BYTES, NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/limits.ts";
+import { managedPaths } from "../../contracts/managed_paths.ts";
 import type { ReadinessStep } from "../../contracts/readiness.ts";
 import type { SystemUpgradeReason } from "../../contracts/system_upgrade.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
@@ -27,7 +28,7 @@ export const INTENT_PENDING_WARNING_MS = 2 * 60_000;
 /** How long before credentials or certificates expire `fleetctl` warns, in ms: two weeks. */
 export const CREDENTIALS_EXPIRY_WARNING_MS = 14 * 24 * 60 * 60_000;
 
-const AGENT_CONFIG = "/etc/harmony-fleet/agent.json";
+const AGENT_CONFIG = managedPaths().agentConfig;
 const CHECK_NAME = `check that this name matches deviceId in ${AGENT_CONFIG} on the device`;
 const CHECK_AGENT_LOG = "on the device: journalctl -u fleet-agent --since -10m";
 const CHECK_CLOCK = "check time synchronization on the device: timedatectl status";

@@ -4,7 +4,7 @@
  * @module
  */
 
-/** Maximum number of devices named in a run's error; the rest are only counted. */
+/** How many devices a line of text names. The rest are only counted. */
 export const NAMED_DEVICES_MAX = 5;
 
 const SECOND_MS = 1_000;

@@ -14,6 +14,7 @@ import {
 import { defined } from "../../contracts/defined.ts";
 import { resourceName } from "../../contracts/formats.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { conditionOf } from "../conditions.ts";
 import {
   type Advice,
   type Cell,
@@ -143,10 +144,9 @@ const STATE_TONES = {
 
 export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE_TONES {
   if (status === undefined) return "New";
-  const condition = (type: string) => status.conditions?.find((known) => known.type === type);
-  if (condition("Accepted")?.status === "False") return "NotAccepted";
-  if (condition("Ready")?.reason === "Placing") return "Waiting";
-  if (condition("Conflict")?.status === "True") return "Conflict";
+  if (conditionOf({ status }, "Accepted")?.status === "False") return "NotAccepted";
+  if (conditionOf({ status }, "Ready")?.reason === "Placing") return "Waiting";
+  if (conditionOf({ status }, "Conflict")?.status === "True") return "Conflict";
   if (status.targets === 0) return "NoTargets";
   if (status.current === status.targets) return unprovenState(status.rollout) ?? "Complete";
   if (spec.paused) return "Paused";

@@ -78,8 +78,7 @@ export function entrantOf(
 export function targetOf(release: AgentRelease | undefined, view: DeviceView | undefined): Target | undefined {
   if (release === undefined || view?.status.desiredRelease !== release.metadata.name) return undefined;
   const { intent, status, ...facts } = view;
-  const condition = (wanted: string) => status.conditions?.find(({ type }) => type === wanted);
-  const deferred = condition("UpgradeDeferred");
+  const deferred = conditionOf({ status }, "UpgradeDeferred");
   return {
     ...facts,
     ...entrantOf(release, status),
@@ -92,7 +91,7 @@ export function targetOf(release: AgentRelease | undefined, view: DeviceView | u
     isOnline: status.liveness === "Online",
     extraSilenceMs: extraSilenceMs(status),
     // The reason of a device that is up to date does not show its hold.
-    isOnHold: condition("OnHold") !== undefined,
+    isOnHold: conditionOf({ status }, "OnHold") !== undefined,
     deferral: deferred && { reason: deferred.reason, sinceMs: Date.parse(deferred.lastTransitionTime) },
   };
 }

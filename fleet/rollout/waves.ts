@@ -48,7 +48,7 @@ export function cohortName(arch: string | undefined, form?: string): string {
   return [arch ?? UNKNOWN_ARCHITECTURE, ...form === undefined ? [] : [form]].join(" ");
 }
 
-export function newCohort(name: string): Cohort {
+function newCohort(name: string): Cohort {
   return { name, wave: 1, size: FIRST_WAVE_SIZE, offered: [], started: [], succeeded: [], soaks: [] };
 }
 

@@ -50,7 +50,7 @@ export function takesSecrets({ status }: Pick<ValueSource, "status">): boolean {
 }
 
 /** The record that a device gets its value from. */
-export function recordFor(type: KnownSecret["type"], name: string, source: ValueSource): KnownSecret | undefined {
+function recordFor(type: KnownSecret["type"], name: string, source: ValueSource): KnownSecret | undefined {
   return takesSecrets(source) ? source.catalog.candidates(type, name, source)[0] : undefined;
 }
 

@@ -3,18 +3,17 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { HISTORY_DEAD_MAX } from "../../contracts/limits.ts";
 import type { RolloutHold } from "../../contracts/rollout.ts";
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
+import { versionOf } from "../history/content.ts";
+import type { StagedResource } from "../resource_store.ts";
 import { dyingText, holdInForce } from "../rollout/conditions.ts";
 import { isDyingHold } from "../rollout/survival.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
@@ -24,36 +23,32 @@ import type { Finding } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
 
-type Staged = AgentRelease | FleetDeployment;
-
 const WORDS = {
-  AgentRelease: { noun: "release", held: "ReleaseHeld", dying: "ReleaseDying" },
-  FleetDeployment: { noun: "deployment", held: "DeploymentHeld", dying: "DeploymentDying" },
+  AgentRelease: { noun: "release", content: "Version", held: "ReleaseHeld", dying: "ReleaseDying" },
+  FleetDeployment: { noun: "deployment", content: "Workload", held: "DeploymentHeld", dying: "DeploymentDying" },
 } as const;
 
-function valueChangeOf(resource: Staged): ValueChange | undefined {
+function valueChangeOf(resource: StagedResource): ValueChange | undefined {
   return resource.kind === "FleetDeployment" ? resource.status?.valueChange : undefined;
 }
 
 /** Such as `Version 1.2.0`. */
-export function changeTitle(resource: Staged): string {
+export function changeTitle(resource: StagedResource): string {
   const change = valueChangeOf(resource);
   if (change !== undefined) return `The new ${secretText(change)}`;
-  return resource.kind === "AgentRelease"
-    ? `Version ${resource.spec.version}`
-    : `Workload ${workloadVersion(resource.spec.podmanV0)}`;
+  return `${WORDS[resource.kind].content} ${versionOf(resource.spec)}`;
 }
 
-function succeededOn(resource: Staged): number {
+function succeededOn(resource: StagedResource): number {
   return (resource.kind === "AgentRelease" ? resource.status?.current : resource.status?.ready) ?? 0;
 }
 
-export function holdOn(resource: Staged): RolloutHold | undefined {
+export function holdOn(resource: StagedResource): RolloutHold | undefined {
   return holdInForce(resource.status?.rollout, succeededOn(resource), resource.status?.targets ?? 0);
 }
 
 /** The end of a finding's `next`; empty if there is nothing to go back to. */
-export function undoHint(resource: Staged, { undoable }: FleetView): string {
+export function undoHint(resource: StagedResource, { undoable }: FleetView): string {
   const [{ kind, metadata }, change] = [resource, valueChangeOf(resource)];
   if (change !== undefined) return `; ${wayBackOf(change).text}`;
   return undoable.has(metadata.uid)
@@ -62,7 +57,11 @@ export function undoHint(resource: Staged, { undoable }: FleetView): string {
 }
 
 /** @param failures What is known about the devices on which the change has failed */
-export function holdFinding(resource: Staged, view: FleetView, failures: readonly string[]): Finding | undefined {
+export function holdFinding(
+  resource: StagedResource,
+  view: FleetView,
+  failures: readonly string[],
+): Finding | undefined {
   const { metadata: { name }, status } = resource;
   const { dying, held, noun } = WORDS[resource.kind];
   const [hold, title, subject] = [holdOn(resource), changeTitle(resource), `${noun}/${name}`];
@@ -120,7 +119,7 @@ export function leftForDead(view: FleetView, nowMs: number, others: readonly Fin
   const findings: Finding[] = [];
   for (const { kind, record: { died, end, name, version } } of view.deadly) {
     if (died === undefined || end === undefined || nowMs - Date.parse(died.at) > SILENCE_URGENT_FOR_MS) continue;
-    const { dying: code, noun } = WORDS[kind];
+    const { content, dying: code, noun } = WORDS[kind];
     const subject = `${noun}/${name}`;
     const dead = died.devices.filter((id) => isStillDead(view.devices.get(id), version, Date.parse(died.at)));
     const urgent = dead.length >= URGENT_DEVICES_MIN;
@@ -132,7 +131,7 @@ export function leftForDead(view: FleetView, nowMs: number, others: readonly Fin
       code,
       urgent,
       subject,
-      what: `${kind === "AgentRelease" ? "Version" : "Workload"} ${version} has left ${devices} down`,
+      what: `${content} ${version} has left ${devices} down`,
       why: [`No recovery since taking it: ${someNames(dead)}`],
       since: died.at,
       next: "No undo or other change reaches a device until it connects. Restart those that stay down, or repair " +

@@ -6,7 +6,7 @@
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { counted, NAMED_DEVICES_MAX, partialList, someNames } from "../display/format.ts";
+import { counted, someNames } from "../display/format.ts";
 import { sameJson } from "../same_json.ts";
 import { taskAdvice } from "../tasks/kind.ts";
 import { isRefusedCopy } from "../tasks/restored_runs.ts";
@@ -152,10 +152,7 @@ function leftOutOf({ status }: TaskRun, tally: RunTally | undefined): { count: n
   const reasons = [...tally.leftOut];
   return {
     count: reasons.reduce((sum, [, devices]) => sum + devices.length, 0),
-    lines: reasons.map(([reason, devices]) => {
-      const first = devices.slice(0, NAMED_DEVICES_MAX).map(({ id }) => id);
-      return `Left out as ${reason}: ${partialList(first, devices.length)}`;
-    }),
+    lines: reasons.map(([reason, devices]) => `Left out as ${reason}: ${someNames(devices.map(({ id }) => id))}`),
   };
 }
 

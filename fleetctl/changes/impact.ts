@@ -161,7 +161,7 @@ function countForRelease(impact: ReleaseImpact, { device, was, will }: DeviceCha
   }
   impact.targets++;
   if (!wasTarget) impact.gained++;
-  if (isCanary({ labels: device.metadata.labels ?? {} })) {
+  if (isCanary(device.metadata)) {
     impact.canaries++;
     if (isAvailable(device.status && { ...device.status, desiredReason: will.reason })) impact.canariesOnline++;
   }

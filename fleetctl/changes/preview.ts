@@ -9,7 +9,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import { type FieldChange, fieldChangeText } from "../../fleet/display/field_changes.ts";
-import { counted, joined, partialList } from "../../fleet/display/format.ts";
+import { counted, joined, someNames } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { printable } from "../../lib/printable.ts";
 import type { ManifestInput, ReleaseInput } from "../manifest/decode_manifest.ts";
@@ -124,7 +124,7 @@ export function releasePreviewLines({ changes, kind, name }: ApplyResult, impact
   ];
 }
 
-/** How many devices or causes one line names. */
+/** How many causes one line names. */
 const NAMED_MAX = 5;
 
 /** By qualified name, for the itemized resources. One that all its targets run already needs no explanation. */
@@ -192,7 +192,7 @@ function* deploymentLines(impact: DeploymentImpact): Iterable<string> {
   const { changed, gained, lost, targets, unfit = [] } = impact;
   yield `targets ${counted(targets, "device")}: ${gained} would newly get it, ${changed} would change containers`;
   for (const { devices, error } of unfit) {
-    const names = partialList(devices.toSorted().slice(0, NAMED_MAX), devices.length);
+    const names = someNames(devices.toSorted());
     yield `${devices.length} of them cannot run it (${names}): ${printable(error)}`;
   }
   if (lost > 0) yield `${counted(lost, "device")} would leave this deployment and remove its containers`;

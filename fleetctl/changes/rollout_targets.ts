@@ -3,14 +3,14 @@
  *
  * @module
  */
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { place } from "../../contracts/placement.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { reportedState } from "../../fleet/deployments/deployment_counts.ts";
+import { isPlacedOn } from "../../fleet/deployments/device_list.ts";
 import { deploymentTarget, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
-import { grantedGroups, isOnHold } from "../../fleet/devices/holds.ts";
+import { isOnHold } from "../../fleet/devices/holds.ts";
 import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { versionOf } from "../../fleet/history/content.ts";
@@ -52,8 +52,6 @@ export async function readRolloutSources(
   const former = new Map(before.map((resource) => [keyOf(resource), resource]));
   const formerDevices = byName(ofKind(before, "Device"));
   const edited = ofKind(after, "Device").filter((device) => isEdited(formerDevices.get(device.metadata.name), device));
-  const places = ({ spec }: StagedResource, device: Device) =>
-    place(spec, { groups: grantedGroups(device), labels: device.metadata.labels ?? {} }).placed;
   // Any release may inherit the devices of another.
   const specs = (state: FleetState) => ofKind(state, "AgentRelease").map(({ spec }) => spec);
   const areReleasesEdited = !sameJson(specs(before), specs(after));
@@ -61,7 +59,7 @@ export async function readRolloutSources(
   for (const resource of after.filter(isStaged)) {
     const key = keyOf(resource);
     const isAffected = named.includes(key) || isEdited(former.get(key), resource) ||
-      (resource.kind === "AgentRelease" && areReleasesEdited) || edited.some((device) => places(resource, device));
+      (resource.kind === "AgentRelease" && areReleasesEdited) || edited.some((device) => isPlacedOn(resource, device));
     if (!isAffected) continue;
     // An imported resource is new to the store, but not to the devices.
     const isNew = resourceIdentity(resource.metadata).uid === "";

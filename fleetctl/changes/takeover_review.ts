@@ -7,7 +7,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import { staleAtMs } from "../../fleet/liveness.ts";
-import { counted, partialList } from "../../fleet/display/format.ts";
+import { counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess, Listing } from "../../fleet/fleet_access.ts";
 import { readAndPlan } from "../../fleet/schedules/past_ticks.ts";
 import { runDeadlineMs } from "../../fleet/tasks/run_state.ts";
@@ -73,12 +73,10 @@ interface TakeoverPreview {
   readonly lines: readonly string[];
 }
 
-/** How many devices a line names. */
-const NAMED_MAX = 5;
 const VERBS = ["downgrade", "remove", "replace", "upgrade", "start"];
 
 function named(ids: readonly string[]): string {
-  return `${counted(ids.length, "device")} (${partialList(ids.toSorted().slice(0, NAMED_MAX), ids.length)})`;
+  return `${counted(ids.length, "device")} (${someNames(ids.toSorted())})`;
 }
 
 function required<T>({ found, problem }: Listing<T>): T {

@@ -6,17 +6,13 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { place } from "../../contracts/placement.ts";
-import { grantedGroups } from "../../fleet/devices/holds.ts";
-import { counted, partialList } from "../../fleet/display/format.ts";
+import { isPlacedOn } from "../../fleet/deployments/device_list.ts";
+import { counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
-
-/** How many devices a warning names. */
-const NAMED_MAX = 5;
 
 /** The warnings for each input. There are none for a login that may not read the secrets. */
 export async function unsetSecretWarnings(
@@ -37,13 +33,8 @@ export async function unsetSecretWarnings(
 }
 
 function warningsOf(spec: FleetDeploymentSpec, devices: readonly Device[], catalog: SecretCatalog): string[] {
-  const targets = devices
-    .map((device) => ({
-      id: device.metadata.name,
-      groups: grantedGroups(device),
-      labels: device.metadata.labels ?? {},
-    }))
-    .filter((device) => place(spec, device).placed);
+  const targets = devices.filter((device) => isPlacedOn({ spec }, device))
+    .map((device) => ({ id: device.metadata.name, groups: device.spec.groups }));
   return namedBy(spec.podmanV0).secrets.flatMap((name) => {
     const isUnset = (id: string, groups: readonly string[]) =>
       catalog.candidates("secret", name, { id, groups }).length === 0;
@@ -53,7 +44,7 @@ function warningsOf(spec: FleetDeploymentSpec, devices: readonly Device[], catal
       targets.length === 0 ? isUnset("", [group]) : lacking[0]?.groups.includes(group)
     );
     if (group === undefined) return [];
-    const names = partialList(lacking.slice(0, NAMED_MAX).map(({ id }) => id), lacking.length);
+    const names = someNames(lacking.map(({ id }) => id));
     const whom = targets.length === 0 ? `group ${group}` : `${counted(lacking.length, "target")} (${names})`;
     const command = shell`fleetctl secret set ${name} --group ${group}`;
     return `secret ${name} is not set for ${whom}; unless it was made on the device, run '${command}'`;

@@ -48,7 +48,8 @@ export function nextDeploymentStatus(
   // One target must be ready, or nothing would show that the containers work.
   const isOnlyOfflineLeft = spec.waitForOffline === false && pending > 0 && due === 0 && !facts.placing && ready > 0 &&
     failed === 0 && hold === undefined && unprovenState(rollout) === undefined;
-  // Devices try again, so a failure is final only if it holds the rollout, or the workload breaks a rule that the API server does not check.
+  // Devices try again, so a failure is final only if it holds the rollout, or if the workload breaks a rule that the
+  // API server does not check.
   const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
   const final = problem === undefined
     ? stalledByHold(hold, { failed, underWay: Number(facts.isUnderWay ?? false) })

@@ -23,8 +23,7 @@ import { readEntry, readGeneration, readReport } from "../cache/deployment_docum
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { RolloutHistory } from "../rollout/history.ts";
-import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
-import type { Priority } from "../runtime/work_queue.ts";
+import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
 import { Secrets } from "../secrets/secrets.ts";
 import { nextDeploymentStatus } from "./deployment_status.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";

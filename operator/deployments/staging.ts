@@ -48,16 +48,21 @@ import { type Verdict, verdictOn } from "../../fleet/rollout/verdict.ts";
 import { placesOf } from "../../fleet/rollout/waves.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { refsFor } from "../../fleet/secrets/catalog.ts";
-import { latestValues, namedBy, secretProblemsOf, type ValueSource } from "../../fleet/secrets/device_values.ts";
+import {
+  latestValues,
+  namedBy,
+  secretProblemsOf,
+  sourceOf,
+  type ValueSource,
+} from "../../fleet/secrets/device_values.ts";
 import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cache/deployment_cache.ts";
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
 import { holdDocument } from "../cache/device_documents.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { Rollouts } from "../rollout/rollouts.ts";
-import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
 import type { Secrets } from "../secrets/secrets.ts";
-import type { Priority } from "../runtime/work_queue.ts";
 import { GoodWorkloadStore } from "./good_workloads.ts";
 
 export interface StagingContext extends OperatorContext {
@@ -251,11 +256,10 @@ export class Staging {
 
   /** Adds nothing in a fleet without secrets, unless the workload reads labels. */
   #withValues(known: KnownDeployment, groups: readonly string[], view: WorkloadView): WorkloadView & Values {
-    const [deployment, { device: { metadata, status }, entry }] = [this.staged(known), view];
+    const [deployment, { device, entry }] = [this.staged(known), view];
     const { logins, values } = entry?.document ?? {};
     if ((logins ?? values) === undefined && !this.#mayHaveValues(deployment)) return view;
-    const { catalog } = this.#context.secrets;
-    const source = { catalog, id: metadata.name, groups, labels: metadata.labels ?? {}, status };
+    const source = sourceOf(device, groups, this.#context.secrets.catalog);
     const latest = keepsValues(deployment, view)
       ? values
       : latestValues(known.resource.spec.podmanV0, source, entry?.document);

@@ -6,7 +6,6 @@
  */
 import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { bounded } from "../../contracts/formats.ts";
 import type { RolloutHold, RolloutStatus } from "../../contracts/rollout.ts";
 import {
   acceptedCondition,
@@ -323,7 +322,7 @@ function progressing({ spec, counts, isPlacing, rollout }: ReleaseStatusFacts): 
   if (isPlacing) return { type: "Progressing", status: "True", ...PLACING };
   const { upgrading, pending } = counts;
   const waves = pending > 0 && rollout?.openedAt !== undefined ? rollout.waves ?? [] : [];
-  const message = bounded([`${upgrading} upgrading, ${pending} waiting`, ...waves.map(waveText)].join("; "));
+  const message = [`${upgrading} upgrading, ${pending} waiting`, ...waves.map(waveText)].join("; ");
   if (upgrading > 0) return { type: "Progressing", status: "True", reason: "Upgrading", message };
   if (spec.paused) return { type: "Progressing", status: "False", reason: "Paused", message };
   if (pending > 0 && rollout?.hold) return { type: "Progressing", status: "False", reason: "Held", message };
