@@ -237,7 +237,8 @@ export class Staging {
     const summary = rolloutSummary(record);
     // A device that was offline may be counted as ready a step before the record begins its soak.
     const { cohorts = [] } = record;
-    const isUntried = cohorts.some((cohort) => placesOf(cohort).some((id) => !this.#target(known.name, id)?.isUnfit)) &&
+    const isReady = (id: string) => this.#target(known.name, id)?.stage === "done";
+    const isUntried = cohorts.some((cohort) => placesOf(cohort).some(isReady)) &&
       cohorts.every(({ excused, hasSoaked, succeeded, wave }) =>
         wave === 1 && !hasSoaked && !excused && succeeded.length === 0
       );
