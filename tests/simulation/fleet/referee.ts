@@ -196,7 +196,11 @@ export class Referee {
     const flaw = this.#world.flaws.get(this.wishes[kind]?.content ?? 0);
     if (flaw === undefined || this.#forgotten.has(this.wishes[kind]?.content)) return false;
     const noticedMs = NOTICED_WITHIN_MS + (flaw.symptom === "crashes" ? 4_000 * flaw.afterS : 0);
-    const harmed = this.harmed(kind, noticedMs).length;
+    // Nobody hears of a crash on a device that the other change had silenced by then.
+    const isUnheard = ({ harmedSinceMs: since, isSilenced }: Machine) =>
+      flaw.symptom === "crashes" && isSilenced &&
+      (since[kind === "release" ? "deployment" : "release"] ?? Infinity) <= (since[kind] ?? 0);
+    const harmed = this.harmed(kind, noticedMs).filter((machine) => !isUnheard(machine)).length;
     return this.#world.nowMs() - this.#blindUntilMs >= noticedMs && harmed >= HARMED_MIN &&
       2 * harmed > this.#takers(kind).filter(({ traits }) => harms(flaw, traits.build)).length;
   }
