@@ -43,6 +43,7 @@ const inspectedFiles = object({
 export class PodmanNetworking implements Networking {
   readonly #api: PodmanApi;
   readonly #machineRoot: string;
+  #lastProbe: Promise<unknown> = Promise.resolve();
 
   constructor(api: PodmanApi, machineRoot: string) {
     this.#api = api;
@@ -92,8 +93,18 @@ export class PodmanNetworking implements Networking {
     return spec;
   }
 
+  /**
+   * Probes run one at a time, since a rollback creates containers beside the loop. They share one name, so that each
+   * removes what a killed agent has left.
+   */
+  #deviceAddress(image: string): Promise<string> {
+    const probe = this.#lastProbe.then(() => this.#probe(image));
+    this.#lastProbe = probe.catch(() => {});
+    return probe;
+  }
+
   /** The agent's sandbox hides the interfaces, so it reads the hosts file of a container that is prepared and never runs. */
-  async #deviceAddress(image: string): Promise<string> {
+  async #probe(image: string): Promise<string> {
     const what = `find the address of ${HOST_GATEWAY}`;
     const path = containerPath(GATEWAY_PROBE);
     const remove = () => this.#api.ask({ what, method: "DELETE", path, query: { force: "true", timeout: "0" } });

@@ -1,7 +1,10 @@
 import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
+import { containerContent } from "../../contracts/container_content.ts";
+import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { PodmanApi } from "./podman_api.ts";
+import type { PodmanRequest } from "./podman_http.ts";
 import { PodmanNetworking } from "./podman_networking.ts";
 
 const DEVICE = "/etc/resolv.conf";
@@ -52,3 +55,37 @@ for (const [condition, lacks, files] of CASES) {
     assertEquals(await new PodmanNetworking(new OneContainer(""), folder.dir).lacksNameServers("1"), lacks);
   });
 }
+
+/** Podman 4.3 with room for the one container that the probe needs. It lacks the image `missing`. */
+class OldPodman extends PodmanApi {
+  hasProbe = false;
+
+  override ask({ body, method, path }: PodmanRequest) {
+    const answer = (status: number, value = {}) => Promise.resolve({ status, body: JSON.stringify(value) });
+    if (path.endsWith("/version")) return answer(200, { Version: "4.3.1" });
+    if (path.endsWith("/create")) {
+      if (JSON.stringify(body).includes("missing")) return answer(404, { message: "image not known" });
+      if (this.hasProbe) return answer(500, { message: "that name is already in use" });
+      this.hasProbe = true;
+      return answer(201);
+    }
+    if (!this.hasProbe) return answer(404, { message: "no such container" });
+    if (method === "DELETE") this.hasProbe = false;
+    return method === "GET" ? answer(200, { HostsPath: "/hosts", HostConfig: {} }) : answer(204);
+  }
+}
+
+Deno.test("containers that are created at once each get the device's address, although one of them fails", async () => {
+  await using folder = await tempFolder();
+  await Deno.writeTextFile(`${folder.dir}/hosts`, "192.0.2.5\thost.containers.internal\n");
+  const podman = new OldPodman("");
+  const networking = new PodmanNetworking(podman, folder.dir);
+  const extraHosts = [{ name: "device", address: HOST_GATEWAY }];
+  const addresses = await Promise.all(
+    ["missing", "a", "b"].map((name) =>
+      networking.adapted({ ...containerContent({ name, image: `localhost/${name}:1`, extraHosts }), name })
+        .then((spec) => spec.extraHosts?.[0]?.address, () => "failed")
+    ),
+  );
+  assertEquals([addresses, podman.hasProbe], [["failed", "192.0.2.5", "192.0.2.5"], false]);
+});
