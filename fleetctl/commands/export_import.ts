@@ -181,6 +181,7 @@ async function importCommand(
   await runBatch({
     what: "deleting",
     items: extra,
+    onlyReads: dryRun,
     waits: ({ kind }, previous) => kind !== "Device" || previous.kind !== "Device",
     run: async ({ kind, name }) => dryRun || await deleteResource(store, kind, name),
     done: ({ label }) => terminal.out(`${label} ${would}deleted\n`),
