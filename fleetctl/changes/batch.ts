@@ -23,7 +23,7 @@ interface Batch<Item, Result> {
   /** For the progress line, such as `applying`. */
   readonly what: string;
   readonly items: readonly Item[];
-  /** An interrupt then need not wait for the items in flight. */
+  /** The batch then ignores an interrupt, and leaves it to the command's runner. */
   readonly onlyReads?: boolean | undefined;
   /** Whether an item must wait until all before it have succeeded. */
   readonly waits?: (item: Item, previous: Item) => boolean;
@@ -44,6 +44,7 @@ export function runBatch<Item, Result>(
 ): Promise<void> {
   const widthMax = store.namespace === undefined ? NATS_IN_FLIGHT_MAX : KUBERNETES_IN_FLIGHT_MAX;
   const width = Math.min(widthMax, Math.ceil(items.length / ROUNDS));
+  const interrupt = onlyReads ? undefined : signal;
   return withProgress(terminal, what, async (report, aside) => {
     using _ = onlyReads ? undefined : deferInterrupt?.();
     const inFlight: { readonly item: Item; readonly result: Promise<Result> }[] = [];
@@ -65,13 +66,13 @@ export function runBatch<Item, Result>(
     for (const item of items) {
       const previous = inFlight.at(-1);
       await finishAllBut(previous && waits?.(item, previous.item) ? 0 : width - 1);
-      if (hasFailed || signal?.aborted) break;
+      if (hasFailed || interrupt?.aborted) break;
       const result = run(item);
       result.catch(() => hasFailed = true);
       inFlight.push({ item, result });
     }
     await finishAllBut(0);
-    signal?.throwIfAborted();
+    interrupt?.throwIfAborted();
     if (hasFailed) throw errors[0];
   });
 }

@@ -77,3 +77,12 @@ Deno.test("get warns on standard error during a restore's hold", async () => {
   assertEquals([code, out], [EXIT.ok, "device/d1\n"]);
   assertMatch(err, /warning: NATS was restored/);
 });
+
+Deno.test("get -w exits with 0 if it is interrupted while it still looks for a name", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("d1", ["edge"]);
+  const stop = new AbortController();
+  const get = fleet.store.get.bind(fleet.store);
+  fleet.store.get = (kind, name) => (stop.abort(), get(kind, name));
+  assertEquals((await runLine(fleet, "get device d1 -w", { signal: stop.signal })).code, EXIT.ok);
+});

@@ -93,6 +93,7 @@ async function labelCommand(options: LabelOptions, context: CommandContext): Pro
   await runBatch({
     what: "labeling",
     items: resources,
+    onlyReads: dryRun,
     waits: () => kind !== "Device",
     run: async (resource) => dryRun || !changing.has(resource) || await write(store, resource.metadata.name, options),
     done: async (resource, exists) => {
