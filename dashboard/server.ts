@@ -29,13 +29,13 @@ import { runsPage } from "./pages/runs.ts";
 import { layout, messagePage, type Page, withRelativeLinks } from "./parts/layout.ts";
 import { KIND_PATHS } from "./parts/markup.ts";
 
-export function isLoopback(host: string): boolean {
+export function isLoopbackHost(host: string): boolean {
   return /^(?:localhost|127(?:\.\d+){3}|::1|\[::1\])$/.test(host);
 }
 
 /** Stops DNS rebinding. Any port passes, so that an SSH tunnel works. */
 const loopbackNamesOnly: MiddlewareHandler = async (c, next) => {
-  if (isLoopback(new URL(c.req.url).hostname)) return await next();
+  if (isLoopbackHost(new URL(c.req.url).hostname)) return await next();
   return c.text("Cannot serve this host name: use 127.0.0.1, or set behindProxy for a team's dashboard\n", 421);
 };
 

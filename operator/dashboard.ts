@@ -8,7 +8,7 @@ import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refi
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { shortText } from "../contracts/formats.ts";
 import { DASHBOARD_POLL_MS } from "../dashboard/model/live_fleet.ts";
-import { Dashboard, isLoopback } from "../dashboard/server.ts";
+import { Dashboard, isLoopbackHost } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
@@ -38,7 +38,7 @@ const dashboardConfig = refined(
     logLevel: optional(oneOf(LOG_LEVELS)),
   }),
   (config) => {
-    if (config.behindProxy || config.host === undefined || isLoopback(config.host)) return config;
+    if (config.behindProxy || config.host === undefined || isLoopbackHost(config.host)) return config;
     throw decodeError("host", "must be a loopback address unless behindProxy is true, because the page has no login");
   },
 );

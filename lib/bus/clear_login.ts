@@ -24,6 +24,6 @@ export function warnOfClearLogin(bus: Pick<Bus, "loginInClear" | "onStatus">, lo
 }
 
 /** Whether traffic to an IP address, as the runtime formats it, stays on this machine. */
-export function isLoopback(address: string): boolean {
+export function isLoopbackAddress(address: string): boolean {
   return address === "::1" || /^(?:::ffff:)?127(?:\.\d{1,3}){3}$/i.test(address);
 }

@@ -10,7 +10,7 @@ import { onAbort, untilAborted } from "../async.ts";
 import { environment, type Proxy, proxyFor } from "../http/proxy.ts";
 import { trustedAuthorities } from "../http/trusted_authorities.ts";
 import { BusConnectError, type ConnectStep } from "./bus_error.ts";
-import { isLoopback } from "./clear_login.ts";
+import { isLoopbackAddress } from "./clear_login.ts";
 import type { Endpoints } from "./nats_settings.ts";
 import { type ByteStream, HttpRefusal, openTunnel, openWebSocket } from "./websocket.ts";
 
@@ -64,7 +64,12 @@ export async function dial(target: DialTarget, context: DialContext): Promise<Di
     context.onStep("tls");
     if (!greeting.offersTls) {
       if (context.tlsRequired) throw new BusConnectError("tls", "Cannot connect to NATS: the server offers no TLS");
-      return { conn, greeting: greeting.bytes, encrypted: false, inClear: !isLoopback(conn.remoteAddr.hostname) };
+      return {
+        conn,
+        greeting: greeting.bytes,
+        encrypted: false,
+        inClear: !isLoopbackAddress(conn.remoteAddr.hostname),
+      };
     }
     const caCerts = authorities ?? readAuthorities(context);
     const tlsConn = await openTls(conn, target, caCerts, context.signal);

@@ -49,7 +49,8 @@ export function proxyFor(url: string, environment: Environment): Proxy | undefin
   return { url: `${protocol}//${login}${hostname}:${usedPort}`, hostname: bare(hostname), port: usedPort };
 }
 
-export function isLoopback(url: string): boolean {
+/** As in `no_proxy`, names below `localhost` count too. */
+export function isLoopbackUrl(url: string): boolean {
   return bypassesProxy(new URL(url), "localhost,127.0.0.0/8,::1");
 }
 

@@ -6,7 +6,7 @@
 import { defined } from "../../../contracts/defined.ts";
 import { errorText, FleetError } from "../../../contracts/errors.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
-import { createClientThrough, isLoopback, proxyFor } from "../../../lib/http/proxy.ts";
+import { createClientThrough, isLoopbackUrl, proxyFor } from "../../../lib/http/proxy.ts";
 import { trustedAuthorities } from "../../../lib/http/trusted_authorities.ts";
 import { type ClusterAccess, type ExecPlugin, OR_KUBECTL_PROXY, readMaterial } from "./kubeconfig.ts";
 
@@ -102,7 +102,7 @@ function createClient(
   try {
     // As with kubectl, a SOCKS proxy resolves the server's name, and no proxy variable applies to loopback.
     if (proxyUrl !== undefined) return createClientThrough(proxyUrl.replace(/^socks5:/, "socks5h:"), options);
-    if (isLoopback(server)) return createClientThrough(undefined, options);
+    if (isLoopbackUrl(server)) return createClientThrough(undefined, options);
     if (server.startsWith("http:")) return Deno.createHttpClient(options);
     return createClientThrough(proxyFor(server, (name) => Deno.env.get(name))?.url, options);
   } catch (error) {
