@@ -10,7 +10,6 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
 import { grantedGroups } from "../../fleet/devices/holds.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { onAbort, pause } from "../../lib/async.ts";
 import type { Bus, BusEntry, WatchEvent } from "../../lib/bus/port.ts";
@@ -20,7 +19,6 @@ import type { Logger } from "../../lib/log.ts";
 import { Interner, MalformedLog, tryDecode } from "../runtime/documents.ts";
 import { bindOnce } from "../runtime/recent_reads.ts";
 import { PACING } from "../runtime/work_queue.ts";
-import { type FleetCache, isSameSpec } from "./fleet_cache.ts";
 
 /** Maximum wait for the groups bucket to sync after a start or an outage, in ms. Planning waits that long too. */
 const GROUPS_CATCH_UP_MS = 10_000;
@@ -62,37 +60,6 @@ export const deviceSpecGroups: GroupSource = {
   // The device informer already reports these changes.
   onChange: () => () => {},
 };
-
-interface DeviceStores {
-  readonly store: Pick<ResourceStore, "get">;
-  readonly fleet: Pick<FleetCache, "device" | "deviceWatch">;
-  readonly groups: Pick<GroupSource, "read">;
-}
-
-/** The stored Device: from its watch if that proves to be current, or else by a read. Concurrent calls share the proof. */
-export async function readDevice({ fleet, store }: DeviceStores, id: string): Promise<Device | null> {
-  const watched = await fleet.deviceWatch.catchUp() ? fleet.device(id)?.watched : null;
-  return watched ?? await store.get("Device", id);
-}
-
-/**
- * Re-reads a device and its groups and compares them with the cached ones. A lagging or dead watch still shows revoked
- * groups, so the cache alone never authorizes a write.
- *
- * @throws {FleetError} if either cannot be read
- */
-export async function deviceMatchesStore(
-  stores: DeviceStores,
-  id: string,
-  device: Device | null,
-  groups: readonly string[] | null,
-): Promise<boolean> {
-  const stored = await readDevice(stores, id);
-  if (!isSameSpec(device, stored)) return false;
-  if (stored === null || groups === null) return true;
-  const answers = await stores.groups.read([id]);
-  return (await answers.groupsOf(stored)).join() === groups.join();
-}
 
 interface BucketGroupSourceOptions {
   readonly bus: Pick<Bus, "bucket" | "onStatus">;

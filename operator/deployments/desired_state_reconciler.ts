@@ -40,7 +40,7 @@ import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { type DeploymentCache, type KnownDeployment } from "../cache/deployment_cache.ts";
 import type { HeldEntry } from "../cache/deployment_documents.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
-import { deviceMatchesStore } from "../cache/group_source.ts";
+import { deviceMatchesStore } from "../cache/stored_device.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";

@@ -1,0 +1,40 @@
+/**
+ * Checks a cached device against the store, before a write that depends on it.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { type FleetCache, isSameSpec } from "./fleet_cache.ts";
+import type { GroupSource } from "./group_source.ts";
+
+interface DeviceStores {
+  readonly store: Pick<ResourceStore, "get">;
+  readonly fleet: Pick<FleetCache, "device" | "deviceWatch">;
+  readonly groups: Pick<GroupSource, "read">;
+}
+
+/** The stored Device: from its watch if that proves to be current, or else by a read. Concurrent calls share the proof. */
+export async function readDevice({ fleet, store }: DeviceStores, id: string): Promise<Device | null> {
+  const watched = await fleet.deviceWatch.catchUp() ? fleet.device(id)?.watched : null;
+  return watched ?? await store.get("Device", id);
+}
+
+/**
+ * Re-reads a device and its groups and compares them with the cached ones. A lagging or dead watch still shows revoked
+ * groups, so the cache alone never authorizes a write.
+ *
+ * @throws {FleetError} if either cannot be read
+ */
+export async function deviceMatchesStore(
+  stores: DeviceStores,
+  id: string,
+  device: Device | null,
+  groups: readonly string[] | null,
+): Promise<boolean> {
+  const stored = await readDevice(stores, id);
+  if (!isSameSpec(device, stored)) return false;
+  if (stored === null || groups === null) return true;
+  const answers = await stores.groups.read([id]);
+  return (await answers.groupsOf(stored)).join() === groups.join();
+}
