@@ -31,6 +31,7 @@ import {
   rolloutHistoryRecord,
   tickRecord,
 } from "../../contracts/history.ts";
+import { joinFile } from "../../contracts/joining.ts";
 import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
 import { logAnswer, logRequest } from "../../contracts/logs.ts";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
@@ -73,6 +74,7 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   deviceSpec,
   fleetDeploymentSpec,
   heartbeat,
+  joinFile,
   logAnswer,
   logRequest,
   podmanV0,
