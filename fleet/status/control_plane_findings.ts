@@ -17,7 +17,7 @@ export const CREDENTIALS_EXPIRY_URGENT_MS = 2 * 24 * 3_600_000;
 /** What follows when no operator works, whatever keeps it from working. */
 const SYMPTOMS: ReadonlySet<Finding["code"]> = new Set(["OperatorDown", "ScheduleLate", "ReleaseStuck"]);
 
-const NOTHING_STARTS = "Devices keep running, but nothing new starts and this report goes out of date";
+export const NOTHING_STARTS = "Devices keep running, but nothing new starts and this report goes out of date";
 
 /** Adds the control plane's findings to the others, and drops those that are only their symptoms. */
 export function withControlPlane(others: readonly Finding[], plane: ControlPlane, nowMs: number): Finding[] {

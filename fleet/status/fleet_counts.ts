@@ -10,7 +10,7 @@ import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { addCount, type Burst, Timeline } from "../rollout/timeline.ts";
 
-/** Time within which that part of the fleet must fall silent, in ms, so that everyday outages do not add up. */
+/** Time within which silences across the fleet count as one, in ms, so that everyday outages do not add up. */
 const FLEET_SILENT_WINDOW_MS = 3_600_000;
 /** Time within which most of a site's devices fall silent if the site has lost power or its network, in ms. */
 const SITE_SILENT_WINDOW_MS = 5 * 60_000;

@@ -11,7 +11,7 @@ import { age, byteSize, counted, joined, partialList, someNames } from "../displ
 import { isStopped } from "../rollout/advice.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
-import { CREDENTIALS_EXPIRY_URGENT_MS } from "./control_plane_findings.ts";
+import { CREDENTIALS_EXPIRY_URGENT_MS, NOTHING_STARTS } from "./control_plane_findings.ts";
 import { type Finding, instantOf } from "./finding.ts";
 import { bySite, SITE_LABEL } from "./fleet_counts.ts";
 import type { FleetView, OverdueWork } from "./fleet_view.ts";
@@ -25,7 +25,7 @@ export const OPERATOR_DOWN_AFTER_MS = 10 * 60_000;
 const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
 /** Percentage of the fleet above which newly silent devices suggest a central cause. */
 export const FLEET_SILENT_PERCENT = 5;
-/** Devices quarantined in that time that make it urgent. It is low, because each one needs a visit. */
+/** Quarantines within {@link RELEASE_FAILING_WINDOW_MS} that are urgent. It is low, because each one needs a visit. */
 export const QUARANTINED_URGENT_MIN = 2;
 /** Percentage of its size above which a bucket is urgent: sweeping has not helped, and writes will soon fail. */
 export const BUCKET_FULL_PERCENT = 90;
@@ -66,7 +66,7 @@ function* operatorDown(view: FleetView, nowMs: number): Iterable<Finding> {
     what: urgent ? "fleet-operator is not running, or cannot write" : "fleet-operator has not caught up yet",
     why: [oldest.what],
     since: instantOf(oldest.sinceMs),
-    next: "Devices keep running, but nothing new starts and this report goes out of date",
+    next: NOTHING_STARTS,
     command: shell`systemctl status fleet-operator`,
   };
 }

@@ -1,3 +1,8 @@
+/**
+ * Adapts a store's watch to its two kinds of reader: informers, and commands that show changes.
+ *
+ * @module
+ */
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import { type Source, type SourceEvent, VanishedKeys } from "../../lib/informer.ts";
