@@ -38,10 +38,10 @@ mount -t overlay overlay -o "lowerdir=$image,upperdir=$directory/disk/upper,work
 /*
  * The keeper of one device that is on. Each device has control groups of its own: two systems that manage the same ones
  * kill each other's processes. Its disk and its overlay are mounted in a mount namespace of its own. The keeper is told by
- * the kernel when the process that started it has died, and then cuts the device's power: its disk first, so that nothing
- * that is written afterwards stays, then everything in the groups at once. It ends the servers whose files are in the
- * device's folder: a run that is interrupted, however hard, leaves neither a mount nor a process; its files go with the
- * next run.
+ * the kernel when the process that started it has died, and then cuts the device's power: it freezes the groups, stops the
+ * disk and kills the groups. Without the freeze, the device would go on for a moment with a dead disk, and could report a
+ * rollback that its journal never saw. It ends the servers whose files are in the device's folder: a run that is
+ * interrupted, however hard, leaves neither a mount nor a process; its files go with the next run.
  */
 const KEEPER = `
 image=$1; directory=$2; connect=$3; shift 3
@@ -50,8 +50,9 @@ groups=
 for hierarchy in ${CONTROL_GROUPS.join(" ")}; do
   if [ -f "$hierarchy/cgroup.procs" ]; then groups="$groups $hierarchy/$(basename "$directory")"; fi
 done
-end() { for group in $groups; do if [ -f "$group/cgroup.kill" ]; then echo 1 >"$group/cgroup.kill"; fi; done; }
-cut() { perl -e '${CUT_DISK}' "/proc/$child/root$directory/disk"; end; }
+tell() { for group in $groups; do if [ -f "$group/cgroup.$1" ]; then echo $2 >"$group/cgroup.$1"; fi; done; }
+end() { tell kill 1; tell freeze 0; }
+cut() { tell freeze 1; perl -e '${CUT_DISK}' "/proc/$child/root$directory/disk"; end; }
 sweep() {
   for process in /proc/[0-9]*; do
     if tr '\\0' ' ' <"$process/cmdline" | grep -qF -- " $directory/"; then kill "\${process#/proc/}"; fi
