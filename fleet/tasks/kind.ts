@@ -171,6 +171,9 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
         "check the fleet-operator log and the free storage in NATS",
       ]);
     case "NoTargets":
+      if (!status.incapable) {
+        return advise("When the task was planned, no device matched it", [checkPlacementStep(spec)]);
+      }
       return advise("When the task was planned, no matching device supported system upgrades (AptFullUpgradeV1)", [
         checkPlacementStep(spec),
         `see which devices were left out, and why: ${list("left-out")}`,

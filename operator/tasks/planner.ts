@@ -202,8 +202,10 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
       if (spec.targetSelector.matchExpressions !== undefined) {
         return "targetSelector.matchExpressions is not supported, so no device matches";
       }
-      return `no authorized device with the capability ${workloadOf(spec).capability} matches` +
-        (leftOut.length === 0 ? "" : `; left out: ${listed(leftOut)}`);
+      if (leftOut.length === 0) return "no device matches allowedGroups and targetSelector";
+      return `no authorized device with the capability ${workloadOf(spec).capability} matches; left out: ${
+        listed(leftOut)
+      }`;
   }
 }
 

@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertMatch } from "@std/assert";
+import { taskAdvice } from "../../../fleet/tasks/kind.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
@@ -106,6 +107,12 @@ testTasks("a run with no capable device fails as NoTargets, with the number that
     status?.lastError,
     "no authorized device with the capability AptFullUpgradeV1 matches; left out: d1 (CannotUpgradeSystem)",
   );
+  await tasks.create("elsewhere", { allowedGroups: ["core"] });
+  const elsewhere = await tasks.until("elsewhere", { phase: "Failed", reason: "NoTargets" });
+  assertEquals(elsewhere.status?.lastError, "no device matches allowedGroups and targetSelector");
+  assertEquals(taskAdvice(elsewhere).map(({ problem }) => problem), [
+    "When the task was planned, no device matched it",
+  ]);
   await tasks.create("expressions", { targetSelector: { matchExpressions: [] } });
   const expressions = await tasks.until("expressions", { phase: "Failed", reason: "NoTargets" });
   assertEquals(expressions.status?.conditions?.[0]?.reason, "MatchExpressionsUnsupported");
