@@ -43,7 +43,7 @@ Deno.test("deleting a release asks first if another release would take over", as
   const error = await assertRejects(() => remove(fleet, "AgentRelease", "newest", { answer: false }), FleetError);
   assertEquals([error.code, (await fleet.store.list("AgentRelease")).length], ["E_NOT_CONFIRMED", 2]);
   const { questions } = await remove(fleet, "AgentRelease", "newest", { answer: true });
-  assertEquals(questions, ["Delete agentrelease/newest? This would start an upgrade on 2 devices."]);
+  assertEquals(questions, ["Delete agentrelease/newest? This would downgrade the agent on 2 devices."]);
   assertEquals((await fleet.store.list("AgentRelease")).map(({ metadata }) => metadata.name), ["earlier"]);
 });
 
@@ -64,7 +64,7 @@ Deno.test("a dry run says what a deletion would do, and deletes nothing", async 
     [
       `Delete fleetdeployment/web (dry run): this would change containers on 1 device ${groups}\n`,
       `Delete device/d1 (dry run): this would change containers on 1 device ${groups}\n`,
-      `Delete agentrelease/newest (dry run): this would start an upgrade on 2 devices ${groups}\n` +
+      `Delete agentrelease/newest (dry run): this would downgrade the agent on 2 devices ${groups}\n` +
       "  agentrelease/earlier: no canaries, so the first wave soaks: 2 devices\n",
     ],
   );

@@ -4,16 +4,18 @@
  *
  * @module
  */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { Unfitness } from "../../contracts/device_fitness.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
+import { isPlacedOn } from "../../fleet/deployments/device_list.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
 import type { DesiredReason } from "../../fleet/releases/attempt.ts";
 import { isAvailable } from "../../fleet/releases/rollout.ts";
 import { isCanary } from "../../fleet/rollout/canaries.ts";
-import { type DeviceChange, deviceChanges, obstacle, type Outlook } from "./outlook.ts";
+import { type DeviceChange, deviceChanges, isEarlier, obstacle, type Outlook } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { type Course, predictCourses, type RolloutStart } from "./rollout_preview.ts";
 import type { RolloutSources } from "./rollout_targets.ts";
@@ -30,6 +32,8 @@ export interface FleetImpact {
   readonly rollouts: readonly RolloutStart[];
   /** Devices in the whole fleet that would start an upgrade because of the change. */
   readonly newAttempts: number;
+  /** Those among them that would get an earlier version than they run. Absent if there are none. */
+  readonly downgrades?: number;
   /** Devices in the whole fleet that would create, replace or remove containers. */
   readonly workloadsChanged: number;
 }
@@ -48,6 +52,8 @@ export interface ReleaseImpact extends TargetChanges {
   others: Partial<Record<DesiredReason, number>>;
   /** Devices on which another release has the same priority. */
   tied: number;
+  /** The releases that keep matching devices from this one by a higher priority. Absent if there are none. */
+  outrankedBy?: string[];
   /** Targets that are labeled as canaries, and those among them that can start now. */
   canaries: number;
   canariesOnline: number;
@@ -105,14 +111,18 @@ export function fleetImpact(
   const deviceNames = new Set(namesOf("Device"));
   const devices: DeviceImpact[] = [];
   let newAttempts = 0;
+  let downgrades = 0;
   let workloadsChanged = 0;
   const changes = [...deviceChanges(before, after, nowMs)];
   const courses = predictCourses({ before, after, changes, itemized, sources, nowMs });
   for (const change of changes) {
     const { device, was, will } = change;
-    if (startsUpgrade(change, courses)) newAttempts++;
+    if (startsUpgrade(change, courses)) {
+      newAttempts++;
+      if (isEarlier(will.upgradeTo ?? "", device.status?.agentVersion ?? "")) downgrades++;
+    }
     if (changesContainers(change, courses)) workloadsChanged++;
-    for (const impact of releases) countForRelease(impact, change);
+    for (const impact of releases) countForRelease(impact, changedReleases.get(impact.release), change);
     for (const impact of deployments) countForDeployment(impact, change);
     if (!deviceNames.has(device.metadata.name)) continue;
     devices.push({
@@ -124,7 +134,8 @@ export function fleetImpact(
     });
   }
   const rollouts = [...courses.values()].filter(({ isShown }) => isShown).map(({ start }) => start);
-  return { groupsFrom: GROUPS_FROM, releases, deployments, devices, rollouts, newAttempts, workloadsChanged };
+  const totals = { newAttempts, workloadsChanged, ...downgrades > 0 && { downgrades } };
+  return { groupsFrom: GROUPS_FROM, releases, deployments, devices, rollouts, ...totals };
 }
 
 function startsUpgrade({ was, will }: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {
@@ -152,11 +163,17 @@ function outlookText({ desired, release, reason, upgradeTo }: Outlook): string {
   return `${release} (${upgradeTo === undefined ? reason : `upgrade to ${upgradeTo}`})`;
 }
 
-function countForRelease(impact: ReleaseImpact, { device, was, will }: DeviceChange): void {
+function countForRelease(
+  impact: ReleaseImpact,
+  release: AgentRelease | undefined,
+  { device, was, will }: DeviceChange,
+): void {
   const wasTarget = was?.release === impact.release;
   if (will.desired.kind === "tie" && will.desired.names.includes(impact.release)) impact.tied++;
   if (will.release !== impact.release) {
     if (wasTarget) impact.lost++;
+    const isOutranked = will.release !== undefined && release !== undefined && isPlacedOn(release, device);
+    if (isOutranked && !impact.outrankedBy?.includes(will.release)) (impact.outrankedBy ??= []).push(will.release);
     return;
   }
   impact.targets++;

@@ -7,7 +7,7 @@ import { sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT, deployment, release } from "../../testing/samples/operator_samples.ts";
 import type { InputOf, ManifestInput, ReleaseInput } from "../manifest/decode_manifest.ts";
 import type { FleetState } from "./plan.ts";
-import { previewApply, renderPreview } from "./preview.ts";
+import { impactText, previewApply, renderPreview, whyNothingStarts } from "./preview.ts";
 
 function device(name: string, groups: string[], status: Partial<DeviceStatus> | null = {}): Device {
   return {
@@ -74,6 +74,27 @@ Deno.test("previewApply() sees that a document changes nothing", () => {
   });
   assertEquals(results.map(({ action, changes }) => [action, changes.length]), [["unchanged", 0]]);
   assertEquals([impact.newAttempts, impact.releases[0]?.gained], [0, 0]);
+});
+
+Deno.test("previewApply() calls it a downgrade when devices fall to an older release", () => {
+  const releases = [release({ name: "old", version: "1.0.5" }), release({ name: "r", priority: 1 })];
+  const devices = [
+    device("d1", ["edge"], { agentVersion: "1.1.0" }),
+    device("d2", ["edge"], { agentVersion: "1.0.0" }),
+  ];
+  const { impact } = preview([input({ priority: 1, allowedGroups: ["egde"] })], { devices, releases });
+  assertEquals([impact.newAttempts, impact.downgrades], [2, 1]);
+  assertEquals(impactText(impact), "downgrade the agent on 1 device and start an upgrade on 1 device");
+});
+
+Deno.test("previewApply() names the release that keeps the devices by its priority", () => {
+  const releases = [release({ name: "first", priority: 1 })];
+  const { impact, results } = preview([input()], { devices: FLEET, releases });
+  const higher = "follow a release of higher priority (first)";
+  assertEquals([...whyNothingStarts(impact).values()], [`its devices ${higher}`]);
+  assertStringIncludes(renderPreview(results, impact, (text) => text), `some matching devices would ${higher}`);
+  const elsewhere = preview([input({ allowedGroups: ["core"] })], { devices: FLEET, releases }).impact;
+  assertEquals([...whyNothingStarts(elsewhere).values()], ["it targets no device"]);
 });
 
 Deno.test("previewApply() counts devices that are taken from another release, and ties", () => {
@@ -199,6 +220,8 @@ Deno.test("previewApply() counts no change where Podman is disabled or the agent
   const limited = workload("web");
   const containers = limited.spec.podmanV0.containers.map((app) => ({ ...app, limits: { memoryMiB: 64 } }));
   const inputs = [{ ...limited, spec: { ...limited.spec, podmanV0: { containers } } }];
+  const neverSeen = preview(inputs, { devices: [device("new", ["edge"], null)] });
+  assertEquals(neverSeen.impact.deployments.map(({ targets, unfit }) => [targets, unfit]), [[1, undefined]]);
   const { impact, results } = preview(inputs, state);
   assertEquals(impact.workloadsChanged, 1);
   const unfit = impact.deployments[0]?.unfit ?? [];

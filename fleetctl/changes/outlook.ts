@@ -104,6 +104,17 @@ function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
   return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
 }
 
+const BY_NUMBERS = new Intl.Collator("en", { numeric: true });
+
+/** A prerelease comes before its release. */
+export function isEarlier(version: string, than: string): boolean {
+  const parts = (text: string) => /^([^-+]*)(?:-([^+]*))?/.exec(text)?.slice(1) ?? [];
+  const [[core = "", prerelease], [otherCore = "", otherPrerelease]] = [parts(version), parts(than)];
+  if (core !== otherCore) return BY_NUMBERS.compare(core, otherCore) < 0;
+  if (prerelease === undefined) return false;
+  return otherPrerelease === undefined || BY_NUMBERS.compare(prerelease, otherPrerelease) < 0;
+}
+
 function compareDeployments(
   before: Outlook["deployments"],
   after: Outlook["deployments"],
@@ -125,7 +136,9 @@ export function obstacle(
   { device, will }: Pick<DeviceChange, "device" | "will">,
   deployment: string,
 ): Unfitness | undefined {
-  const support = device.status?.workloads ?? { enabled: true, schema: DESIRED_ENTRY_SCHEMA };
+  const { agentVersion, workloads } = device.status ?? {};
+  // An agent that reports no support is an old one, unless it has not reported at all.
+  const support = agentVersion === undefined ? undefined : workloads ?? { enabled: true, schema: DESIRED_ENTRY_SCHEMA };
   const workload = will.deployments.get(deployment)?.spec.podmanV0 ?? { containers: [] };
   return whyUnfit(support, workload) ?? missingLabel(device.metadata.labels, workload);
 }

@@ -136,11 +136,12 @@ export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpac
     const why = targets === 0 ? "it targets no device" : (start?.waiting ? whyStopped(start) : undefined) ?? obstacles;
     if (why) reasons.set(key, why);
   };
-  for (const { others, release, targets, tied, wouldUpgrade } of releases) {
+  for (const { others, outrankedBy, release, targets, tied, wouldUpgrade } of releases) {
     const key = qualifiedName("AgentRelease", release);
     const { UpToDate: _current, Upgrading: upgrading, ...rest } = others;
     const obstacles = reasonCounts(rest);
     explain(key, targets, wouldUpgrade === 0 && !upgrading && obstacles && `no target can upgrade (${obstacles})`);
+    if (targets === 0 && outrankedBy) reasons.set(key, `its devices follow ${higherText(outrankedBy)}`);
     if (targets === 0 && tied > 0) reasons.set(key, "another release of the same priority matches its devices");
   }
   for (const { deployment, targets, unfit = [] } of deployments) {
@@ -151,6 +152,10 @@ export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpac
   return reasons;
 }
 
+function higherText(releases: readonly string[]): string {
+  return `${releases.length === 1 ? "a release" : "releases"} of higher priority (${someNames(releases.toSorted())})`;
+}
+
 /** `1 NoArtifact, 2 UpToDate` */
 function reasonCounts(others: ReleaseImpact["others"]): string | undefined {
   return joined(Object.entries(others).sort().map(([reason, count]) => `${count} ${reason}`));
@@ -158,15 +163,16 @@ function reasonCounts(others: ReleaseImpact["others"]): string | undefined {
 
 /** Completes the sentence "This would …". */
 export function impactText(
-  { downgrades = 0, newAttempts, workloadsChanged }: Pick<FleetImpact, "newAttempts" | "workloadsChanged"> & {
-    readonly downgrades?: number;
-  },
+  { downgrades = 0, newAttempts, workloadsChanged }: Pick<
+    FleetImpact,
+    "downgrades" | "newAttempts" | "workloadsChanged"
+  >,
   systemUpgrades = 0,
 ): string {
   const on = (count: number, effect: string) => count > 0 ? `${effect} on ${counted(count, "device")}` : undefined;
   const effects = [
     on(downgrades, "downgrade the agent"),
-    on(newAttempts, "start an upgrade"),
+    on(newAttempts - downgrades, "start an upgrade"),
     on(workloadsChanged, "change containers"),
     on(systemUpgrades, "upgrade the operating system"),
   ];
@@ -179,12 +185,13 @@ export function changeLine(change: FieldChange, paint: Paint): string {
 }
 
 function* releaseLines(impact: ReleaseImpact): Iterable<string> {
-  const { targets, wouldUpgrade, others, gained, lost, tied } = impact;
+  const { targets, wouldUpgrade, others, gained, lost, outrankedBy, tied } = impact;
   const reasons = reasonCounts(others);
   const rest = reasons === undefined ? "" : `; would not: ${reasons}`;
   yield `targets ${counted(targets, "device")}: ${wouldUpgrade} would upgrade${rest}`;
   if (gained > 0) yield `${counted(gained, "device")} would move to this release`;
   if (lost > 0) yield `${counted(lost, "device")} would leave this release`;
+  if (outrankedBy !== undefined) yield `some matching devices would follow ${higherText(outrankedBy)}`;
   if (tied > 0) yield `${counted(tied, "device")} would also match a release of the same priority, and install neither`;
 }
 

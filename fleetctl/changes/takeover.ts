@@ -13,7 +13,7 @@ import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/fleet_access.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
-import { obstacle, type Outlook, outlookIn } from "./outlook.ts";
+import { isEarlier, obstacle, type Outlook, outlookIn } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";
 import { UNREPORTED } from "./rollout_targets.ts";
@@ -91,17 +91,6 @@ function agentEffect({ status }: Device, was: Outlook | undefined, { desired, up
   const held = continuedRollout(desired.release)?.hold === undefined ? "" : ", which is held for now";
   const object = `the agent from ${from} to ${upgradeTo} (release/${desired.release.metadata.name}${held})`;
   return [{ verb: isEarlier(upgradeTo, from) ? "downgrade" : "upgrade", object }];
-}
-
-const BY_NUMBERS = new Intl.Collator("en", { numeric: true });
-
-/** A prerelease comes before its release. */
-function isEarlier(version: string, than: string): boolean {
-  const parts = (text: string) => /^([^-+]*)(?:-([^+]*))?/.exec(text)?.slice(1) ?? [];
-  const [[core = "", prerelease], [otherCore = "", otherPrerelease]] = [parts(version), parts(than)];
-  if (core !== otherCore) return BY_NUMBERS.compare(core, otherCore) < 0;
-  if (prerelease === undefined) return false;
-  return otherPrerelease === undefined || BY_NUMBERS.compare(prerelease, otherPrerelease) < 0;
 }
 
 /** A device reports no spec, so without one the generation of another workload counts as other containers. */

@@ -114,7 +114,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   }
   const count = (...verbs: string[]) =>
     affected.filter(({ effects }) => effects.some(({ verb }) => verbs.includes(verb))).length;
-  const impact = { newAttempts: count("upgrade"), workloadsChanged: count("remove", "replace", "start") };
+  const impact = { newAttempts: count("upgrade", "downgrade"), workloadsChanged: count("remove", "replace", "start") };
   const systemUpgrades = new Set(runs.flatMap(({ targets }) => targets)).size;
   return { lines, total: impactText({ ...impact, downgrades: count("downgrade") }, systemUpgrades) };
 }

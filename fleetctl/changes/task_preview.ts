@@ -150,12 +150,11 @@ export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: P
   return renderFields(fields, paint, "  ") + indentedLines(outcome);
 }
 
-export function offlineCanariesText({ offlineCanaries: names }: RunPreview): string | undefined {
+export function offlineCanariesText({ canaries, offlineCanaries: names, targets }: RunPreview): string | undefined {
   if (names === undefined) return undefined;
   const which = names.length === 1 ? "the offline canary" : "the offline canaries";
-  return `${which} ${
-    partialList(names.slice(0, NAMED_MAX), names.length)
-  }, which must succeed before the other devices start`;
+  const why = canaries < targets ? ", which must succeed before the other devices start" : "";
+  return `${which} ${partialList(names.slice(0, NAMED_MAX), names.length)}${why}`;
 }
 
 function ticksCell({ nextTicks, suspended }: ScheduleImpact): CellValue {

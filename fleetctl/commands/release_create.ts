@@ -10,10 +10,11 @@ import { SOAK_MAX_S } from "../../contracts/limits.ts";
 import { ociTag } from "../../contracts/oci_artifact.ts";
 import { type OciReference, ociReferenceText, parseOciReference } from "../../contracts/oci_reference.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
+import { counted } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { inputError } from "../../lib/program.ts";
-import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../arguments.ts";
+import { checkedName, collectGroups, parseSelector, parseSpanSeconds, suggestion } from "../arguments.ts";
 import { checkPublished, pushAgents, type RegistryOptions } from "../artifacts/publish.ts";
 import { pinnedUrl, plannedArtifacts, type PushPlan } from "../artifacts/push_plan.ts";
 import { readReleaseFolder, type ReleaseFolder } from "../artifacts/release_folder.ts";
@@ -160,7 +161,11 @@ async function createCommand(request: CreateRequest, context: CommandContext, wo
   const { dryRun = false, group, name } = request;
   const stored = await context.fleet.store.get("AgentRelease", name) ?? undefined;
   if (stored === undefined && group === undefined) {
-    throw inputError(`Cannot create ${qualifiedName("AgentRelease", name)}: a new release needs --group`);
+    const hint = suggestion(
+      name,
+      (await context.fleet.store.list("AgentRelease")).map(({ metadata }) => metadata.name),
+    );
+    throw inputError(`Cannot create ${qualifiedName("AgentRelease", name)}: a new release needs --group${hint}`);
   }
   const { input } = manifestOf(request, stored);
   // Before the push, so that a release that is refused or declined does not use up its tag.
@@ -169,7 +174,7 @@ async function createCommand(request: CreateRequest, context: CommandContext, wo
   return await applyCommand({ inputs: [input], dryRun, output: "table" }, context);
 }
 
-/** @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines */
+/** @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines; `E_USAGE` for a downgrade that nobody can confirm */
 async function review(
   input: ManifestInput,
   { group = [], version, yes }: CreateRequest,
@@ -181,7 +186,14 @@ async function review(
   const lines = releasePreviewLines(result, impact, terminal.paint);
   await terminal.out(`${qualifiedName(input.kind, input.name)}\n${indentedLines(lines)}`);
   for (const text of misspelledGroups(group, groups)) await note(terminal, `warning: ${text}`);
-  if (!yes) await confirmChange(`Release ${version}? This would ${impactText(impact)}.`, [], terminal);
+  if (yes) return;
+  // One mistyped group hands every device to an older release.
+  if (impact.downgrades !== undefined && !terminal.canAsk) {
+    throw inputError(
+      `Cannot downgrade ${counted(impact.downgrades, "device")} without confirmation: use a terminal, or pass --yes`,
+    );
+  }
+  await confirmChange(`Release ${version}? This would ${impactText(impact)}.`, [], terminal);
 }
 
 async function publish(request: CreateRequest, world: FleetctlWorld): Promise<void> {

@@ -82,7 +82,8 @@ async function undoCommand(
   const preview = [...fieldChanges(seen.spec, wanted, "spec").map((change) => changeLine(change, paint)), ...starts];
   const effect = `back to ${printable(contentText(content))} of generation ${record.generation}`;
   if (dryRun) {
-    const total = `nothing was changed; this would ${impactText(impact)} ${GROUPS_CAVEAT}`;
+    // Going back is what was asked for, so it needs no warning of downgrades.
+    const total = `nothing was changed; this would ${impactText({ ...impact, downgrades: 0 })} ${GROUPS_CAVEAT}`;
     await terminal.out(`${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
   }
   for (const text of warnings(seen, record, content, fleet.store.namespace)) await note(terminal, `warning: ${text}`);

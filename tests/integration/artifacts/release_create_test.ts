@@ -110,6 +110,18 @@ Deno.test("release create takes an HTTPS address only if it serves the folder, a
     assertEquals((await create(line)).stdout, "agentrelease/agent unchanged\n");
     const { stderr } = await create(`${line} --group egde`, EXIT.error, false);
     assertStringIncludes(stderr, "warning: no device is in group egde; did you mean edge?");
+
+    await fleet.device("ahead", ["lab"], sampleDeviceStatus({ agentVersion: "3.0.0", capabilities: ["https"] }));
+    const downgrade = `--from ${folder} --to ${host.origin}/2.0.0 --group lab -l device-id=ahead`;
+    assertStringIncludes(
+      (await create(downgrade, EXIT.usage)).stderr,
+      "Cannot downgrade 1 device without confirmation",
+    );
+    assertEquals(await stored(), spec);
+    await create(`${downgrade} --yes`);
+    assertEquals((await stored())?.allowedGroups, ["lab"]);
+    const { err } = await runLine(fleet, `release create agnet --from ${folder} --to https://localhost/agent`);
+    assertStringIncludes(err, "a new release needs --group; did you mean agent?");
   }));
 
 Deno.test("release create names what is wrong with a folder or an option, before it contacts a registry", () =>
