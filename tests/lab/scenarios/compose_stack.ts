@@ -134,7 +134,8 @@ export const COMPOSE_STACK: Scenario = {
       assertMatch(await logs("meter", "--tail", "1"), /published \d+ 00 00 00 00\n$/);
       assertStringIncludes(await logs("page", "--since", "10m"), "GET /manual.txt");
 
-      // Even a reboot would be a command on the device.
+      // A cut, because a reboot would be a command on the device. It would also hang for 90 s: the lab's Podman has no
+      // cgroups, so it restarts the containers inside the scope that systemd is stopping.
       await fleet.server.kill9();
       await device.cut();
       await device.boot();
