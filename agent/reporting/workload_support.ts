@@ -9,12 +9,13 @@ import { ALLOWED_DEVICES_MAX, allowedDevice } from "../../contracts/container_fo
 import { defined } from "../../contracts/defined.ts";
 import type { WorkloadSupport } from "../../contracts/device.ts";
 import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
+import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { AgentConfig } from "../config.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 
 /** Linux reserves no port from this one up. */
 const FIRST_FREE_PORT = 1_024;
-/** How long to wait for Podman's version, in ms. A heartbeat waits meanwhile. */
+/** How long a heartbeat waits for Podman's version, in ms. A later answer serves the next one. */
 const VERSION_WAIT_MS = 2_000;
 /** Where Podman finds its helper programs. `install.sh` looks in the same places. */
 const PROGRAM_FOLDERS = ["bin", "sbin", "lib/podman", "libexec/podman", "lib/cni", "libexec/cni"]
@@ -24,17 +25,21 @@ export class SupportProbe {
   readonly #config: Pick<AgentConfig, "podman" | "root">;
   readonly #engine: Pick<ContainerEngine, "version"> | null;
   readonly #mayListen: (port: number) => boolean;
+  readonly #clock: Clock;
   #lowestPort = FIRST_FREE_PORT;
   #podmanVersion: string | undefined;
+  #isAsking = false;
 
   constructor(
     config: Pick<AgentConfig, "podman" | "root">,
     engine: Pick<ContainerEngine, "version"> | null,
     mayListen = tryListening,
+    clock: Clock = systemClock,
   ) {
     this.#config = config;
     this.#engine = engine;
     this.#mayListen = mayListen;
+    this.#clock = clock;
   }
 
   /** Cheap enough for every heartbeat, so a grant needs no restart. It never fails, and wakes no other thread. */
@@ -76,13 +81,24 @@ export class SupportProbe {
     const has = (name: string) => PROGRAM_FOLDERS.some((folder) => existsSync(`${this.#config.root}${folder}/${name}`));
     const dns = has("aardvark-dns") || has("dnsname") ? [] : ["aardvark-dns"];
     if (has("iptables") && has("nft")) return dns;
-    this.#podmanVersion ??= await this.#engine?.version(AbortSignal.timeout(VERSION_WAIT_MS)).catch(() => undefined);
+    if (this.#podmanVersion === undefined && !this.#isAsking) {
+      await withDeadline(VERSION_WAIT_MS, "ask Podman", () => this.#askVersion(), { clock: this.#clock }).catch(
+        () => {},
+      );
+    }
     if (this.#podmanVersion === undefined) return dns;
     // Debian's Podman 4 uses iptables and its Podman 5 nftables. Neither falls back to the other.
     const [program, firewall] = Number.parseInt(this.#podmanVersion) < 5
       ? ["iptables", "iptables"]
       : ["nft", "nftables"];
     return has(program) ? dns : [...dns, firewall];
+  }
+
+  /** Never aborted: Podman would go on working, and a new request at every heartbeat would swamp a slow device. */
+  async #askVersion(): Promise<void> {
+    this.#isAsking = true;
+    this.#podmanVersion = await this.#engine?.version().catch(() => undefined);
+    this.#isAsking = false;
   }
 }
 

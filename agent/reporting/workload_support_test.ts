@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { agentConfig } from "../config.ts";
 import { SupportProbe } from "./workload_support.ts";
 
@@ -32,4 +33,27 @@ Deno.test("the agent reports grants, the lowest port and missing packages as the
   assertEquals((await old.read()).lowestPort, 53);
   taken.length = 0;
   assertEquals([(await old.read()).lowestPort, taken], [53, []]);
+});
+
+Deno.test("a slow Podman is asked for its version once, and its late answer is used", async () => {
+  const root = await Deno.makeTempDir();
+  await using _ = { [Symbol.asyncDispose]: () => Deno.remove(root) };
+  const clock = new FakeClock();
+  let asked = 0;
+  const version = async (signal?: AbortSignal) => {
+    asked++;
+    await clock.sleep(10_000, signal);
+    return "4.3.1";
+  };
+  const config = agentConfig({ deviceId: "d", nats: { servers: ["nats://n"] }, root, podman: { enabled: true } }, "");
+  const probe = new SupportProbe(config, { version }, () => false, clock);
+  const missingAfter = async (ms: number) => {
+    const reading = probe.read();
+    await clock.advance(ms);
+    return (await reading).missingPackages;
+  };
+  assertEquals(await missingAfter(2_000), ["aardvark-dns"]);
+  assertEquals(await missingAfter(8_000), ["aardvark-dns"]);
+  assertEquals(await missingAfter(0), ["aardvark-dns", "iptables"]);
+  assertEquals(asked, 1);
 });
