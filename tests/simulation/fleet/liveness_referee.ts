@@ -5,6 +5,7 @@
  * @module
  */
 import { assert } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
 import { STALE_AFTER_MS } from "../../../contracts/limits.ts";
 import type { Machine } from "./machine.ts";
 import type { World } from "./world.ts";
@@ -20,7 +21,10 @@ export async function judgeLiveness(world: World, watchedSinceMs: number): Promi
     if (machine.isOnline !== machine.contact.isOnline) continue;
     const forMs = world.nowMs() - Math.max(machine.contact.sinceMs, watchedSinceMs) - JUDGED_WITHIN_MS;
     const problem = `${name} is ${status?.liveness} since ${status?.livenessSince}`;
+    // Once its last heartbeat is lost, only its status tells its pace, and a restore may have put an older one there.
+    const isHeard = world.broker.stream(BUCKETS.deviceHeartbeat)?.newest(name)?.deleted === false;
+    const intervalMs = Math.max(machine.pace.intervalMs ?? 0, isHeard ? 0 : status?.heartbeatIntervalMs ?? 0);
     if (machine.contact.isOnline) assert(forMs < 0 || status?.liveness === "Online", problem);
-    else assert(forMs < STALE_AFTER_MS + (machine.pace.intervalMs ?? 0) || status?.liveness !== "Online", problem);
+    else assert(forMs < STALE_AFTER_MS + intervalMs || status?.liveness !== "Online", problem);
   }
 }

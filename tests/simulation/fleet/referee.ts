@@ -41,10 +41,13 @@ export class Referee {
   /** The devices that a person has put on hold. */
   onHold: ReadonlySet<string> = new Set();
   readonly #world: World;
+  #canaries: ReadonlySet<string> = new Set();
   #judged = 0;
   #specsRevision = -1;
   /** The devices that each attempt at a bad change has reached, by architecture. */
   readonly #reached = new Map<string, Set<Machine>>();
+  /** Those of them that a deployment had reached before the last restore. */
+  readonly #reachedBeforeRestore = new Map<string, readonly Machine[]>();
   /** Since when each device has run a container that it should not have, although it could have been told. */
   readonly #strayingSinceMs = new Map<Machine, number>();
   readonly #secrets = new Map<Machine, string | undefined>();
@@ -82,6 +85,7 @@ export class Referee {
       for (const machine of reached) {
         if (!machine.isOnline || this.onHold.has(machine.id) || !targets?.has(machine.id)) reached.delete(machine);
       }
+      if (key.startsWith("deployment")) this.#reachedBeforeRestore.set(key, [...reached]);
     }
   }
 
@@ -103,6 +107,7 @@ export class Referee {
     const idsOf = (matches: (device: Device) => boolean) =>
       new Set(devices.filter(matches).map(({ metadata }) => metadata.name));
     this.onHold = idsOf(({ spec }) => spec.hold !== undefined && spec.retired === undefined);
+    this.#canaries = idsOf(({ metadata }) => metadata.labels?.canary === "true");
     this.wishes = {};
     for (const kind of KINDS) {
       const { spec } = await this.#world.resource(kind) ?? {};
@@ -156,6 +161,12 @@ export class Referee {
     if (flaw === undefined || !harms(flaw, machine.traits.build)) return;
     const key = `${kind} ${content}, revision ${revision}, on ${machine.traits.build.arch}`;
     const reached = this.#reached.get(key) ?? new Set();
+    // After a restore the canaries go first, even before other devices that may have the workload already.
+    if (this.#canaries.has(machine.id) && !reached.has(machine)) {
+      for (const other of this.#reachedBeforeRestore.get(key) ?? []) {
+        if (!this.#canaries.has(other.id)) reached.delete(other);
+      }
+    }
     this.#reached.set(key, reached.add(machine));
     const wish = this.wishes[kind];
     if (wish?.content !== content) return;

@@ -1,0 +1,62 @@
+import { assertEquals } from "@std/assert";
+import { BUILDS, specOf } from "./changes.ts";
+import { judgeLiveness } from "./liveness_referee.ts";
+import { QUIET_MS } from "./pace.ts";
+import { Referee } from "./referee.ts";
+import { World } from "./world.ts";
+
+Deno.test("a bad workload whose first wave a restore has forgotten reaches the canaries, and nobody else", async () => {
+  await using world = new World(100);
+  const referee = new Referee(world);
+  const run = async (seconds: number) => {
+    await referee.readSpecs();
+    await world.run(seconds);
+    referee.judge();
+  };
+  const traits = { build: BUILDS[0], isOld: false, installS: 5 };
+  for (let index = 0; index < 12; index++) await world.add(`d${index}`, traits);
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  await world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", 1), soakSeconds: 0 }));
+  await run(45);
+  const backup = world.backUp();
+  world.flaws.set(2, { symptom: "neverStarts", afterS: 0 });
+  const bad = await world.edited("deployment", { ...specOf("deployment", 2), soakSeconds: 60 });
+  await world.command("apply -f -", bad);
+  await run(20);
+  const takers = () => new Set(referee.starts.filter(({ content }) => content === 2).map(({ machine }) => machine.id));
+  const firstWave = takers();
+  const [canary] = new Set(world.machines.keys()).difference(firstWave);
+
+  await world.restore(backup);
+  referee.excuseRestore();
+  await world.command("apply -f -", bad);
+  await world.command(`label device ${canary} canary=true`);
+  await world.run(35);
+  await world.startOperator();
+  await run(30);
+  assertEquals([firstWave.size, [...takers().difference(firstWave)]], [10, [canary]]);
+});
+
+Deno.test("a dead device that was quiet in the backup is found out one long interval after the restore", async () => {
+  await using world = new World(100);
+  const machine = await world.add("d1", { build: BUILDS[0], isOld: false, installS: 5 });
+  await world.startOperator();
+  await world.command("device meter d1");
+  machine.pace.settle();
+  await world.run(45);
+  const backup = world.backUp();
+  await world.command("device unmeter d1");
+  await world.run(10);
+  machine.hasNetwork = false;
+  await world.run(5);
+  await world.restore(backup);
+  await world.startOperator();
+  const sinceMs = world.nowMs();
+  for (const [ms, liveness] of [[300_000, "Online"], [QUIET_MS, "Unknown"]] as const) {
+    await world.clock.advance(ms);
+    await judgeLiveness(world, sinceMs);
+    assertEquals((await world.store.get("Device", "d1"))?.status?.liveness, liveness);
+  }
+});
