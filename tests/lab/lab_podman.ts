@@ -51,21 +51,27 @@ export async function askPodman(
   return stdout;
 }
 
-/** Builds a layer with a busybox, as `/root/app.tar` on a device. Each name gives another layer. */
-export async function appLayer(device: Device, name: string): Promise<Uint8Array> {
+/** Builds a layer with a busybox, as `/root/app.tar` on a device. */
+async function buildAppLayer(device: Device, name: string): Promise<void> {
   await device.sh(`
     mkdir -p /root/app/bin && cp /bin/busybox /root/app/bin/
     for name in sh sleep cat; do ln -sf busybox /root/app/bin/$name; done
     echo ${name} >/root/app/name
     tar -C /root/app -cf /root/app.tar .`);
+}
+
+/** A layer with a busybox, from a device that is a container. Each name gives another layer. */
+export async function appLayer(device: Device, name: string): Promise<Uint8Array> {
+  await buildAppLayer(device, name);
   return await Deno.readFile(device.hostPath("/root/app.tar"));
 }
 
 /** Makes {@link APP_IMAGE} on a device. */
 export async function importAppImage(device: Device): Promise<void> {
-  await appLayer(device, "app");
+  await buildAppLayer(device, "app");
   await askPodman(device, `POST /libpod/images/import?reference=${APP_IMAGE}`, "/root/app.tar");
-  await device.sh(`sync -f ${PODMAN_STORAGE}`);
+  // A virtual machine has Podman's default storage, on its only file system.
+  await device.sh(`if [ -d ${PODMAN_STORAGE} ]; then sync -f ${PODMAN_STORAGE}; else sync; fi`);
 }
 
 /** Starts a registry on this machine that the device's Podman trusts. */

@@ -86,10 +86,29 @@ interface Recipe {
   readonly masked: readonly string[];
 }
 
+/** Adds Debian 12's rootless Podman, with the configuration that its packages bring. */
+function withPodman({ packages, files, masked }: Recipe): Recipe {
+  const podman = ["podman", "crun", "uidmap", "slirp4netns", "netavark", "aardvark-dns", "iptables"];
+  return {
+    // Scenarios make a container image of busybox, and ask Podman with curl.
+    packages: [...packages, ...podman, "busybox-static", "curl"],
+    // udev does this on a real device.
+    files: { ...files, "etc/tmpfiles.d/tun.conf": "c /dev/net/tun 0666 - - - 10:200\n" },
+    masked: [
+      // logind starts the user manager of the agent's user at boot.
+      ...masked.filter((unit) => unit !== "systemd-logind.service"),
+      // Root's own Podman has no containers, and would double the time of a boot.
+      ...["podman.service", "podman.socket", "podman-restart.service"],
+      ...["podman-auto-update.service", "podman-auto-update.timer"],
+    ],
+  };
+}
+
 function recipeOf(system: LabSystem): Recipe {
   if (system !== "raspberry-pi") {
     const kernel = `linux-image-cloud-${DEB_ARCHITECTURES[systemArchitecture(system)]}`;
-    return { packages: [...PACKAGES, kernel], files: FILES, masked: MASKED };
+    const recipe = { packages: [...PACKAGES, kernel], files: FILES, masked: MASKED };
+    return system === "debian-12" ? withPodman(recipe) : recipe;
   }
   return {
     ...CARD_RECIPE,

@@ -16,6 +16,7 @@ import { withApt } from "../lab/system_upgrade_lab.ts";
 import { FAULT_SCENARIOS } from "./raspberry_pi/faults.ts";
 import { KERNEL_SCENARIOS } from "./raspberry_pi/kernel_upgrades.ts";
 import { PAGE_SIZE_SCENARIOS } from "./raspberry_pi/page_size.ts";
+import { STOCK_PODMAN } from "./stock_podman.ts";
 
 /*
  * The product's own bounds of the agent's start and stop; for the rest more than an emulated processor needs on a busy
@@ -72,6 +73,7 @@ const PI_SCENARIOS: readonly Scenario[] = [...KERNEL_SCENARIOS, ...FAULT_SCENARI
 export const VM_SCENARIOS: readonly Scenario[] = [
   ...[...UPGRADES, ...INTERRUPTIONS, ...SYSTEM_UPGRADES].filter(({ name }) => FROM_LAB.has(name)),
   oneOfEach,
+  STOCK_PODMAN,
   ...POWER_CUTS,
   ...PI_SCENARIOS.map((scenario): Scenario => ({ ...scenario, system: "raspberry-pi" })),
 ].map(onMachines);
