@@ -171,7 +171,10 @@ export class LabFleet implements AsyncDisposable {
     await Deno.writeTextFile(`${share}/nats-password`, fleet.passwords.get(DEVICE_ID) ?? "");
     await device.refresh();
     // A boot clears /tmp, also under the feet of an installer.
-    await device.exec(["systemctl", "is-system-running", "--wait"]);
+    const { stdout: state } = await device.exec(["systemctl", "is-system-running", "--wait"]);
+    if (state.trim() === "maintenance") {
+      throw new Error(`The device booted into emergency mode:\n${await device.sh("journalctl -b -p err --no-pager")}`);
+    }
     await device.sh(setupCommand(this.#baseline, `${this.configuration} --no-start ${options.setupOptions ?? ""}`));
     await this.#lowerBounds(this.paths.agentConfig, options.agentBounds ?? FAST_AGENT);
     await this.#lowerBounds(this.paths.updaterConfig, {

@@ -64,7 +64,9 @@ export function machineCommand(parts: VmParts): string[] {
   const forwards = ports.map(([here, there]) => `hostfwd=tcp:127.0.0.1:${here}-:${there}`);
   // Nothing on the machine looks for its devices, and not every kernel has the bus of the network built in.
   const kernelLine = `${commandLine} console=${console} net.ifnames=0 mitigations=off panic=-1 quiet ` +
-    "systemd.show_status=no modules_load=virtio_pci";
+    "systemd.show_status=no modules_load=virtio_pci " +
+    // On a busy host, a Pi's udev takes longer than the usual 90 s to find the boot partition, which means emergency mode.
+    "systemd.default_device_timeout_sec=1800";
   return [
     program,
     ...["-accel", "tcg,thread=multi", ...words, "-cpu", parts.cpu ?? cpu, "-smp", PROCESSORS, "-m", `${MEMORY_MIB}`],
