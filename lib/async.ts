@@ -20,8 +20,9 @@ export function aborted(signal: AbortSignal): Promise<undefined> {
 /** Stops waiting for work that cannot be aborted. @throws the signal's reason */
 export async function untilAborted(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
   const ended = Promise.withResolvers<never>();
-  using _ = onAbort(signal, () => ended.reject(signal.reason));
-  await Promise.race([ended.promise, work]);
+  // The library loads this file, and Node 22 cannot parse a `using` declaration.
+  const listening = onAbort(signal, () => ended.reject(signal.reason));
+  await Promise.race([ended.promise, work]).finally(() => listening[Symbol.dispose]());
 }
 
 /** Sleeps until the time is up or the signal aborts. Unlike {@link Clock.sleep} it never rejects. */
