@@ -1041,6 +1041,10 @@ put_account() {
     changed "create the user $1"
     [ "$dry" = yes ] || useradd --system --gid "$1" --home-dir "$2" --no-create-home \
       --shell /usr/sbin/nologin --comment "$3" "$1"
+  elif grep -qs "^$1:x:" "$root/etc/passwd" && [ -r "$root/etc/shadow" ] && ! grep -q "^$1:" "$root/etc/shadow"; then
+    # A power cut can keep only half of useradd's work. PAM then refuses the user's manager, and so Podman.
+    changed "complete the user $1"
+    [ "$dry" = yes ] || usermod --password '!' "$1"
   fi
 }
 

@@ -26,6 +26,11 @@ async function install(lab: LabFleet, options: string): Promise<void> {
 export async function installCuts(lab: LabFleet, { cuts, seed }: CutRequest, note: NoteFigure): Promise<void> {
   const random = seededRandom(seed);
   await install(lab, "--uninstall --purge");
+  // What a cut leaves when only the first of useradd's files has reached the disk.
+  await lab.device.sh(
+    `useradd --system --user-group --home-dir /var/lib/harmony-fleet/home --shell /usr/sbin/nologin fleet-agent
+    sed -i '/^fleet-agent:/d' /etc/shadow`,
+  );
   const startMs = performance.now();
   await install(lab, lab.configuration);
   const setupMs = performance.now() - startMs;
