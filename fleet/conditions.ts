@@ -47,6 +47,7 @@ export const CONDITION_REASONS = {
   /** Has no reasons of the operator's: it repeats the one in the heartbeat, which a newer agent may have added. */
   UpgradeDeferred: [],
   LoginInClear: ["NoTls"],
+  AgentReplaced: ["Starting"],
   OnHold: ["InSpec", "OnDevice"],
 } as const;
 
@@ -64,6 +65,7 @@ export const CONDITIONS_OF_KIND: Readonly<Record<ResourceKind, readonly Conditio
     "UniqueId",
     "UpgradeDeferred",
     "LoginInClear",
+    "AgentReplaced",
     "OnHold",
   ],
   AgentRelease: ["Accepted", "Ready", "Progressing", "Held", "Degraded", "Reconciling", "Stalled", "Conflict"],

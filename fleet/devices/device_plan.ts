@@ -16,6 +16,7 @@ import {
   type AttemptDecision,
   type AttemptFacts,
   decideAttempt,
+  DEVICE_INFO_SETTLE_MS,
   holdBack,
   type IntentFacts,
   type UpgradeFacts,
@@ -32,7 +33,7 @@ import {
   nextQuarantined,
   type UpgradeReport,
 } from "./device_status.ts";
-import { nextFailures, repairReportDueMs, withEarlierFailures, withReplacedAgent } from "./failures.ts";
+import { nextFailures, replacedSinceMs, withEarlierFailures, withReplacedAgent } from "./failures.ts";
 import { withGoodBinaries } from "./good_binaries.ts";
 import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "./holds.ts";
 import { judgeLiveness, type LivenessBounds } from "../liveness.ts";
@@ -132,7 +133,10 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     deferredId: facts.heartbeat?.deferred?.attemptId,
     desired,
   });
-  const waitUntilMs = atGate?.write ? repairReportDueMs(facts) : null;
+  const replacedAtMs = release === undefined ? null : replacedSinceMs(facts, release.spec.version);
+  // If root has replaced the agent, the report that says so is on its way.
+  const reportDueMs = replacedAtMs === null ? 0 : replacedAtMs + DEVICE_INFO_SETTLE_MS;
+  const waitUntilMs = atGate?.write && nowMs < reportDueMs ? reportDueMs : null;
   const decision = waitUntilMs === null ? atGate : null;
   const vitals = nextVitals(previous, facts);
   const intentAtMs = facts.intent?.attempt?.attemptId === upgrade?.attemptId ? undefined : facts.intent?.receivedAtMs;
@@ -159,7 +163,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),
     failures,
     sharedIdSince,
-    conditions: deviceConditions(facts, desired, sharedIdSince, hold),
+    conditions: deviceConditions(facts, desired, { sharedIdSince, hold, isReplaced: replacedAtMs !== null }),
   });
   const status = withMetered(withGoodBinaries(withEarlierFailures(reported, previous, release), previous), facts);
   return {
@@ -236,8 +240,11 @@ function desiredReport(facts: DeviceFacts, desired: DesiredRelease, { reason }: 
 function deviceConditions(
   facts: DeviceFacts,
   desired: DesiredRelease | null,
-  sharedIdSince: string | undefined,
-  hold: ActiveHold | undefined,
+  { hold, isReplaced, sharedIdSince }: {
+    readonly sharedIdSince: string | undefined;
+    readonly hold: ActiveHold | undefined;
+    readonly isReplaced: boolean;
+  },
 ): ConditionInput[] {
   const { heartbeat, malformed } = facts;
   const conditions: ConditionInput[] = [];
@@ -264,6 +271,10 @@ function deviceConditions(
   if (heartbeat?.loginInClear === true) {
     const message = `the device's ${CLEAR_LOGIN}`;
     conditions.push({ type: "LoginInClear", status: "True", reason: "NoTls", message });
+  }
+  if (isReplaced) {
+    const message = `version ${facts.info?.agentVersion} is starting in place of the release's`;
+    conditions.push({ type: "AgentReplaced", status: "True", reason: "Starting", message });
   }
   if (hold !== undefined) {
     conditions.push({

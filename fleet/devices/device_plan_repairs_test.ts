@@ -2,8 +2,9 @@ import { assert, assertEquals } from "@std/assert";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { ARTIFACT, release } from "../../testing/samples/operator_samples.ts";
-import { DEVICE_INFO_SETTLE_MS } from "../releases/attempt.ts";
+import { DEVICE_INFO_SETTLE_MS, type IntentFacts } from "../releases/attempt.ts";
 import { releaseTarget } from "../releases/desired_release.ts";
+import type { Gate } from "../rollout/gate.ts";
 import { type DevicePlan, type InfoReport, planDevice, type UpgradeStatusReport } from "./device_plan.ts";
 
 const START_MS = Date.parse("2026-11-30T08:00:00.000Z");
@@ -27,14 +28,31 @@ const REPAIR = {
   receivedAtMs: START_MS,
 } as const;
 
+const { releaseIdentity: _, ...ANONYMOUS } = COMPLETE;
+const STAND_IN = { ...ANONYMOUS, attemptId: "00000000-0000-4000-8000-000000000002" };
+const RUNNING = { agentVersion: "1.1.0", step: "ready", binarySha256: ARTIFACT.sha256 } as const;
+const STARTING = { agentVersion: "1.0.0", step: "device-info" } as const;
+const READY = { agentVersion: "1.0.0", step: "ready" } as const;
+
+interface Circumstances {
+  readonly revision?: number;
+  readonly afterMs?: number;
+  readonly version?: string;
+  readonly paused?: boolean;
+  readonly gate?: Gate;
+  readonly hasNoUpdater?: boolean;
+  readonly intent?: IntentFacts;
+}
+
 /** Plans one device again and again, each time from the status that the last plan gave it. */
 function planner(revision: number) {
   let status: DeviceStatus | undefined;
   return (
-    info: Pick<InfoReport, "agentVersion" | "step">,
-    upgrade: UpgradeStatusReport,
-    now: { readonly revision?: number; readonly afterMs?: number; readonly version?: string } = {},
+    info: Pick<InfoReport, "agentVersion" | "step" | "binarySha256">,
+    upgrade: UpgradeStatusReport | null,
+    now: Circumstances = {},
   ): DevicePlan => {
+    const { paused = false, version = "1.1.0" } = now;
     const metadata = { ...FIRST.metadata, name: "d1" };
     const plan = planDevice(
       {
@@ -46,19 +64,20 @@ function planner(revision: number) {
           arch: "x86_64",
           form: "script",
           os: { name: "debian", version: "12", kernel: "6.1" },
-          updater: { version: "1.0.0", capabilities: ["https"] },
-          receivedAtMs: START_MS,
+          ...!now.hasNoUpdater && { updater: { version: "1.0.0", capabilities: ["https"] } },
+          receivedAtMs: START_MS + (now.afterMs ?? 0),
         },
         heartbeat: { receivedAtMs: START_MS },
-        intent: null,
+        intent: now.intent ?? null,
         upgrade,
         malformed: [],
         idIsShared: false,
         groups: ["edge"],
       },
       {
-        releases: [release({ name: "agent", revision: now.revision ?? revision, version: now.version ?? "1.1.0" })],
+        releases: [release({ name: "agent", revision: now.revision ?? revision, version, paused })],
         unreadable: new Set(),
+        gate: () => now.gate ?? "open",
       },
       BOUNDS,
     );
@@ -68,26 +87,20 @@ function planner(revision: number) {
 }
 
 Deno.test("planDevice() does not reinstall an agent that root replaced, until the release is retried", () => {
-  const { releaseIdentity: _, ...anonymous } = COMPLETE;
-  const standIn = { ...anonymous, attemptId: "00000000-0000-4000-8000-000000000002" };
-  for (const [revision, blamed] of [[1, COMPLETE], [2, COMPLETE], [1, standIn]] as const) {
+  for (const [revision, blamed] of [[1, COMPLETE], [2, COMPLETE], [1, STAND_IN]] as const) {
     const plan = planner(revision);
     assertEquals(plan({ agentVersion: "1.1.0", step: "ready" }, COMPLETE).status.desiredReason, "UpToDate");
-    const [starting, ready] = [{ agentVersion: "1.0.0", step: "device-info" }, {
-      agentVersion: "1.0.0",
-      step: "ready",
-    }] as const;
     const failed = { ...blamed, ...REPAIR, phase: "failed" } as const;
     const plans = [
-      plan(starting, COMPLETE),
-      plan(starting, { ...failed, phase: "rolling-back" }),
-      plan(ready, { ...failed, phase: "rolling-back" }),
-      plan(ready, failed),
-      plan(ready, failed),
+      plan(STARTING, COMPLETE),
+      plan(STARTING, { ...failed, phase: "rolling-back" }),
+      plan(READY, { ...failed, phase: "rolling-back" }),
+      plan(READY, failed),
+      plan(READY, failed),
     ];
     assertEquals(plans.map(({ attempt }) => attempt), Array(5).fill(null));
     assertEquals(plans.at(-1)?.status.desiredReason, "RolledBack");
-    assert(plan(ready, failed, { revision: revision + 1 }).attempt !== null);
+    assert(plan(READY, failed, { revision: revision + 1 }).attempt !== null);
   }
 });
 
@@ -106,4 +119,63 @@ Deno.test("planDevice() sends an undo at once to an agent that keeps restarting 
   plan({ agentVersion: "1.1.0", step: "ready" }, COMPLETE);
   const { attempt } = plan({ agentVersion: "1.1.0", step: "device-info" }, COMPLETE, { version: "1.0.0" });
   assertEquals(attempt?.targetVersion, "1.0.0");
+});
+
+Deno.test("planDevice() respects a repair, whichever reports it sees and whatever held the device up meanwhile", () => {
+  const earlier = { ...COMPLETE, targetVersion: "1.0.0", artifactSha256: "0".repeat(64), releaseIdentity: "earlier" };
+  // Installed by the operator; by install.sh; by install.sh after an upgrade.
+  for (const [last, blamed] of [[COMPLETE, COMPLETE], [null, STAND_IN], [earlier, STAND_IN]] as const) {
+    const failed = { ...blamed, ...REPAIR, phase: "failed" } as const;
+    const rollingBack = { ...failed, phase: "rolling-back" } as const;
+    const sights = [
+      [STARTING, last, { hasNoUpdater: true }],
+      [STARTING, last, { paused: true }],
+      [STARTING, last, { gate: "Queued" }],
+      [STARTING, last, {}],
+      [STARTING, rollingBack, {}],
+      [READY, rollingBack, {}],
+    ] as const;
+    for (let seen = 0; seen < 2 ** sights.length; seen++) {
+      const plan = planner(1);
+      plan(RUNNING, last);
+      for (const [info, upgrade, now] of sights.filter((_, index) => seen & 1 << index)) {
+        assertEquals(plan(info, upgrade, now).attempt, null, `after ${last?.targetVersion}, ${seen.toString(2)}`);
+      }
+      const { attempt, status } = plan(READY, failed);
+      assertEquals([attempt, status.desiredReason, status.conditions], [null, "RolledBack", undefined]);
+    }
+  }
+});
+
+Deno.test("planDevice() waits for a repair's report although it never saw the upgrade finish", () => {
+  assertEquals(planner(1)(STARTING, COMPLETE).attempt, null);
+});
+
+Deno.test("planDevice() withdraws an attempt that a late report of a repair has overtaken, but not a retry", () => {
+  const plan = planner(1);
+  const intentOf = ({ attempt }: DevicePlan): IntentFacts => {
+    assert(attempt !== null);
+    return { revision: 2, attempt: { ...attempt, attemptId: "again", artifactSha256: ARTIFACT.sha256 } };
+  };
+  plan(RUNNING, COMPLETE);
+  plan(STARTING, COMPLETE);
+  const intent = intentOf(plan(STARTING, COMPLETE, { afterMs: DEVICE_INFO_SETTLE_MS }));
+  const failed = { ...COMPLETE, ...REPAIR, phase: "failed" } as const;
+  const late = plan(STARTING, { ...failed, phase: "rolling-back" }, { intent });
+  assertEquals([late.withdraw, late.status.desiredReason], [true, "RolledBack"]);
+  const retry = intentOf(plan(READY, failed, { revision: 2 }));
+  const retried = plan(READY, failed, { revision: 2, intent: retry });
+  assertEquals([retried.withdraw, retried.status.desiredReason], [false, "Pending"]);
+});
+
+Deno.test("planDevice() does not let the restarts of a crashing agent put off its attempt for ever", () => {
+  const installed = planner(1);
+  installed(RUNNING, null);
+  const crashing = { agentVersion: "1.1.0", step: "device-info" } as const;
+  assertEquals(installed(crashing, null, { version: "1.2.0" }).attempt?.targetVersion, "1.2.0");
+
+  const reflashed = planner(1);
+  reflashed(RUNNING, COMPLETE);
+  const starts = [0, 30_000, 60_000].map((afterMs) => reflashed(STARTING, COMPLETE, { afterMs }));
+  assertEquals(starts.map(({ attempt }) => attempt?.targetVersion), [undefined, undefined, "1.1.0"]);
 });

@@ -8,10 +8,10 @@
  * @module
  */
 import { type AgentRelease, candidateIdentity, matchArtifact, releaseIdentity } from "../../contracts/agent_release.ts";
-import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
-import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
+import type { Device, DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
 import { bounded } from "../../contracts/formats.ts";
 import {
   EARLIER_FAILURES_MAX,
@@ -19,7 +19,7 @@ import {
   HISTORY_ERROR_MAX_CHARS,
   NOT_RETRIED_MAX,
 } from "../../contracts/limits.ts";
-import { DEVICE_INFO_SETTLE_MS } from "../releases/attempt.ts";
+import { conditionOf } from "../conditions.ts";
 import { type DesiredRelease, releaseTarget } from "../releases/desired_release.ts";
 
 /** The failures recorded in a device's status. */
@@ -135,21 +135,24 @@ export function withEarlierFailures(
 
 interface RepairFacts {
   readonly nowMs: number;
-  readonly device: { readonly status?: DeviceStatus | undefined };
-  readonly info: Pick<DeviceInfo, "agentVersion" | "arch" | "form" | "step"> & { readonly receivedAtMs: number } | null;
+  readonly device: Pick<Device, "status">;
+  readonly info: Pick<DeviceInfo, "agentVersion" | "arch" | "form" | "step"> | null;
   readonly upgrade: FailureReport & Pick<AgentUpgradeStatus, "attemptId" | "failureClass"> | null;
 }
 
 /**
- * Until when a device that was up to date gets no attempt; null if it may get one. A starting agent reports its version
- * before its transaction, so for a moment a repaired device looks like a reflashed one.
+ * Since when another agent has been starting in place of the desired version; null if none is. A starting agent reports
+ * its version before its transaction, so for a moment a repaired device looks like a reflashed one. The condition
+ * `AgentReplaced` remembers the time, because the status soon shows the other version.
  */
-export function repairReportDueMs({ device, info, nowMs, upgrade }: RepairFacts): number | null {
-  if (device.status?.desiredReason !== "UpToDate" || info === null || info.step === "ready") return null;
-  // Nobody has replaced the agent that the last upgrade brought. If it keeps crashing, each start would renew the wait.
-  if (upgrade?.phase === "complete" && upgrade.targetVersion === info.agentVersion) return null;
-  const dueMs = info.receivedAtMs + DEVICE_INFO_SETTLE_MS;
-  return nowMs < dueMs ? dueMs : null;
+export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, version: string): number | null {
+  if (info === null || info.step === "ready" || info.agentVersion === version) return null;
+  // The transaction explains it.
+  if (upgrade !== null && !isTerminalPhase(upgrade.phase)) return null;
+  const known = conditionOf(device, "AgentReplaced");
+  if (known !== undefined) return Date.parse(known.lastTransitionTime);
+  const wasInstalled = upgrade?.phase === "complete" && upgrade.targetVersion === version;
+  return wasInstalled || device.status?.agentVersion === version ? nowMs : null;
 }
 
 /**

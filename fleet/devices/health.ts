@@ -105,6 +105,8 @@ const DEFERRAL_VERDICTS: Verdicts<DeferReason> = {
 /** A device has each of these only while it applies. Any other type is unknown on a device. */
 const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
   OnHold: null,
+  // The step of its start is the sign.
+  AgentReplaced: null,
   Accepted: "Unreadable",
   Stalled: "Unreadable",
   Conflict: "Conflict",

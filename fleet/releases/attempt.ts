@@ -258,6 +258,12 @@ function hasRunSince({ goodBinaries = [], past = [] }: AttemptFacts, target: Tar
     !past.some((attempt) => isOfSameBytes(attempt, target) && isFailure(attempt));
 }
 
+/** Whether the device reports that root has replaced the target, and nobody has retried the release since. */
+function isReplacedByRoot({ notRetried, upgrade }: AttemptFacts, target: Target): boolean {
+  return upgrade?.reason === "RepairRequested" && isOfSameBytes(upgrade, target) &&
+    notRetried.includes(target.candidate ?? "");
+}
+
 function isCarried({ intent }: AttemptFacts, target: Target): boolean {
   return intent !== null && intent.attempt !== null && carries(intent.attempt, target);
 }
@@ -275,6 +281,8 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
     if (answers(upgrade, intent)) return running ? noWrite("Upgrading") : null;
     // Not picked up yet and nothing else is running, so the reported version is final.
     if (!running && info.agentVersion === target.spec.version) return noWrite("UpToDate");
+    // The report was so late that the device was taken for a reflashed one.
+    if (isUntaken(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
     // Pausing stops only attempts that have not started.
     return target.spec.paused && isUntaken(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
   }
@@ -316,6 +324,7 @@ function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): Atte
   if (hasFailed && (isLatest || (isKnown && isOfSameBytes(upgrade, target)))) {
     return noWrite(upgrade.rolledBack ? "RolledBack" : "Failed");
   }
+  if (isReplacedByRoot(facts, target)) return noWrite("RolledBack");
   if (isKnown && !hasRunSince(facts, target)) return noWrite(wasRolledBack(facts, target) ? "RolledBack" : "Failed");
   if (facts.notRetried.length >= NOT_RETRIED_MAX) return noWrite("TooManyFailures");
   if (info.updater === undefined) return noWrite("UpdaterUnavailable");

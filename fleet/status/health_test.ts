@@ -121,7 +121,7 @@ Deno.test("every deferral and condition of a device is healthy or reported", asy
   }
   await walk(
     [...Object.keys(CONDITION_REASONS), NEWER],
-    ["OnHold"],
+    ["OnHold", "AgentReplaced"],
     (type) => devices({ conditions: [condition(type, NEWER)] }),
   );
 });
