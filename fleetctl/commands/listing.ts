@@ -51,12 +51,16 @@ export async function findResources(
   return { found, missing };
 }
 
+/** A {@link suggestion} from the stored names of the kind. */
+export async function similarName(kind: ResourceKind, name: string, context: CommandContext): Promise<string> {
+  const all = await withProgress(context.terminal, "looking for a similar name", () => context.fleet.store.list(kind));
+  return suggestion(name, all.map(({ metadata }) => metadata.name));
+}
+
 /** Reports a missing resource, suggesting a similar name, and returns the exit code for it. */
 export async function notFound(kind: ResourceKind, name: string, context: CommandContext): Promise<ExitCode> {
-  const { fleet, terminal } = context;
-  const all = await withProgress(terminal, "looking for a similar name", () => fleet.store.list(kind));
-  const hint = suggestion(name, all.map(({ metadata }) => metadata.name));
-  await note(terminal, `${KINDS[kind].singular} ${JSON.stringify(name)} not found${hint}`);
+  const hint = await similarName(kind, name, context);
+  await note(context.terminal, `${KINDS[kind].singular} ${JSON.stringify(name)} not found${hint}`);
   return EXIT.notFound;
 }
 

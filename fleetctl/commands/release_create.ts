@@ -14,7 +14,7 @@ import { counted } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { inputError } from "../../lib/program.ts";
-import { checkedName, collectGroups, parseSelector, parseSpanSeconds, suggestion } from "../arguments.ts";
+import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../arguments.ts";
 import { checkPublished, pushAgents, type RegistryOptions } from "../artifacts/publish.ts";
 import { pinnedUrl, plannedArtifacts, type PushPlan } from "../artifacts/push_plan.ts";
 import { readReleaseFolder, type ReleaseFolder } from "../artifacts/release_folder.ts";
@@ -28,7 +28,7 @@ import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 import { applyCommand, readPreview } from "./apply.ts";
 import { addPushOptions } from "./artifact.ts";
-import { misspelledGroups } from "./listing.ts";
+import { misspelledGroups, similarName } from "./listing.ts";
 
 /** Long enough for the failures that take minutes to show, which the soak of a bare manifest misses. */
 const SOAK_DEFAULT_S = 600;
@@ -161,10 +161,7 @@ async function createCommand(request: CreateRequest, context: CommandContext, wo
   const { dryRun = false, group, name } = request;
   const stored = await context.fleet.store.get("AgentRelease", name) ?? undefined;
   if (stored === undefined && group === undefined) {
-    const hint = suggestion(
-      name,
-      (await context.fleet.store.list("AgentRelease")).map(({ metadata }) => metadata.name),
-    );
+    const hint = await similarName("AgentRelease", name, context);
     throw inputError(`Cannot create ${qualifiedName("AgentRelease", name)}: a new release needs --group${hint}`);
   }
   const { input } = manifestOf(request, stored);
