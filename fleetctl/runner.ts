@@ -173,8 +173,9 @@ export class CommandRunner {
           `warning: the history of ${STAGED[kind].noun}/${name} will not name you as the author: ${problem}`,
         );
       const deferInterrupt = () => {
+        const wasDeferred = this.#isInterruptDeferred;
         this.#isInterruptDeferred = true;
-        return { [Symbol.dispose]: () => void (this.#isInterruptDeferred = false) };
+        return { [Symbol.dispose]: () => void (this.#isInterruptDeferred = wasDeferred) };
       };
       const author = this.#author(settings);
       const store = recordingStore(fleet, author, warn);

@@ -7,7 +7,7 @@ import { isFleetError } from "../../contracts/errors.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
-import { withProgress } from "../render/terminal.ts";
+import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 
 /** Requests in flight to NATS: enough that a link of 50 ms is not what limits a batch. */
@@ -75,6 +75,16 @@ export function runBatch<Item, Result>(
     interrupt?.throwIfAborted();
     if (hasFailed) throw errors[0];
   });
+}
+
+/**
+ * Says how far a command got that is safe to repeat.
+ *
+ * @param progress Such as `3 of 5 documents were applied`
+ */
+export function noteUnfinished(progress: string, { signal, terminal }: CommandContext, goal = "continue") {
+  const end = signal?.aborted ? "interrupt" : "error";
+  return note(terminal, `${progress} before the ${end}; run the same command again to ${goal}`);
 }
 
 /** What is stored under each name, or null. A name is left out if nothing of its resource can be read. */

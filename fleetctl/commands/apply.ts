@@ -15,7 +15,7 @@ import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
-import { readNamed, runBatch } from "../changes/batch.ts";
+import { noteUnfinished, readNamed, runBatch } from "../changes/batch.ts";
 import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "../changes/confirm.ts";
 import {
   type ApplyResult,
@@ -249,9 +249,7 @@ async function applyAll({ inputs, output }: ApplyRequest, context: CommandContex
     const inFileOrder = inputs.flatMap((input) => results.get(input) ?? []);
     if (output === "json") await terminal.out(printableJson({ dryRun: false, results: inFileOrder }));
     if (results.size > 0 && results.size < inputs.length) {
-      const progress = `${results.size} of ${inputs.length} documents`;
-      const end = context.signal?.aborted ? "interrupt" : "error";
-      await note(terminal, `${progress} were applied before the ${end}; run the same command again to continue`);
+      await noteUnfinished(`${results.size} of ${inputs.length} documents were applied`, context);
     }
   }
 }

@@ -19,7 +19,7 @@ import { IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";
 import { watchResources } from "../../fleet/stores/store_source.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
-import { runBatch } from "../changes/batch.ts";
+import { noteUnfinished, runBatch } from "../changes/batch.ts";
 import { type ChangeOptions, readFleet } from "../changes/confirm.ts";
 import { type FleetState, inWriteOrder, mustFollow } from "../changes/plan.ts";
 import { PLACEHOLDER_METADATA } from "../changes/preview.ts";
@@ -156,7 +156,6 @@ async function importCommand(
   const isMove = fleet.activeStore?.namespace !== store.namespace;
   // A run that was left behind by an earlier move would carry on, and reboot devices.
   const runs = isMove ? await unfinishedRuns(store) : [];
-  const would = dryRun ? "would be " : "";
   for (const [name, why] of skipped) await note(terminal, `warning: skipping unreadable ${name}: ${why}`);
   const wanted = new Set([...items.map(({ kind, name }) => qualifiedName(kind, name)), ...skipped.keys()]);
   const { stored, unreadable } = await readStored(context);
@@ -178,25 +177,55 @@ async function importCommand(
     // No operator has been working towards what an unused store holds.
     return await previewTakeover(fleet, { before: fleet.isStoreUnused ? [] : stored, after, deleted });
   });
-  await runBatch({
-    what: "deleting",
-    items: extra,
-    onlyReads: dryRun,
-    waits: ({ kind }, previous) => kind !== "Device" || previous.kind !== "Device",
-    run: async ({ kind, name }) => dryRun || await deleteResource(store, kind, name),
-    done: ({ label }) => terminal.out(`${label} ${would}deleted\n`),
-  }, context);
-  for (const kind of MOVED_KINDS) {
-    const some = items.filter((item) => item.kind === kind);
-    if (!dryRun) await importKind(kind, some, context);
-    await terminal.out(`${counted(some.length, KINDS[kind].singular)} ${would}imported\n`);
-  }
-  if (isMove) {
-    // Last, so that no operator acts on half a fleet.
-    if (!dryRun) await fleet.activateStore();
-    await terminal.out(`fleet ${would}moved to ${storeName(store)}; operators on other stores stand by\n`);
-  }
+  await writeImport({ dryRun, extra, isMove, items }, context);
   return EXIT.ok;
+}
+
+interface ImportPlan {
+  readonly dryRun: boolean | undefined;
+  /** The resources to delete. */
+  readonly extra: readonly { readonly kind: ResourceKind; readonly name: string }[];
+  readonly isMove: boolean;
+  readonly items: readonly MovedResource[];
+}
+
+async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context: CommandContext): Promise<void> {
+  const { fleet, fleet: { store }, terminal } = context;
+  const would = dryRun ? "would be " : "";
+  let [deleted, imported] = [0, 0];
+  // Also between the batches, or an interrupt there would end the command without a word.
+  using _ = dryRun ? undefined : context.deferInterrupt?.();
+  try {
+    await runBatch({
+      what: "deleting",
+      items: extra,
+      onlyReads: dryRun,
+      waits: ({ kind }, previous) => kind !== "Device" || previous.kind !== "Device",
+      run: async ({ kind, name }) => dryRun || await deleteResource(store, kind, name),
+      done: ({ kind, name }) => {
+        deleted++;
+        return terminal.out(`${qualifiedName(kind, name)} ${would}deleted\n`);
+      },
+    }, context);
+    for (const kind of MOVED_KINDS) {
+      const some = items.filter((item) => item.kind === kind);
+      if (!dryRun) await importKind(kind, some, () => void imported++, context);
+      await terminal.out(`${counted(some.length, KINDS[kind].singular)} ${would}imported\n`);
+    }
+    context.signal?.throwIfAborted();
+    // Last, so that no operator acts on half a fleet.
+    if (isMove && !dryRun) await fleet.activateStore();
+  } catch (error) {
+    if (!dryRun && deleted + imported > 0) {
+      const pruned = extra.length === 0 ? "" : ` and ${deleted} of ${extra.length} deleted`;
+      const progress = `${imported} of ${items.length} resources were imported${pruned}`;
+      await noteUnfinished(progress, context, isMove ? "finish the move" : undefined);
+    }
+    throw error;
+  }
+  if (isMove) await terminal.out(`fleet ${would}moved to ${storeName(store)}; operators on other stores stand by\n`);
+  // An interrupt during the hand-over still decides the exit code.
+  context.signal?.throwIfAborted();
 }
 
 /** Also names what cannot be read: devices keep running such a deployment until it is deleted. */
@@ -221,12 +250,13 @@ function asImported(items: readonly MovedResource[], stored: FleetState, nowMs: 
   });
 }
 
-function importKind(kind: ResourceKind, items: readonly MovedResource[], context: CommandContext): Promise<void> {
+function importKind(kind: ResourceKind, items: readonly MovedResource[], done: () => void, context: CommandContext) {
   return runBatch({
     what: `importing ${KINDS[kind].plural}`,
     items: inWriteOrder(items),
     waits: mustFollow,
     run: (item) => importOne(context.fleet.store, item),
+    done,
   }, context);
 }
 

@@ -1,11 +1,14 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { FleetError } from "../../contracts/errors.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { activateStore } from "../../fleet/access/open_store.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { EXIT } from "../errors.ts";
+import type { FleetctlWorld } from "../runner.ts";
 
 async function exported() {
   const source = await MemoryFleet.open();
@@ -13,8 +16,8 @@ async function exported() {
   await source.release("stable");
   await source.deployment("web");
   const target = await MemoryFleet.open();
-  const run = (line: string, text: string) =>
-    runLine(target, `${line} -f -`, { readInput: async () => new TextEncoder().encode(text) });
+  const run = (line: string, text: string, changes: Partial<FleetctlWorld> = {}) =>
+    runLine(target, `${line} -f -`, { readInput: async () => new TextEncoder().encode(text), ...changes });
   return { source, target, run, file: (await runLine(source, "export")).out };
 }
 
@@ -48,6 +51,44 @@ Deno.test("import treats a stored resource that it cannot read like any other th
   assertStringIncludes((await run("import --prune", file)).out, "fleetdeployment/broken deleted");
   assertEquals((await runLine(target, "export")).out, file);
 });
+
+Deno.test("an import that fails says how far it got, and the same command finishes it", async () => {
+  const { file, run, target } = await exported();
+  await target.deployment("old");
+  const create = target.store.create.bind(target.store);
+  target.store.create = (kind, input) =>
+    input.name === "web" ? Promise.reject(new FleetError("Cannot", { code: "E_BUS_TIMEOUT" })) : create(kind, input);
+  const { code, err } = await run("import --prune", file);
+  assertEquals(code, EXIT.unreachable);
+  const progress = "2 of 3 resources were imported and 1 of 1 deleted";
+  assertStringIncludes(err, `${progress} before the error; run the same command again to continue`);
+  target.store.create = create;
+  assertEquals((await run("import --prune", file)).code, EXIT.ok);
+  assertEquals((await runLine(target, "export")).out, file);
+});
+
+for (const [line, count] of [["1 device imported", 1], ["1 deployment imported", 3]] as const) {
+  Deno.test(`a move that is interrupted after "${line}" says how far it got, and hands nothing over`, async () => {
+    const { file, run, target } = await exported();
+    const [terminal, stop] = [new MemoryTerminal(), new AbortController()];
+    const out = terminal.out.bind(terminal);
+    terminal.out = (text) => {
+      if (text.includes(line)) stop.abort(new Error("stopped"));
+      return out(text);
+    };
+    let isMoved = false;
+    const openFleet = async () => ({
+      ...target.access,
+      activeStore: { namespace: "production" },
+      activateStore: async () => void (isMoved = true),
+      close: async () => {},
+    });
+    await assertRejects(() => run("import", file, { openFleet, signal: stop.signal, terminal }), Error, "stopped");
+    const advice = "run the same command again to finish the move";
+    assertStringIncludes(terminal.stderr, `${count} of 3 resources were imported before the interrupt; ${advice}`);
+    assertEquals(isMoved, false);
+  });
+}
 
 Deno.test("import refuses a damaged file before it writes anything", async () => {
   const { file, run, target } = await exported();
