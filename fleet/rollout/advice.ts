@@ -22,16 +22,20 @@ export function rolloutFields(
 ): Field[] {
   const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
   const soak = `soak: ${soakSeconds === undefined ? defaultSoak : `${soakSeconds} s`}`;
+  // A wave may never begin: nobody needs one after an undo, or its devices have reported their architecture since.
+  const begun = waves.filter(({ started }) => started !== 0);
   const texts = {
     Undecided: "not chosen yet",
     CanariesFirst: `${canariesPassed} of ${canaries} passed (${soak})`,
-    AllAtOnce: rollout?.waves === undefined ? "none" : `none, so the first wave stands in (${soak})`,
+    // The status does not record why, and devices may well have the label.
+    AllAtOnce: begun.length === 0
+      ? "not used: no canary was available, or each had already run this successfully"
+      : `not used, so the first wave stands in (${soak})`,
     Unguarded: "none, and no brake: an earlier operator began this rollout",
   };
   return [
     ["Canaries", rule && texts[rule]],
-    // A wave may never begin: nobody needs one after an undo, or its devices have reported their architecture since.
-    ...waves.filter(({ started }) => started !== 0).map((wave): Field => ["Progress", waveText(wave)]),
+    ...begun.map((wave): Field => ["Progress", waveText(wave)]),
     ["Max in flight", maxInFlight?.toString()],
   ];
 }
