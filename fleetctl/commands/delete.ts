@@ -3,15 +3,16 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../fleet/resource_store.ts";
+import { shell } from "../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
-import { kindArgument, namedTargetOf, type Target } from "../arguments.ts";
+import { findKind, kindArgument, namedTargetOf, type Target } from "../arguments.ts";
 import { runBatch } from "../changes/batch.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
@@ -34,13 +35,36 @@ interface DeleteOptions extends ChangeOptions {
 }
 
 export function addDelete(root: Command, runner: CommandRunner): void {
-  addChangeOptions(root.command("delete")).description("delete resources")
+  const command = addChangeOptions(root.command("delete")).description("delete resources")
     .addArgument(kindArgument()).argument("[names...]", "resource names")
     .option("--ignore-not-found", "succeed even if a resource does not exist")
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: DeleteOptions) =>
       runner.connected(deleteCommand, { ...options, ...namedTargetOf(root, kind, names) })
     );
+  refuseKubectlOptions(root, command);
+}
+
+/** Says what to type instead. It does so while parsing, or Commander would complain of a missing kind first. */
+function refuseKubectlOptions(root: Command, command: Command): void {
+  const refuse = (flags: string, instead: (value: string | null) => string) => {
+    const option = new Option(flags).hideHelp();
+    command.addOption(option).on(`option:${option.name()}`, (value) => {
+      command.error(`delete takes names, not ${option.short ?? option.long}; ${instead(value)}`);
+    });
+  };
+  const plural = () => {
+    const kind = root.args.map(findKind).find((kind) => kind !== undefined);
+    return kind === undefined ? "KIND" : KINDS[kind].plural;
+  };
+  // A dry run, because delete cannot ask for confirmation under xargs.
+  const piped = (get: string) => `preview with: ${get} -o name | xargs fleetctl delete --dry-run`;
+  const byName = () =>
+    "use 'fleetctl delete KIND NAME...'; 'fleetctl apply -f FILE --dry-run' lists a file's resources";
+  refuse("-f, --filename [file]", byName);
+  refuse("--file [file]", byName);
+  refuse("-l, --selector [label=value]", (labels) => piped(shell`fleetctl get ${plural()} -l ${labels}`));
+  refuse("--all", () => piped(shell`fleetctl get ${plural()}`));
 }
 
 /** Not atomic: resources deleted before an error stay deleted. */
