@@ -5,11 +5,11 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { place, type PlacementRule } from "../../contracts/placement.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { DEPLOYMENT_TARGET_STATES, entryState } from "./deployment_counts.ts";
 import type { Column } from "../display/blocks.ts";
 import { type DeploymentOnDevice, reportedValue } from "../fleet_access.ts";
+import { isPlacedOn } from "../placement.ts";
 import { sameJson } from "../same_json.ts";
 import { SecretCatalog } from "../secrets/catalog.ts";
 import { latestValues, sourceOf } from "../secrets/device_values.ts";
@@ -24,11 +24,6 @@ function targetState(deployment: FleetDeployment, { entry, status }: DeploymentO
   return entry?.identity === deploymentChange(deployment).identity
     ? entryState(entry.generation, reportedValue(status), entry.values)
     : "pending";
-}
-
-export function isPlacedOn({ spec }: { readonly spec: PlacementRule }, device: Device): boolean {
-  return device.spec.retired === undefined &&
-    place(spec, { groups: device.spec.groups, labels: device.metadata.labels ?? {} }).placed;
 }
 
 /**

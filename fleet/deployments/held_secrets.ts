@@ -7,8 +7,8 @@ import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { type DesiredDeployment, desiredDeployment } from "../../contracts/fleet_deployment.ts";
 import { registryOf } from "../../contracts/secrets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { isPlacedOn } from "./device_list.ts";
 import { decodeEntry, type FleetAccess, reportedValue } from "../fleet_access.ts";
+import { isPlacedOn } from "../placement.ts";
 
 type Workload = Pick<DesiredDeployment, "logins" | "podmanV0">;
 

@@ -45,8 +45,3 @@ export function holdWaitMs({ until }: DeviceHold, nowMs: number): number {
 export function holdText({ isLocal, reason, until }: ActiveHold): string {
   return `until ${until}${isLocal ? ", set on the device" : ""}: ${reason}`;
 }
-
-/** The groups that `spec.groups` grants. A retired device keeps the list, so that it can be reinstated. */
-export function grantedGroups({ spec }: Pick<Device, "spec">): readonly string[] {
-  return spec.retired === undefined ? spec.groups : [];
-}

@@ -97,6 +97,28 @@ Deno.test("previewApply() names the release that keeps the devices by its priori
   assertEquals([...whyNothingStarts(elsewhere).values()], ["it targets no device"]);
 });
 
+Deno.test("previewApply() takes a device on hold for a target, but not one that is retired or in another group", () => {
+  const running = device("d1", ["edge"], { agentVersion: "1.1.0" });
+  const having = (spec: Partial<Device["spec"]>): Device => ({ ...running, spec: { ...running.spec, ...spec } });
+  const cases = [
+    [running, 1, 1, ["first"]],
+    [having({ hold: { until: "2999-01-01T00:00:00.000Z", reason: "repair" } }), 1, undefined, ["first"]],
+    [having({ retired: { at: "2026-06-01T00:00:00.000Z" } }), 0, undefined, undefined],
+    [having({ groups: ["core"] }), 0, undefined, undefined],
+    [having({ groups: [] }), 0, undefined, undefined],
+  ] as const;
+  const first = release({ name: "first", priority: 1, allowedGroups: ["edge", "core"] });
+  for (const [one, targets, downgrades, outrankedBy] of cases) {
+    const older = preview([input({ version: "1.0.5" })], { devices: [one] }).impact;
+    const lower = preview([input()], { devices: [one], releases: [first] }).impact;
+    assertEquals<unknown>(
+      [older.releases[0]?.targets, older.downgrades, lower.releases[0]?.outrankedBy],
+      [targets, downgrades, outrankedBy],
+      JSON.stringify(one.spec),
+    );
+  }
+});
+
 Deno.test("previewApply() counts devices that are taken from another release, and ties", () => {
   const old = release({ name: "old", version: "1.0.0" });
   const higher = preview([input({ priority: 1 })], { devices: FLEET, deployments: [], releases: [old] }).impact;

@@ -8,8 +8,8 @@ import { defined } from "../../contracts/defined.ts";
 import { missingLabel, type Unfitness, whyUnfit } from "../../contracts/device_fitness.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { DESIRED_ENTRY_SCHEMA, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { place } from "../../contracts/placement.ts";
-import { grantedGroups, whyLeftAlone } from "../../fleet/devices/holds.ts";
+import { whyLeftAlone } from "../../fleet/devices/holds.ts";
+import { isPlacedOn, placementSubject } from "../../fleet/placement.ts";
 import {
   type AttemptDecision,
   decideAttempt,
@@ -63,8 +63,7 @@ export function outlookIn(fleet: FleetState, nowMs: number): (device: Device) =>
   const releases = ofKind(fleet, "AgentRelease");
   const deployments = ofKind(fleet, "FleetDeployment");
   return (device) => {
-    const subject = { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };
-    const desired = selectRelease(releases, subject);
+    const desired = selectRelease(releases, placementSubject(device));
     const release = desired.kind === "release" ? desired.release : undefined;
     const { reason, write } = predictAttempt(device, desired, nowMs);
     return {
@@ -72,7 +71,7 @@ export function outlookIn(fleet: FleetState, nowMs: number): (device: Device) =>
       release: release?.metadata.name,
       reason,
       upgradeTo: write === null ? undefined : release?.spec.version,
-      deployments: byName(deployments.filter(({ spec }) => place(spec, subject).placed)),
+      deployments: byName(deployments.filter((deployment) => isPlacedOn(deployment, device))),
     };
   };
 }

@@ -8,13 +8,13 @@ import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_d
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { reportedState } from "../../fleet/deployments/deployment_counts.ts";
-import { isPlacedOn } from "../../fleet/deployments/device_list.ts";
 import { deploymentTarget, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { versionOf } from "../../fleet/history/content.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
+import { isPlacedOn } from "../../fleet/placement.ts";
 import { type DeviceView, targetOf } from "../../fleet/releases/rollout.ts";
 import type { StagedResource } from "../../fleet/resource_store.ts";
 import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";

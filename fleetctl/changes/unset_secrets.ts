@@ -6,9 +6,9 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { isPlacedOn } from "../../fleet/deployments/device_list.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { isPlacedOn } from "../../fleet/placement.ts";
 import { SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { shell } from "../../lib/shell_command.ts";

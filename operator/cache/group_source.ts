@@ -9,7 +9,7 @@ import { readDeviceGroups } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
-import { grantedGroups } from "../../fleet/devices/holds.ts";
+import { grantedGroups } from "../../fleet/placement.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { onAbort, pause } from "../../lib/async.ts";
 import type { Bus, BusEntry, WatchEvent } from "../../lib/bus/port.ts";

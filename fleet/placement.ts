@@ -1,0 +1,21 @@
+/**
+ * Applies the placement rule to a stored device.
+ *
+ * @module
+ */
+import type { Device } from "../contracts/device_resource.ts";
+import { place, type PlacementRule, type PlacementSubject } from "../contracts/placement.ts";
+
+/** The groups that `spec.groups` grants. A retired device keeps the list, so that it can be reinstated. */
+export function grantedGroups({ spec }: Pick<Device, "spec">): readonly string[] {
+  return spec.retired === undefined ? spec.groups : [];
+}
+
+/** A hold plays no part: the device stays a target, and gets the change later. */
+export function placementSubject(device: Device): PlacementSubject {
+  return { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };
+}
+
+export function isPlacedOn({ spec }: { readonly spec: PlacementRule }, device: Device): boolean {
+  return place(spec, placementSubject(device)).placed;
+}
