@@ -14,6 +14,7 @@ import {
   type OpenServiceOptions,
   type ProcessRoot,
 } from "../../../testing/conformance/process_service_subject.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import type { ServiceProgram } from "../../../testing/fakes/service_program.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -53,6 +54,18 @@ Deno.test("the record follows the process, and is gone after a stop", () =>
     });
     await service.stop();
     await waitUntil("the record is gone", () => Deno.stat(root.paths.processRecord).then(() => false, () => true));
+  }));
+
+Deno.test("a stop ends only when the agent has been reaped", () =>
+  withService({}, async (service, root) => {
+    await root.use(READY);
+    await service.start();
+    const { mainPid = 0 } = await service.show();
+    sendSignal(mainPid, "SIGKILL");
+    // Without yielding, so that the stop finds a process that has ended and is not reaped yet.
+    while (processInfo(mainPid)?.ended === false);
+    assertEquals(await service.stop(), { kind: "stopped" });
+    assertEquals(processInfo(mainPid), null);
   }));
 
 class FullDisk extends OsFileSystem {
@@ -203,20 +216,28 @@ Deno.test("a start runs the binary that the link selects at that moment", () =>
     assertEquals(outcome.kind === "failed" && [outcome.exitCode, outcome.lastLines], [9, ["the other"]]);
   }));
 
-Deno.test("a ready agent is restarted if it goes silent, but not while it notifies", () =>
-  withService({ bounds: { watchdogMs: 1_000, stopTimeoutMs: 2_000 } }, async (service, root) => {
-    await root.use({ ...READY, watchdogEveryMs: 50 });
+Deno.test("a ready agent is restarted if it goes silent, but not while it notifies", () => {
+  const clock = new FakeClock();
+  return withService({ clock, bounds: { watchdogMs: 1_000 } }, async (service, root) => {
+    await root.use({ ...READY, watchdogEveryMs: 10 });
     await service.start();
     const { mainPid } = await service.show();
     const variables = await Deno.readTextFile(`/proc/${mainPid}/environ`);
     assertStringIncludes(variables, "WATCHDOG_USEC=1000000\0");
-    await waitUntil("it has spoken for twice the bound", async () => await aliveLines(root) >= 40);
-    assertEquals((await root.startedPids()).length, 1);
+    // Time passes only while it speaks, for twice the bound.
+    while (clock.monotonicMs() < 2_000) {
+      const lines = await aliveLines(root);
+      await waitUntil("it has spoken", async () => await aliveLines(root) > lines);
+      await clock.advance(50);
+    }
+    assertEquals([(await root.startedPids()).length, await isActive(service)], [1, true]);
     await service.stop();
     await root.use(READY);
     await service.start();
+    await clock.advance(1_000);
     await waitUntil("it is started again", async () => (await service.show()).restarts >= 1);
-  }));
+  });
+});
 
 Deno.test("an enabled service is started once, and in the background", () =>
   withService({}, async (service, root) => {

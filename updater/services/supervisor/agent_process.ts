@@ -22,6 +22,8 @@ export interface ProcessExit {
 /** Always the leader of its process group. */
 export interface AgentProcess extends ProcessIdentity {
   readonly exited: Promise<ProcessExit>;
+  /** Absent for an adopted process, which init reaps. */
+  readonly reaped?: Promise<unknown>;
   /** Stops watching the process and leaves it running. */
   release(): void;
 }
@@ -72,7 +74,8 @@ export function spawnAgent(command: AgentCommand, output: number | null): Promis
     const { pid } = child;
     // Without a pid the error event follows.
     if (pid === undefined) return;
-    resolve({ pid, startTicks: processInfo(pid)?.startTicks ?? 0, exited, release: () => release(child) });
+    const startTicks = processInfo(pid)?.startTicks ?? 0;
+    resolve({ pid, startTicks, exited, reaped: exited, release: () => release(child) });
   });
 }
 

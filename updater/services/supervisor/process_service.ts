@@ -13,12 +13,13 @@
 import { defined } from "../../../contracts/defined.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
+import { onAbort, pause } from "../../../lib/async.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { agentCommand, type AgentSurroundings, newInvocationId } from "../agent_command.ts";
-import { currentBootId, terminate, type Termination } from "../processes.ts";
+import { currentBootId, KILL_GRACE_MS, terminate, type Termination } from "../processes.ts";
 import {
   type ManagedService,
   SERVICE_RESTART_DELAY_MS,
@@ -240,6 +241,7 @@ class ProcessServiceAdapter implements ProcessService {
     supervision?.end(CANCELED);
     await supervision?.done;
     const termination = await this.#clear(supervision?.run ?? null);
+    if (termination !== "left") await this.#untilReaped(supervision?.run?.process.reaped);
     if (this.#closing.signal.aborted) return STOPPING;
     if (termination === "left") {
       return { kind: "not-stopped", message: "an agent process is still running and cannot be killed" };
@@ -250,6 +252,14 @@ class ProcessServiceAdapter implements ProcessService {
     if (supervision !== null) this.#options.log.info("agent stopped", { killed: this.#failed });
     this.#record.clear();
     return { kind: "stopped" };
+  }
+
+  /** `/proc` shows a process as ended once its main thread is, while its other threads may still hold its files. */
+  async #untilReaped(reaped: Promise<unknown> | undefined): Promise<void> {
+    const waiting = new AbortController();
+    using _ = onAbort(this.#closing.signal, () => waiting.abort());
+    await Promise.race([reaped, pause(this.#clock, KILL_GRACE_MS, waiting.signal)]);
+    waiting.abort();
   }
 
   async #boundOutput(signal: AbortSignal): Promise<void> {
