@@ -35,10 +35,10 @@ export const FAST_AGENT = {
   intentRecheckMs: 300,
 } as const;
 
-/** Times of the updaters, lowered likewise. */
+/** Times of the updaters, lowered likewise. A good agent stays within the timeouts even on a busy machine. */
 export const FAST_UPDATER = {
-  startTimeoutMs: 10_000,
-  stopTimeoutMs: 5_000,
+  startTimeoutMs: 40_000,
+  stopTimeoutMs: 20_000,
   restartDelayMs: 200,
   rollbackRetryMinMs: 100,
   rollbackRetryMaxMs: 500,
@@ -51,6 +51,8 @@ export interface FleetOptions {
   readonly foreignDeviceIds?: readonly string[];
   /** Version of the agent that the devices begin with. Default `1.0.0` */
   readonly baseline?: string;
+  /** JavaScript in front of that agent. */
+  readonly prelude?: string;
   readonly agentBounds?: Readonly<Record<string, number>>;
   readonly updaterBounds?: Readonly<Record<string, number>>;
   /** What is different about a device, by its id: other programs, for example. */
@@ -283,7 +285,7 @@ async function setUpDevices(
 ): Promise<FleetDevice[]> {
   const { directory, servers, passwords, artifactCaFile } = parts;
   const baseline = options.baseline ?? "1.0.0";
-  const agent = await buildAgent(directory, { version: baseline });
+  const agent = await buildAgent(directory, { version: baseline, prelude: options.prelude ?? "" });
   const updater = await buildScript({
     program: "fleet-updater",
     version: baseline,

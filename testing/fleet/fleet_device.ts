@@ -101,6 +101,22 @@ export class FleetDevice {
     });
   }
 
+  /** Replaces the bounds of a program, from its next start on. */
+  async setBounds(program: "agent" | "updater", bounds: Readonly<Record<string, number>>): Promise<void> {
+    const path = program === "agent" ? this.paths.agentConfig : this.paths.updaterConfig;
+    // By rename, because an agent may start at any moment.
+    await writeJson(`${path}.next`, { ...JSON.parse(await Deno.readTextFile(path)), bounds });
+    await Deno.rename(`${path}.next`, path);
+  }
+
+  /** Stops the updater, and starts it with other bounds. The agent lives on. */
+  async restartUpdater(bounds: Readonly<Record<string, number>>): Promise<void> {
+    await this.#updater?.stop();
+    await this.setBounds("updater", bounds);
+    this.startUpdater();
+    await this.waitForState("to serve", () => true);
+  }
+
   /** The updater's process, while one was started. */
   get updater(): Child | null {
     return this.#updater;
@@ -116,7 +132,9 @@ export class FleetDevice {
   async stop(): Promise<void> {
     await this.#updater?.stop();
     const pid = await this.agentPid();
-    if (pid !== null) killQuietly(pid);
+    if (pid === null) return;
+    killQuietly(pid);
+    await waitUntil(`${this.id}: the agent to end`, async () => !await lives(pid));
   }
 
   /** Process id of the agent, or null when none lives. */

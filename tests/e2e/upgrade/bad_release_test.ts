@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { type AgentUpgradeStatus, isTerminalPhase } from "../../../contracts/agent_upgrade.ts";
 import type { AgentBuild } from "../../../testing/builds/agent_builds.ts";
-import { Fleet } from "../../../testing/fleet/fleet.ts";
+import { FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
 
 interface BadRelease {
   readonly name: string;
@@ -82,6 +82,9 @@ const BAD_RELEASES: readonly BadRelease[] = [
 ];
 
 async function tryRelease(fleet: Fleet, release: BadRelease): Promise<AgentUpgradeStatus> {
+  // Only this release waits for the start's timeout; on a busy machine, the others must not run into it.
+  const isSilent = release.build.defect === "never-ready";
+  if (isSilent) await fleet.device("device-1").restartUpdater({ ...FAST_UPDATER, startTimeoutMs: 10_000 });
   const artifact = await fleet.publish(release.build);
   const attempt = fleet.attempt("device-1", release.claims ?? release.build.version, {
     ...artifact,
@@ -89,11 +92,13 @@ async function tryRelease(fleet: Fleet, release: BadRelease): Promise<AgentUpgra
     sizeBytes: artifact.sizeBytes + (release.maxBytesChange ?? 0),
   });
   await fleet.send(attempt);
-  return await fleet.waitForStatus(
+  const status = await fleet.waitForStatus(
     "device-1",
     `${release.name}: an end`,
     ({ attemptId, phase }) => attemptId === attempt.attemptId && isTerminalPhase(phase),
   );
+  if (isSilent) await fleet.device("device-1").restartUpdater(FAST_UPDATER);
+  return status;
 }
 
 Deno.test("every bad release leaves the previous agent running, says why, and the next good one works", async () => {

@@ -40,7 +40,8 @@ Deno.test("a release takes back a committed agent that dies in its workload loop
     await Deno.writeTextFile(broken, "");
     Deno.kill(await waitUntil("the agent", () => device.agentPid()), "SIGKILL");
     const starts = `${device.paths.agentStateDirectory}/starts.json`;
-    await waitUntil("a crash loop", async () => /"crashes":[3-9]/.test(await Deno.readTextFile(starts).catch(String)));
+    const crashes = async () => Number(/"crashes":(\d+)/.exec(await Deno.readTextFile(starts).catch(String))?.[1]);
+    await waitUntil("a crash loop", async () => await crashes() >= 3, 60_000);
     assertEquals(await device.selectedVersion(), "1.1.0", "the updater leaves a committed agent alone");
 
     await release("1.0.0");

@@ -3,7 +3,7 @@ import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { decodeJournal, encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
-import { Fleet } from "../../../testing/fleet/fleet.ts";
+import { FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
 import type { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
@@ -22,10 +22,12 @@ async function updaterCommand(fleet: Fleet, device: FleetDevice, ...args: string
 async function quarantine(fleet: Fleet, device: FleetDevice): Promise<void> {
   const artifact = await fleet.publish({ version: "2.0.0", defect: "never-ready" });
   const attempt = fleet.attempt(device.id, "2.0.0", artifact);
+  const finishDownload = fleet.host.hold(new URL(artifact.url).pathname, 1);
   await fleet.send(attempt);
-  await device.waitForState("starting", ({ transaction }) => transaction?.status.phase === "starting");
+  await device.waitForState("preparing", ({ transaction }) => transaction?.status.phase === "preparing");
   // The exact previous binary is gone when the rollback looks for it.
   await Deno.rename(binaryPath(device.paths, "1.0.0"), `${device.root}/saved`);
+  finishDownload();
   await device.waitForState("rollback-failed", ({ quarantined }) => quarantined);
 }
 
@@ -33,6 +35,7 @@ Deno.test("a device in rollback-failed refuses every attempt until root selects 
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });
   const device = fleet.device("device-1");
   await fleet.ready();
+  await device.restartUpdater({ ...FAST_UPDATER, startTimeoutMs: 10_000 });
   await quarantine(fleet, device);
 
   const status = await updaterCommand(fleet, device, "status");
@@ -53,6 +56,8 @@ Deno.test("a device in rollback-failed refuses every attempt until root selects 
   assertEquals(broken.code, EXIT_CODES.failed);
   assertStringIncludes(broken.err, "did not start");
 
+  // From here on, no start may time out.
+  await device.restartUpdater(FAST_UPDATER);
   await Deno.rename(`${device.root}/saved`, binaryPath(device.paths, "1.0.0"));
   const shown = await updaterCommand(fleet, device, "repair");
   assertEquals(shown.code, EXIT_QUARANTINED);
