@@ -145,8 +145,9 @@ Deno.test("a refusal names the field", () =>
     assertMatch(response.error.message, /^attempt\.artifact\.sha256: /);
   }));
 
-Deno.test("a client that does not finish its request times out, even if it trickles data", () =>
-  withSocket({ bounds: { readTimeoutMs: 100 } }, async ({ path }) => {
+Deno.test("a client that does not finish its request times out, even if it trickles data", () => {
+  const clock = new FakeClock();
+  return withSocket({ clock, bounds: { readTimeoutMs: 100 } }, async ({ path }) => {
     using silent = await RawClient.connect(path);
     using dripping = await RawClient.connect(path);
     const answers = [silent.response(), dripping.response()];
@@ -154,14 +155,16 @@ Deno.test("a client that does not finish its request times out, even if it trick
     const all = Promise.all(answers).finally(() => answered = true);
     await waitUntil("both are answered", async () => {
       await dripping.send("{").catch(() => {});
+      await clock.advance(10);
       return answered;
     });
     assertEquals((await all).map(codeOf), ["E_REQUEST_TIMEOUT", "E_REQUEST_TIMEOUT"]);
     assertEquals(codeOf(await rawExchange(path, STATUS)), "ok");
-  }));
+  });
+});
 
 Deno.test("the 33rd client is refused at once, and a handler is free again when one of the 32 leaves", () =>
-  withSocket({}, async ({ path, logged }) => {
+  withSocket({ clock: new FakeClock() }, async ({ path, logged }) => {
     using stack = new DisposableStack();
     const clients: RawClient[] = [];
     for (let index = 0; index < SOCKET_HANDLERS_MAX; index++) clients.push(stack.use(await RawClient.connect(path)));
@@ -181,13 +184,20 @@ Deno.test("the 33rd client is refused at once, and a handler is free again when 
     assertEquals(last && codeOf(await last.response()), "ok");
   }));
 
-Deno.test("32 clients that never finish block others no longer than the read timeout", () =>
-  withSocket({ bounds: { readTimeoutMs: 200 } }, async ({ path }) => {
+Deno.test("32 clients that never finish block others no longer than the read timeout", () => {
+  const clock = new FakeClock();
+  return withSocket({ clock, bounds: { readTimeoutMs: 200 } }, async ({ path }) => {
     using stack = new DisposableStack();
     for (let index = 0; index < SOCKET_HANDLERS_MAX; index++) stack.use(await RawClient.connect(path));
     assertEquals(codeOf(await rawExchange(path, STATUS)), "E_TOO_MANY_CLIENTS");
-    await waitUntil("a handler is free", async () => codeOf(await rawExchange(path, STATUS)) === "ok");
-  }));
+    await clock.advance(200);
+    await waitUntil("a handler is free", async () => {
+      // The clients that timed out do not hang up.
+      await clock.advance(SOCKET_LINGER_MS);
+      return codeOf(await rawExchange(path, STATUS)) === "ok";
+    });
+  });
+});
 
 Deno.test("clients that wait for an upgrade leave half of the handlers for status", async () => {
   const held = heldUpgrades();
