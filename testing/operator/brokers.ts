@@ -9,8 +9,8 @@ import { MemoryBroker } from "../fakes/memory_bus.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
 import { type BrokerAccess, InProcessFleet } from "./in_process_fleet.ts";
 
-/** Short pauses, so that an outage in a test is over soon after it ends. */
-const BOUNDS = { reconnectMinMs: 20, reconnectMaxMs: 100, requestTimeoutMs: 2_000 };
+/** Short pauses, so that an outage in a test is over soon after it ends. A busy server has time to answer. */
+const BOUNDS = { reconnectMinMs: 20, reconnectMaxMs: 100, requestTimeoutMs: 10_000 };
 
 /** Connects to a server without a login. The fleet stops the server when it ends. */
 export function natsBroker(server: NatsServer, bounds: Partial<BusBounds> = {}): BrokerAccess {

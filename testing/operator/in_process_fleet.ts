@@ -22,7 +22,10 @@ import { deployment, release } from "../samples/operator_samples.ts";
 import { type DeviceScript, ScriptedDevice } from "../scripted/scripted_device.ts";
 import { ScriptedWorkloads, type WorkloadScript } from "../scripted/scripted_workloads.ts";
 import { waitUntil } from "../wait_until.ts";
-import { startControllers } from "./start_operator.ts";
+import { startControllers, TEST_BOUNDS } from "./start_operator.ts";
+
+/** No device goes stale because the machine is busy. A test of silence sets its own bounds. */
+const PATIENT_BOUNDS = { ...TEST_BOUNDS, staleAfterMs: 600_000, lostAfterMs: 1_200_000 };
 
 /** Makes connections to one broker. */
 export interface BrokerAccess {
@@ -70,6 +73,7 @@ export class InProcessFleet implements AsyncDisposable {
     const controllers = startControllers(bus, {
       buckets: { specs: BUCKET_SPECS, fleetSize: 1_000, replicas: this.#broker.replicas ?? 1 },
       store,
+      bounds: PATIENT_BOUNDS,
       log: createLogger({ sink: (line) => this.lines.push(line), format: "json", level: "debug" }),
       ...changes,
     });

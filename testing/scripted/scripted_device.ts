@@ -30,6 +30,8 @@ export interface DeviceScript {
   readonly downloadedBytes?: number;
   /** Default `complete`. */
   readonly outcome?: (attempt: AgentUpgradeAttempt) => ScriptedOutcome;
+  /** An attempt stays in `preparing` until this resolves, or the device ends. */
+  readonly prepared?: Promise<void>;
   /** Pause between phases, in ms. Default 5 */
   readonly phaseMs?: number;
   /** Pause between heartbeats, in ms. Default 100 */
@@ -61,6 +63,7 @@ export class ScriptedDevice {
   #sequence = 0;
   #newest: AgentUpgradeAttempt | null = null;
   #running: Promise<void> | null = null;
+  readonly #ended = Promise.withResolvers<void>();
 
   constructor(bus: Bus, id: string, script: DeviceScript = {}) {
     this.#bus = bus;
@@ -73,6 +76,7 @@ export class ScriptedDevice {
   async run(signal: AbortSignal): Promise<void> {
     await this.publishInfo();
     await Promise.all([this.#beat(signal), this.#follow(signal)]);
+    this.#ended.resolve();
     await this.#running;
   }
 
@@ -191,6 +195,7 @@ export class ScriptedDevice {
       }
       const error = phase === "failed" || phase === "rollback-failed" ? `${attempt.targetVersion} is bad` : undefined;
       await persist(() => this.publishPhase(attempt, phase, error));
+      if (phase === "preparing") await Promise.race([this.#script.prepared, this.#ended.promise]);
       await pause(this.#script.phaseMs ?? 5);
     }
   }

@@ -119,14 +119,16 @@ async function failUnseen(nth: number, fault: Fault): Promise<number> {
   let writes = 0;
   await withFleetInMemory(async (world, broker) => {
     const stop = await world.operator();
+    const prepared = Promise.withResolvers<void>();
     const device = world.device("d1", {
-      phaseMs: 100,
+      prepared: prepared.promise,
       outcome: ({ targetVersion }) => targetVersion === "1.1.0" ? "failed" : "complete",
     });
     await world.groups("d1", ["edge"]);
     await world.release("stable");
     await world.untilDevice("d1", ({ upgrade }) => upgrade?.phase === "preparing");
     await stop();
+    prepared.resolve();
     const statuses = await world.bus.bucket(BUCKETS.upgradeStatus);
     await waitUntil(
       "the failure",

@@ -12,9 +12,6 @@ import { runSpec } from "../../../testing/samples/task_samples.ts";
 import type { NatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
-/** No device goes stale on a busy machine. */
-const PATIENT = { bounds: { heartbeatIntervalMs: 100, staleAfterMs: 600_000, lostAfterMs: 600_000 } };
-
 async function fleetctl({ url }: NatsServer, line: string) {
   return await runLine(await MemoryFleet.open(), line, {
     openFleet: (settings, onMalformed) => openFleet({ ...settings, servers: [url], timeoutMs: 30_000 }, onMalformed),
@@ -30,7 +27,7 @@ async function untilPrinted(server: NatsServer, line: string, pattern: RegExp): 
 }
 
 testOnNats("a release's outcome survives its replacement, two operators and a restart", async (world, server) => {
-  const stops = [await world.operator(PATIENT), await world.operator(PATIENT)];
+  const stops = [await world.operator(), await world.operator()];
   world.device("good");
   world.device("bad", { outcome: ({ targetVersion }) => targetVersion === "1.1.0" ? "rolled-back" : "complete" });
   for (const id of ["good", "bad"]) await world.groups(id, ["edge"]);
@@ -53,7 +50,7 @@ testOnNats("a release's outcome survives its replacement, two operators and a re
   for (const stop of stops) await stop();
   await world.store.delete("AgentRelease", "second");
   await world.release("third", { priority: 2 });
-  await world.operator(PATIENT);
+  await world.operator();
   await untilPrinted(server, "release history second", /\(Deleted\) +2\/2/);
   // The device has upgraded since, but still knows why this binary failed.
   await world.untilRelease("third", { rolledBack: 1, lastError: "bad: 1.1.0 is bad" });
@@ -71,7 +68,7 @@ testOnNats("a deleted schedule keeps its runs' reasons and curves, and its skips
   const tasks = new FleetTasks(world);
   const gate = Promise.withResolvers<void>();
   try {
-    await world.operator(PATIENT);
+    await world.operator();
     await tasks.devices(["good"], { gate: () => gate.promise });
     await tasks.devices(["bad"], { outcome: () => "failed" });
     const spec = { schedule: { daily: { at: "02:00" } }, template: runSpec(), suspend: true };
@@ -97,7 +94,7 @@ testOnNats("a deleted schedule keeps its runs' reasons and curves, and its skips
 });
 
 testOnNats("expiring credentials are urgent until a heartbeat reports new ones", async (world, server) => {
-  await world.operator(PATIENT);
+  await world.operator();
   assert((await world.store.create("Device", { name: "a", labels: {}, spec: { groups: [] } })).ok);
   for (const [days, code] of [[1, EXIT.urgent], [90, EXIT.ok]] as const) {
     const credentialsExpireAt = new Date(Date.now() + days * 86_400_000).toISOString();

@@ -4,7 +4,6 @@ import type { SpecMembers } from "../../../fleet/resource_store.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
-import { TEST_BOUNDS } from "../../../testing/operator/start_operator.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -13,7 +12,7 @@ const holdFor = (ms = 90 * 86_400_000) => ({ reason: "audit", until: new Date(Da
 function testHolds(name: string, body: (world: InProcessFleet, tasks: FleetTasks) => Promise<void>): void {
   testOnNats(`holds: ${name}`, async (world) => {
     const tasks = new FleetTasks(world);
-    await world.operator({ bounds: { ...TEST_BOUNDS, staleAfterMs: 600_000, lostAfterMs: 600_000 } });
+    await world.operator();
     await body(world, tasks).finally(() => tasks.close());
   });
 }

@@ -2,17 +2,18 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { withFleetInMemory } from "../../../testing/operator/brokers.ts";
 
 /** Registers a test of one operator over a broker in memory. */
-function test(name: string, body: (world: InProcessFleet, broker: MemoryBroker) => Promise<void>): void {
+function test(name: string, body: (world: InProcessFleet) => Promise<void>): void {
   Deno.test(`operator: ${name}`, () =>
-    withFleetInMemory(async (world, broker) => {
+    withFleetInMemory(async (world) => {
       await world.operator();
-      await body(world, broker);
+      await body(world);
     }));
 }
 
@@ -68,11 +69,14 @@ test("a failed identity is not retried until the revision is raised", async (wor
 });
 
 test("the newest release wins over one that is under way, and none runs twice", async (world) => {
-  const device = world.device("d1", { phaseMs: 100 });
+  const prepared = Promise.withResolvers<void>();
+  const device = world.device("d1", { prepared: prepared.promise });
   await world.groups("d1", ["edge"]);
   await world.release("stable");
   await world.untilDevice("d1", ({ upgrade }) => upgrade?.phase === "preparing");
   await world.release("hotfix", { version: "1.2.0", priority: 1 });
+  await world.untilDevice("d1", ({ desiredRelease }) => desiredRelease === "hotfix");
+  prepared.resolve();
   await world.untilDevice(
     "d1",
     ({ desiredReason, agentVersion }) => desiredReason === "UpToDate" && agentVersion === "1.2.0",
@@ -206,11 +210,30 @@ test("a device that was reflashed after its upgrade gets a new attempt", async (
   assertEquals(device.executed[0]?.releaseIdentity, device.executed[1]?.releaseIdentity);
 });
 
-test("a silent device is stale, or lost during an attempt, and online again when it returns", async (world) => {
+const SILENCE = { heartbeatIntervalMs: 100, staleAfterMs: 600_000, lostAfterMs: 1_200_000 };
+
+/** A fleet with a device that has fallen silent during an attempt. Time passes when the test skips it. */
+async function openSilentFleet() {
+  const clock = new SkippingClock();
+  const nowMs = () => clock.nowMs();
+  const broker = new MemoryBroker(nowMs);
+  await using undo = new AsyncDisposableStack();
+  const world = undo.use(await InProcessFleet.open({ connect: () => Promise.resolve(broker.connect({ nowMs })) }));
+  await world.operator({ clock, bounds: SILENCE });
   const device = world.device("d1", { outcome: () => "hang", heartbeatMs: 1_000_000 });
   await world.groups("d1", ["edge"]);
   await world.release("stable");
+  await world.untilDevice("d1", ({ liveness, upgrade }) => liveness === "Online" && upgrade?.phase === "starting");
+  undo.move();
+  return { broker, clock, device, world, [Symbol.asyncDispose]: () => world.close() };
+}
+
+Deno.test("operator: a silent device is stale, or lost during an attempt, and online again when it returns", async () => {
+  await using fleet = await openSilentFleet();
+  const { clock, device, world } = fleet;
+  clock.skip(SILENCE.staleAfterMs);
   await world.untilDevice("d1", ({ liveness }) => liveness === "Stale");
+  clock.skip(SILENCE.lostAfterMs - SILENCE.staleAfterMs);
   await world.untilDevice("d1", ({ liveness }) => liveness === "Lost");
   await world.untilRelease("stable", { lost: 1, upgrading: 0 });
   await device.heartbeat();
@@ -218,14 +241,18 @@ test("a silent device is stale, or lost during an attempt, and online again when
   await world.untilRelease("stable", { lost: 0, upgrading: 1 });
 });
 
-test("a lost heartbeat bucket makes devices unknown, never lost", async (world, broker) => {
-  world.device("d1", { outcome: () => "hang", heartbeatMs: 1_000_000 });
-  await world.groups("d1", ["edge"]);
-  await world.release("stable");
+Deno.test("operator: a lost heartbeat bucket makes devices unknown, never lost", async () => {
+  await using fleet = await openSilentFleet();
+  const { broker, clock, world } = fleet;
+  clock.skip(SILENCE.lostAfterMs);
   await world.untilDevice("d1", ({ liveness }) => liveness === "Lost");
   broker.deleteBucket(BUCKETS.deviceHeartbeat);
   await world.bus.ensureBuckets(BUCKET_SPECS, 1_000, 1);
-  await world.untilDevice("d1", ({ liveness }) => liveness === "Unknown");
+  await waitUntil("d1 to be unknown", async () => {
+    // Devices get time to be heard again, from whenever the operator notices the loss.
+    clock.skip(SILENCE.staleAfterMs);
+    return (await world.store.get("Device", "d1"))?.status?.liveness === "Unknown";
+  });
   await world.untilRelease("stable", { lost: 0 });
 });
 

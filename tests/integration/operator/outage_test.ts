@@ -6,7 +6,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 
 testOnNats("a broker restart loses no device and no attempt", async (world, server) => {
   // Long enough that a busy machine does not make a device stale by itself.
-  const staleAfterMs = 4_000;
+  const staleAfterMs = 10_000;
   await world.operator({ bounds: { ...TEST_BOUNDS, staleAfterMs, lostAfterMs: 2 * staleAfterMs } });
   const ids = ["d1", "d2", "d3"];
   for (const id of ids) world.device(id, { phaseMs: 50 });

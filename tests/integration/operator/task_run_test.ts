@@ -3,6 +3,7 @@ import { taskAdvice } from "../../../fleet/tasks/kind.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
+import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
@@ -185,7 +186,8 @@ testTasks("late and missing devices fail at the deadline, as does one without a 
   await tasks.devices(["d2"], { outcome: () => "hang" });
   await tasks.devices(["d3"], { outcome: () => "silent" });
   await tasks.devices(["d4"], { outcome: () => "ignored" });
-  const { metadata: { uid } } = await tasks.create("upgrade", { deadlineSeconds: 60 }, 52_000);
+  // A result is late by the server's clock, which cannot skip.
+  const { metadata: { uid } } = await tasks.create("upgrade", { deadlineSeconds: 60 }, 40_000);
   await tasks.until("upgrade", { phase: "Running", released: 4, succeeded: 1 });
   const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "DeadlineExceeded" }, 40_000);
   assertEquals([status?.succeeded, status?.failed, status?.lastError], [1, 3, "3 of 4 targets were late or missing"]);
@@ -206,19 +208,26 @@ testTasks("a run that misses its deadline names the devices that were offline", 
   const { world } = tasks;
   const away = new ScriptedDevice(world.bus, "away", { capabilities: CAPABLE });
   await away.publishInfo();
-  await world.operator();
+  const clock = new SkippingClock();
+  await world.operator({ clock });
   await world.groups("away", ["edge"]);
   await tasks.devices(["d1"], { outcome: () => "failed" });
-  await tasks.create("upgrade", { deadlineSeconds: 60 }, 54_000);
+  await tasks.create("upgrade", { deadlineSeconds: 60 });
+  await tasks.until("upgrade", { phase: "Running", released: 2, failed: 1 });
+  clock.skip(60_000);
   const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "DeadlineExceeded" }, 40_000);
   assertMatch(status?.lastError ?? "", /^1 offline at the deadline: away; d1: /);
 });
 
 testTasks("a canary that is late fails the run, and the others are never released", async (tasks) => {
-  await tasks.world.operator();
+  const clock = new SkippingClock();
+  await tasks.world.operator({ clock });
   await tasks.devices(["c1"], { outcome: () => "silent" }, 1);
   await tasks.devices(["d1"]);
-  await tasks.create("upgrade", { deadlineSeconds: 60 }, 54_000);
+  const { metadata: { uid } } = await tasks.create("upgrade", { deadlineSeconds: 60 });
+  await tasks.until("upgrade", { phase: "Running", released: 1 });
+  await accepted(tasks, "c1", uid);
+  clock.skip(60_000);
   const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "CanaryTimedOut" }, 40_000);
   assertEquals([status?.released, status?.failed, status?.lastError], [
     1,
