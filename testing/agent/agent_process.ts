@@ -29,6 +29,9 @@ export const OPERATOR = { user: "operator", password: "operator-password" };
 /** Password of the device, which nothing may show. */
 export const DEVICE_PASSWORD = "device-password-never-shown";
 
+/** For an agent that must give up. Even on a busy machine, its first try ends in time to name the reason. */
+export const SHORT_WINDOW = { natsRetryWindowMs: 5_000, natsReconnectMinMs: 500, natsReconnectMaxMs: 1_000 };
+
 /** The broker's configuration for a device's password. */
 export function brokerConfig(password = DEVICE_PASSWORD): string {
   return fleetAccountsConfig({ programs: [OPERATOR], devices: [{ deviceId: DEVICE_ID, password }] });

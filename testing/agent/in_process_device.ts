@@ -28,7 +28,7 @@ import { waitUntil } from "../wait_until.ts";
 
 /** Bounds that make a test short and leave a loaded machine room. */
 export const SHORT_BOUNDS = {
-  natsRetryWindowMs: 400,
+  natsRetryWindowMs: 60_000,
   startupRetryMs: 20,
   heartbeatIntervalMs: 50,
   updaterPollActiveMs: 20,
@@ -87,6 +87,11 @@ export class InProcessDevice {
     } finally {
       await Deno.remove(root, { recursive: true });
     }
+  }
+
+  /** Changes the time that the next agents spend on NATS and Podman. A short one is for those that must give up. */
+  setRetryWindow(natsRetryWindowMs = SHORT_BOUNDS.natsRetryWindowMs): void {
+    this.config = { ...this.config, bounds: { ...this.config.bounds, natsRetryWindowMs } };
   }
 
   /** Starts an agent. */

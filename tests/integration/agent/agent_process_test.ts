@@ -3,7 +3,7 @@ import { selfTestReport } from "../../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
 import { readinessStepOf } from "../../../contracts/readiness.ts";
-import { brokerConfig, DEVICE_PASSWORD, ProcessDevice } from "../../../testing/agent/agent_process.ts";
+import { brokerConfig, DEVICE_PASSWORD, ProcessDevice, SHORT_WINDOW } from "../../../testing/agent/agent_process.ts";
 import { attemptOf, DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -26,24 +26,24 @@ Deno.test("the agent process sends READY, device info and heartbeats, and exits 
     assert((beat.vitals.freeBytes["/usr"] ?? 0) > 0 && (beat.vitals.freeBytes["/var"] ?? 0) > 0);
     assert((beat.vitals.rssBytes ?? 0) > 0);
     assertEquals(await agent.stop(), 0);
-    assertEquals(agent.said.at(-1)?.stopping, true);
+    await waitUntil("STOPPING as its last word", () => agent.said.at(-1)?.stopping === true);
     assertFalse(agent.output.includes(DEVICE_PASSWORD));
   }));
 
 Deno.test("the agent process exits with 75 if NATS stays unreachable, and STATUS names the step", () =>
   ProcessDevice.use(async (fixture) => {
-    await fixture.configure({ bounds: { natsRetryWindowMs: 700 } });
+    await fixture.configure({ bounds: SHORT_WINDOW });
     await fixture.nats.kill9();
     const agent = fixture.start();
     assertEquals(await agent.end(), 75);
     assertFalse(agent.ready);
     await waitUntil("the step", () => agent.statuses.some((status) => readinessStepOf(status) === "network"));
-    assert(agent.statuses.some((status) => /trying for \d+ s more$/.test(status)), agent.statuses.join("\n"));
+    await waitUntil("the time left", () => agent.statuses.some((status) => /trying for \d+ s more$/.test(status)));
   }));
 
 Deno.test("the agent process exits with 75 if its login is refused for the whole window", () =>
   ProcessDevice.use(async (fixture) => {
-    await fixture.configure({ bounds: { natsRetryWindowMs: 700 } });
+    await fixture.configure({ bounds: SHORT_WINDOW });
     await Deno.writeTextFile(`${fixture.root}/etc/harmony-fleet/password`, "wrong\n", { mode: 0o600 });
     const agent = fixture.start();
     assertEquals(await agent.end(), 75);
@@ -73,7 +73,7 @@ Deno.test("the agent process names every configuration error, and exits with 78"
     for (const field of ["nats.servers: ", "nats.port: ", "bounds.heartbeatIntervalMs: "]) {
       assert(agent.output.includes(field), agent.output);
     }
-    assertEquals(readinessStepOf(agent.statuses.at(-1) ?? ""), "config");
+    await waitUntil("the step", () => readinessStepOf(agent.statuses.at(-1) ?? "") === "config");
   }));
 
 Deno.test("the agent process rejects a world-readable secret in one line, and exits with 75", () =>
@@ -166,7 +166,7 @@ Deno.test("the agent process drains within its timeout while NATS is frozen", ()
     fixture.updater.script.place(attemptOf(1), "activating");
     await fixture.nats.pause();
     const startedMs = performance.now();
-    const code = await agent.stop();
+    const code = await agent.stop(30_000);
     fixture.nats.resume();
     assertEquals(code, 0);
     assert(performance.now() - startedMs < 30_000);
@@ -323,7 +323,7 @@ Deno.test("the agent's self-test reports a missing or unreadable file as an envi
 
 Deno.test("the agent's self-test reports an environment failure if NATS stays down", () =>
   ProcessDevice.use(async (fixture) => {
-    await fixture.configure({ bounds: { natsRetryWindowMs: 500 } });
+    await fixture.configure({ bounds: SHORT_WINDOW });
     await fixture.nats.kill9();
     const test = fixture.start("--self-test");
     assertEquals(await test.end(), 1);

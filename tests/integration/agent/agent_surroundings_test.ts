@@ -5,7 +5,7 @@ import { readinessStepOf } from "../../../contracts/readiness.ts";
 import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { brokerConfig, ProcessDevice } from "../../../testing/agent/agent_process.ts";
+import { brokerConfig, ProcessDevice, SHORT_WINDOW } from "../../../testing/agent/agent_process.ts";
 
 Deno.test("the agent process trusts a private CA, and exits with 75 for an unknown one", () =>
   ProcessDevice.use(async (fixture) => {
@@ -20,7 +20,7 @@ Deno.test("the agent process trusts a private CA, and exits with 75 for an unkno
     await Deno.writeTextFile(strangerFile, stranger.caCert);
     await fixture.nats.restart({ config: `${brokerConfig()}\n${tlsConfig({ certFile, keyFile })}` });
     const servers = [fixture.nats.url.replace("nats:", "tls:")];
-    await fixture.configure({ nats: { servers, caFile: strangerFile }, bounds: { natsRetryWindowMs: 700 } });
+    await fixture.configure({ nats: { servers, caFile: strangerFile }, bounds: SHORT_WINDOW });
     const distrustful = fixture.start();
     assertEquals(await distrustful.end(), 75);
     await waitUntil("the step", () => distrustful.statuses.some((status) => readinessStepOf(status) === "tls"));

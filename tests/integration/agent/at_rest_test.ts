@@ -34,7 +34,7 @@ Deno.test("the consumer limit delays the agent's startup, but does not fail its 
     await streams.add({ ...config, max_consumers: 1 });
     await consumers.add(stream, { durable_name: "occupant", ack_policy: "explicit" });
 
-    await fixture.configure({ bounds: { natsRetryWindowMs: 3_000 } });
+    await fixture.configure({ bounds: { natsRetryWindowMs: 8_000, startupRetryMs: 500 } });
     const refused = fixture.start("--self-test");
     assertEquals(await refused.end(), 0, refused.output);
     assertStringIncludes(refused.output, "maximum consumers limit reached");

@@ -15,6 +15,9 @@ import { FakeNotifier } from "../../../testing/fakes/fake_notifier.ts";
 import { attemptOf, DEVICE_ID, STARTED_AT, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
+/** For an agent that must give up. */
+const SHORT_WINDOW_MS = 400;
+
 /** The steps that STATUS named, each once, in order. */
 function steps({ notifier }: AgentLife): ReadinessStep[] {
   return notifier.statuses.flatMap((status) => readinessStepOf(status) ?? [])
@@ -112,6 +115,7 @@ Deno.test("an agent publishes an active transaction before READY, with its prede
 Deno.test("an agent waits visibly for its updater, and becomes READY when it appears", () =>
   InProcessDevice.use(async (fixture) => {
     fixture.updaterAway = true;
+    fixture.setRetryWindow(SHORT_WINDOW_MS);
     const startedMs = performance.now();
     // Neither device info nor heartbeat waits for the next interval.
     fixture.config = { ...fixture.config, bounds: { ...fixture.config.bounds, heartbeatIntervalMs: 30_000 } };
@@ -149,6 +153,7 @@ Deno.test("an agent that cannot read its updater's answer waits as well", () =>
 for (const step of CONNECT_STEPS) {
   Deno.test(`an agent that fails at ${step} for the whole window exits 75 and says so`, () =>
     InProcessDevice.use(async (fixture) => {
+      fixture.setRetryWindow(SHORT_WINDOW_MS);
       fixture.connectError = new BusConnectError(step, `Cannot connect to NATS: ${step} is not there`);
       const life = fixture.start();
       const said = await failure(life);
@@ -160,6 +165,7 @@ for (const step of CONNECT_STEPS) {
 
 Deno.test("an agent whose clock was never set names the clock when NATS fails, and becomes READY without it", () =>
   InProcessDevice.use(async (fixture) => {
+    fixture.setRetryWindow(SHORT_WINDOW_MS);
     const clock = { ...systemClock, nowMs: () => CLOCK_EARLIEST_MS - 1 };
     fixture.connectError = new BusConnectError("tls", "Cannot connect to NATS: the certificate is not valid yet");
     const { step, exitCode, message } = await failure(fixture.start({ clock }));
@@ -173,9 +179,11 @@ Deno.test("an agent whose clock was never set names the clock when NATS fails, a
 
 Deno.test("an agent waits for buckets within its window, and exits 75 after it", () =>
   InProcessDevice.use(async (fixture) => {
+    fixture.setRetryWindow(SHORT_WINDOW_MS);
     fixture.broker.deleteBucket(BUCKETS.desiredState);
     const { step, exitCode } = await failure(fixture.start());
     assertEquals([step, exitCode], ["buckets", 75]);
+    fixture.setRetryWindow();
     const life = fixture.start();
     await waitUntil("the wait", () => life.notifier.statuses.some((status) => /^\[buckets\] .* more$/.test(status)));
     await fixture.operator.ensureBuckets(BUCKET_SPECS, 1, 1);
@@ -207,6 +215,7 @@ Deno.test("an agent takes a complete snapshot before READY, however often it mus
 
 Deno.test("an agent exits 75 at the current step if NATS goes silent before READY", () =>
   InProcessDevice.use(async (fixture) => {
+    fixture.setRetryWindow(SHORT_WINDOW_MS);
     const life = fixture.start({
       connect: () => {
         const bus = fixture.broker.connect();

@@ -13,8 +13,7 @@ import { attemptOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts"
 import { runUid } from "../../../testing/samples/ledger_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
-function withoutPodman(fixture: InProcessDevice, natsRetryWindowMs = 60_000) {
-  fixture.config = { ...fixture.config, bounds: { ...fixture.config.bounds, natsRetryWindowMs } };
+function withoutPodman() {
   const engine = new FakeEngine();
   engine.away = true;
   return engine;
@@ -31,7 +30,7 @@ function deferred(fixture: InProcessDevice, reason: string): Promise<unknown> {
 Deno.test("an agent that waits for Podman accepts a system upgrade, and confirms it only once it is READY", () =>
   InProcessDevice.use(async (fixture) => {
     const ledger = new FakeLedger(Date.now);
-    const engine = withoutPodman(fixture);
+    const engine = withoutPodman();
     await fixture.intendSystemUpgrade(runUid(1));
     const life = fixture.start({ engine, client: clientOf(ledger) });
     try {
@@ -62,7 +61,7 @@ Deno.test("a run targets a canary that waits for Podman, and reaches the other d
     });
     const tasks = new FleetTasks(world);
     const ledger = new FakeLedger(Date.now);
-    const engine = withoutPodman(fixture);
+    const engine = withoutPodman();
     const life = fixture.start({ engine, client: clientOf(ledger) });
     try {
       await world.operator();
@@ -86,7 +85,8 @@ Deno.test("a run targets a canary that waits for Podman, and reaches the other d
 Deno.test("an agent that gives up on Podman during a system upgrade leaves the rest to the next one", () =>
   InProcessDevice.use(async (fixture) => {
     const ledger = new FakeLedger(Date.now);
-    const ports = { engine: withoutPodman(fixture, 200), client: clientOf(ledger) };
+    fixture.setRetryWindow(200);
+    const ports = { engine: withoutPodman(), client: clientOf(ledger) };
     const gaveUp = async () => {
       const { step, failureClass } = await assertRejects(() => fixture.start(ports).ended, StartupError);
       assertEquals([step, failureClass], ["podman", "environment"]);
@@ -104,7 +104,7 @@ Deno.test("an agent that waits for Podman defers a system upgrade during an agen
     const ledger = new FakeLedger(Date.now);
     ledger.agentBusy = true;
     await fixture.intendSystemUpgrade(runUid(1));
-    const life = fixture.start({ engine: withoutPodman(fixture), client: clientOf(ledger) });
+    const life = fixture.start({ engine: withoutPodman(), client: clientOf(ledger) });
     try {
       await deferred(fixture, "UpdaterBusy");
       assertEquals(ledger.requests, 0);
@@ -119,7 +119,7 @@ Deno.test("an agent that waits for Podman defers a system upgrade during an agen
 
 Deno.test("an agent that waits for Podman defers its own upgrade until it is READY", () =>
   InProcessDevice.use(async (fixture) => {
-    const engine = withoutPodman(fixture);
+    const engine = withoutPodman();
     fixture.updater.script = ["activating", "committed"];
     await (await fixture.operator.bucket(BUCKETS.upgradeIntent)).put(DEVICE_ID, bytesOf(attemptOf(1)));
     const life = fixture.start({ engine });

@@ -108,7 +108,6 @@ workloadTest("waits visibly for Podman, and becomes READY when it appears", asyn
   const { desired, engine, fixture } = setting;
   await desired.write([entryDocument(1, [APP])]);
   engine.away = true;
-  fixture.config = { ...fixture.config, bounds: { ...fixture.config.bounds, natsRetryWindowMs: 60_000 } };
   const life = fixture.start({ engine });
   await waitUntil("device info", async () => {
     const info = await fixture.info();
@@ -121,6 +120,7 @@ workloadTest("waits visibly for Podman, and becomes READY when it appears", asyn
 });
 
 workloadTest("a lasting Podman outage is an environment failure", async ({ engine, fixture }) => {
+  fixture.setRetryWindow(400);
   engine.away = true;
   const life = fixture.start({ engine });
   const error = await assertRejects(() => life.ended, StartupError);
