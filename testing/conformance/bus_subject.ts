@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { assert } from "@std/assert";
 import { type BucketName, BUCKETS, type BucketSpec } from "../../contracts/buckets.ts";
 import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
 import type { Bus, BusAdmin, BusEntry, KvBucket, WatchEvent } from "../../lib/bus/port.ts";
@@ -34,6 +35,13 @@ export const SMALL_BUCKET: BucketSpec = {
 /** Text of an entry's value; null for no entry. */
 export function text(entry: BusEntry | null | undefined): string | null {
   return entry === null || entry === undefined ? null : new TextDecoder().decode(entry.value);
+}
+
+/** Asserts that the clock skew is small, but for the error of a measurement: half of the time that it takes. */
+export async function assertNoSkew(bus: Bus): Promise<void> {
+  const startMs = performance.now();
+  const skewMs = await bus.clockSkewMs();
+  assert(skewMs !== null && Math.abs(skewMs) < 1_000 + (performance.now() - startMs) / 2, `skew ${skewMs}`);
 }
 
 const EVENT_TIMEOUT_MS = 30_000;

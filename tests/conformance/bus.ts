@@ -11,6 +11,7 @@ import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { codeOf } from "../../testing/assert/rejection.ts";
 import { bytes } from "../../testing/bytes.ts";
 import {
+  assertNoSkew,
   type BusSubject,
   type RegisterTest,
   SMALL_BUCKET,
@@ -361,7 +362,6 @@ function testBuckets(test: RegisterTest): void {
 
   test("flush() returns, and the clock skew on one machine is small", async (world) => {
     await world.bus.flush(5_000);
-    const skewMs = await world.bus.clockSkewMs();
-    assert(skewMs !== null && Math.abs(skewMs) < 1_000, `skew ${skewMs}`);
+    await assertNoSkew(world.bus);
   });
 }

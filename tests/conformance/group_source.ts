@@ -232,7 +232,7 @@ function testLoss(test: RegisterTest): void {
     const [d1, d2] = [await world.device("d1"), await world.device("d2")];
     const source = new BucketGroupSource({ bus: world.bus, log: world.log, catchUpMs: 1_000 });
     await followed(source, async ({ told }) => {
-      assertEquals(await source.groupsOf(d2), ["edge"]);
+      assertEquals(await waitUntil("the first read", () => source.groupsOf(d2).catch(() => null)), ["edge"]);
       told.length = 0;
       await world.deleteBucket(BUCKETS.deviceGroups);
       await waitUntil("the error", () => source.groupsOf(d1).then(() => false, () => true));

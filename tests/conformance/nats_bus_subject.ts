@@ -4,14 +4,14 @@
  * @module
  */
 import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
-import { openTestBus } from "../../testing/servers/nats/test_bus.ts";
+import { openTestBus, STEADY_WATCH } from "../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import type { BusSubject } from "../../testing/conformance/bus_subject.ts";
 
 /** Starts a server and connects to it. */
 export async function openNatsBusSubject(): Promise<BusSubject> {
   const server = await startNatsServer();
-  const bus = await openTestBus(server);
+  const bus = await openTestBus(server, { bounds: STEADY_WATCH });
   const behind = await openTestBus(server);
   let connected = true;
   bus.onStatus(({ kind }) => {

@@ -20,6 +20,9 @@ export const TEST_BOUNDS: Partial<BusBounds> = {
   watchHeartbeatMs: 200,
 };
 
+/** For a test of a watch's exact events: with shorter heartbeats, a busy server's pause would restart the watch. */
+export const STEADY_WATCH = { watchHeartbeatMs: 2_500 };
+
 /** A bus that can also inspect and delete streams and consumers. */
 export class TestBus extends AdminBus {
   manager(): Promise<JetStreamManager> {

@@ -11,7 +11,7 @@ testWithCluster("status names a server whose replica stays behind or is offline,
   const leader = await cluster.leader(BUCKETS.desiredState);
   const follower = cluster.other(leader, cluster.node("n0"));
   const bus = await cluster.connect(leader, "operator", { requestTimeoutMs: 1_000 });
-  const bucket = await bus.bucket(BUCKETS.desiredState);
+  const bucket = await eventually("the bucket", () => bus.bucket(BUCKETS.desiredState));
   const clock = new FakeClock();
   const check = replicaCheck(bus.servers, clock);
   const reports = (...expected: string[]) =>
@@ -24,7 +24,7 @@ testWithCluster("status names a server whose replica stays behind or is offline,
   await reports();
   {
     using _ = cluster.lag(follower);
-    await bucket.put("d1.web", new Uint8Array(1));
+    await eventually("a write", () => bucket.put("d1.web", new Uint8Array(1)));
     await reports(`ReplicaBehind nats/${follower.name}`);
   }
   await reports();

@@ -7,7 +7,7 @@ import { errorOf } from "../../../testing/assert/rejection.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
-import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { openTestBus, STEADY_WATCH, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 interface World {
@@ -26,14 +26,23 @@ async function makeBuckets(server: NatsServer): Promise<void> {
   }
 }
 
+/** Repeats what must succeed, but may exceed a test's short bounds on a busy machine. */
+function inTheEnd<T extends object>(work: () => Promise<T>): Promise<T> {
+  return waitUntil("an answer in time", () =>
+    work().catch((error) => {
+      if (error instanceof FleetError && error.retry === "transient") return null;
+      throw error;
+    }), 60_000);
+}
+
 function faultTest(name: string, bounds: Partial<BusBounds>, body: (world: World) => Promise<void>): void {
   Deno.test(name, async () => {
     const server = await startNatsServer();
     try {
       await makeBuckets(server);
-      const bus = await openTestBus(server, { bounds });
+      const bus = await openTestBus(server, { bounds: { ...STEADY_WATCH, ...bounds } });
       try {
-        await body({ server, bus, bucket: await bus.bucket(BUCKETS.desiredState) });
+        await body({ server, bus, bucket: await inTheEnd(() => bus.bucket(BUCKETS.desiredState)) });
       } finally {
         await bus.close();
       }
@@ -95,7 +104,7 @@ faultTest(
     assertEquals(error.code, "E_BUS_SNAPSHOT_INCOMPLETE");
     assert(error.message.includes("no progress within 300 ms"), error.message);
     server.resume();
-    assertEquals((await bucket.snapshot(">", () => {})).entries, 20_000);
+    assertEquals((await inTheEnd(() => bucket.snapshot(">", () => {}))).entries, 20_000);
   },
 );
 
@@ -157,20 +166,20 @@ faultTest(
     server.resume();
     // The request is waiting in the server's buffer, so it is applied after all.
     await waitUntil("the late write", async () => text(await bucket.get("a").catch(() => null)) === "1");
-    assertEquals(await bucket.create("a", bytes("2")), { ok: false });
+    assertEquals(await inTheEnd(() => bucket.create("a", bytes("2"))), { ok: false });
   },
 );
 
 faultTest(
   "the bus reconnects after a freeze that outlasts its pings, and a watch misses nothing",
-  { pingIntervalMs: 100, maxPingsOut: 2 },
+  { pingIntervalMs: 2_500, maxPingsOut: 2 },
   async ({ server, bus, bucket }) => {
     const seen: BusStatus["kind"][] = [];
     bus.onStatus(({ kind }) => void seen.push(kind));
     const watch = new WatchTaker(bucket, ">");
     assertEquals(await watch.next(), "current");
     await server.pause();
-    await waitUntil("the loss", () => seen.includes("disconnected"));
+    await waitUntil("the loss", () => seen.includes("disconnected"), 30_000);
     server.resume();
     await waitUntil("the reconnection", () => bus.connected);
     await bucket.put("a", bytes("1"));

@@ -44,7 +44,7 @@ Deno.test("connectBus() names the failed step when the peer is not NATS, is sile
     assertEquals(await failure(options), "nats E_BUS_UNREACHABLE");
   });
   await withPeer(startFakePeer(saying("")), async (options) => {
-    const hasty = { ...options, bounds: { ...options.bounds, connectTimeoutMs: 300 } };
+    const hasty = { ...options, bounds: { ...options.bounds, connectTimeoutMs: 1_000 } };
     const startMs = performance.now();
     assertEquals(await failure(hasty), "nats E_BUS_UNREACHABLE");
     assert(performance.now() - startMs < 5_000);

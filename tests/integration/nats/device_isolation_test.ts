@@ -5,11 +5,11 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { devicePermissions } from "../../../contracts/subjects.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytes } from "../../../testing/bytes.ts";
-import { text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
+import { assertNoSkew, text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
-import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { openTestBus, STEADY_WATCH, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { allEntries } from "../../../testing/servers/nats/test_fleet.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -36,7 +36,8 @@ function fleetTest(name: string, body: (fleet: TestFleet) => Promise<void>): voi
     await using plane = await startControlPlane({ deviceIds: ["a", "b"], fleetSize: 10_000 });
     const operator = await plane.connect("admin");
     await operator.ensureBuckets(BUCKET_SPECS, 10_000, 1);
-    const fleet = { plane, operator, a: await plane.connectDevice("a"), b: await plane.connectDevice("b") };
+    const [a, b] = [await plane.connectDevice("a", STEADY_WATCH), await plane.connectDevice("b", STEADY_WATCH)];
+    const fleet = { plane, operator, a, b };
     await seed(fleet);
     await body(fleet);
   });
@@ -68,8 +69,7 @@ fleetTest("a device's permissions allow everything that an agent does", async ({
   await (await operator.bucket(BUCKETS.upgradeIntent)).put("b", bytes("next"));
   assertEquals(await intents.next(), "b=next@3");
   await intents.end();
-  const skewMs = await b.clockSkewMs();
-  assert(skewMs !== null && Math.abs(skewMs) < 1_000);
+  await assertNoSkew(b);
   await b.flush(5_000);
 });
 
