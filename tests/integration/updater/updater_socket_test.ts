@@ -381,13 +381,7 @@ client.settimeout(10)
 client.connect(sys.argv[1])
 client.sendall(json.dumps({"protocol": 1, "request": "status"}).encode())
 client.shutdown(socket.SHUT_WR)
-data = b""
-while True:
-    part = client.recv(4096)
-    if not part:
-        break
-    data += part
-print(json.loads(data)["state"]["updaterVersion"])
+print(json.loads(client.makefile("rb").read())["state"]["updaterVersion"])
 `;
 
 const hasPython = canRun("python3", ["-c", ""]);
