@@ -12,15 +12,25 @@ import { tryProgram } from "../../run_program.ts";
 
 const SEARCH_PATH = `${import.meta.dirname}/../../../.tools/bin:${Deno.env.get("PATH") ?? ""}`;
 const START_TIMEOUT_MS = 180_000;
-const POLL_MS = 200;
+const POLL_MS = 400;
 const LOG_TAIL_CHARS = 2_000;
 /** The most that etcd takes in one transaction. */
 const ETCD_BATCH = 128;
 /** The server prepares a schema, a cache and a watch for each kind that it serves, which is most of its start. */
 const UNUSED_APIS = [
   ...["autoscaling/v1", "autoscaling/v2", "batch/v1", "certificates.k8s.io/v1", "flowcontrol.apiserver.k8s.io/v1"],
-  ...["resource.k8s.io/v1"],
+  ...["events.k8s.io/v1", "node.k8s.io/v1", "resource.k8s.io/v1", "scheduling.k8s.io/v1", "storage.k8s.io/v1"],
 ];
+/** Some of these would wait for the APIs above. None of them looks at a fleet's resources. */
+const UNUSED_ADMISSION = [
+  "DefaultStorageClass",
+  "PersistentVolumeClaimResize",
+  "Priority",
+  "RuntimeClass",
+  "ServiceAccount",
+];
+/** Trades memory for CPU time, which tests are short of. */
+const GO_SETTINGS = { GOGC: "400", GOMAXPROCS: "1" };
 
 /** Why no API server can be started here, or null. */
 export function missingApiServer(): string | null {
@@ -61,8 +71,7 @@ class Daemon {
     this.#child = new Deno.Command(findProgram(name, SEARCH_PATH) ?? name, {
       args: Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`),
       clearEnv: true,
-      // Trades memory for CPU time, which tests are short of.
-      env: { GOGC: "400", GOMAXPROCS: "1", ETCD_UNSUPPORTED_ARCH: "arm64" },
+      env: { ...GO_SETTINGS, ETCD_UNSUPPORTED_ARCH: "arm64" },
       stdin: "null",
       stdout: "null",
       stderr: "piped",
@@ -167,7 +176,7 @@ export class ApiServer {
     const { directory, kubeconfig } = this;
     const { code, out, err } = await tryProgram(findProgram(name, SEARCH_PATH) ?? name, args, {
       clearEnv: true,
-      env: { PATH: SEARCH_PATH, HOME: directory, TMPDIR: directory, KUBECONFIG: kubeconfig, ...env },
+      env: { ...GO_SETTINGS, PATH: SEARCH_PATH, HOME: directory, TMPDIR: directory, KUBECONFIG: kubeconfig, ...env },
       stdin,
     });
     return { code, stdout: out, stderr: err };
@@ -289,7 +298,8 @@ export class ApiServer {
         "service-account-issuer": "https://kubernetes.example",
         "service-cluster-ip-range": "10.0.0.0/24",
         "authorization-mode": "RBAC",
-        "disable-admission-plugins": "ServiceAccount",
+        "disable-admission-plugins": UNUSED_ADMISSION.join(),
+        "etcd-count-metric-poll-period": 0,
         "enable-priority-and-fairness": false,
         "runtime-config": UNUSED_APIS.map((api) => `${api}=false`).join(),
       }),

@@ -6,7 +6,7 @@
 import { parse, parseAllDocuments } from "yaml";
 import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resource.ts";
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
-import { collectionPath, pluralOf } from "../../../fleet/stores/kubernetes/objects.ts";
+import { collectionPath, definitionPath, pluralOf } from "../../../fleet/stores/kubernetes/objects.ts";
 import { waitUntil } from "../../wait_until.ts";
 import type { ApiServer } from "./api_server.ts";
 
@@ -17,11 +17,13 @@ function manifest(name: string): Promise<string> {
   return Deno.readTextFile(new URL(`../../../deploy/kubernetes/${name}.yaml`, import.meta.url));
 }
 
-/** Installs the CRDs without the policy that protects them from deletion. */
+/** Installs the CRDs that are missing, without the policy that protects them from deletion. */
 export async function installCrds(server: ApiServer, kinds: readonly ResourceKind[] = RESOURCE_KINDS): Promise<void> {
   await Promise.all(kinds.map(async (kind) => {
-    const definition = parse(await manifest(`crds/${pluralOf(kind)}`));
-    await server.must("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    if ((await server.request("GET", definitionPath(kind))).status === 404) {
+      const definition = parse(await manifest(`crds/${pluralOf(kind)}`));
+      await server.must("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    }
     const isServed = async () => (await server.request("GET", collectionPath("default", kind))).status === 200;
     await waitUntil(`the CRD of ${kind}`, isServed, WAIT_MS, POLL_MS);
   }));

@@ -70,9 +70,11 @@ const test = sharedApiServer(async (server) => {
 
 async function verdicts(server: ApiServer, corpus: readonly Changes[]) {
   const all = [];
+  // Dry runs change none of them.
+  const metadataOf: Partial<Record<ResourceKind, object>> = {};
   for (const [kind, path, values] of corpus) {
     const stored = `${pathOf(kind)}/stored`;
-    const metadata = path.startsWith("status") && (await server.must("GET", stored)).metadata;
+    const metadata = path.startsWith("status") && (metadataOf[kind] ??= (await server.must("GET", stored)).metadata);
     for (const value of values) {
       const { status, ...document } = changed(kind, path, value);
       const answer = metadata
@@ -107,10 +109,9 @@ for (
 }
 
 test("the decoders and the API server agree on each field's type and limits", async (server) => {
-  const all = await verdicts(
-    server,
-    RESOURCE_KINDS.flatMap((kind) => [...edgesOf(kind, "spec"), ...edgesOf(kind, "status")]),
-  );
+  // Side by side, the processes wake far less often for the same requests.
+  const parts = RESOURCE_KINDS.flatMap((kind) => [edgesOf(kind, "spec"), edgesOf(kind, "status")]);
+  const all = (await Promise.all(parts.map((edges) => verdicts(server, edges)))).flat();
   const known = new Set((await verdicts(server, ONLY_SERVER_ACCEPTS)).map(({ change }) => change));
   assertEquals(all.filter(({ change, decoder, server }) => decoder !== server && !known.has(change)), []);
 });

@@ -14,7 +14,7 @@ import { adminLogin, installCrds, operatorLogin } from "../../../testing/servers
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { startChild } from "../../../testing/child_process.ts";
-import { fromSource } from "../../../testing/builds/from_source.ts";
+import { fromBundle } from "../../../testing/builds/from_bundle.ts";
 
 const test = sharedApiServer(installCrds);
 
@@ -59,7 +59,7 @@ test("the operator logs in as a pod does, and picks up the token that replaces a
   };
   for (const [name, text] of Object.entries(files)) await Deno.writeTextFile(`${directory}/${name}`, text);
   await using operator = startChild({
-    command: fromSource("fleet-operator", ["--config", `${directory}/config`]),
+    command: (await fromBundle("fleet-operator"))(["--config", `${directory}/config`]),
     env: { KUBERNETES_SERVICE_HOST: "127.0.0.1", KUBERNETES_SERVICE_PORT: new URL(server.url).port },
   });
   await operator.printed(/Unauthorized/, WAIT_MS);
