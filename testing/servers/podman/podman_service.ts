@@ -6,7 +6,8 @@
  */
 import { waitUntil } from "../../wait_until.ts";
 import { ImageRegistry } from "./image_registry.ts";
-import { canRun } from "../../run_program.ts";
+import { canRun, runProgram } from "../../run_program.ts";
+import { tempFolder } from "../../temp_files.ts";
 
 const IMAGE = "localhost/app:1";
 
@@ -28,13 +29,21 @@ ${hasRunc ? 'runtime="runc"' : ""}
 `;
 }
 
+let runc: boolean | undefined;
+let missing: Promise<string | undefined> | undefined;
+let busyboxLayer: Promise<Uint8Array<ArrayBuffer>> | undefined;
+
 /** Whether containers have control groups here, and limits with them. */
 export function hasRunc(): boolean {
-  return canRun("runc", ["--version"]);
+  return runc ??= canRun("runc", ["--version"]);
 }
 
 /** Why no real Podman can be had here; undefined when one can. */
-export async function podmanMissing(): Promise<string | undefined> {
+export function podmanMissing(): Promise<string | undefined> {
+  return missing ??= tryPodman();
+}
+
+async function tryPodman(): Promise<string | undefined> {
   if (!canRun("podman", ["--version"])) return "podman is not installed";
   const busybox = await busyboxPath();
   if (busybox === undefined) return "busybox-static is not installed";
@@ -53,6 +62,16 @@ async function busyboxPath(): Promise<string | undefined> {
     if (canRun(path, ["true"])) return path;
   }
   return undefined;
+}
+
+async function packBusybox(): Promise<Uint8Array<ArrayBuffer>> {
+  await using folder = await tempFolder();
+  const root = `${folder.dir}/image`;
+  for (const name of ["bin", "tmp"]) await Deno.mkdir(`${root}/${name}`, { recursive: true });
+  await Deno.copyFile(await busyboxPath() ?? "/bin/busybox", `${root}/bin/busybox`);
+  for (const name of ["sh", "sleep", "cat", "true"]) await Deno.symlink("busybox", `${root}/bin/${name}`);
+  await runProgram("tar", ["-C", root, "-cf", `${folder.dir}/layer.tar`, "."]);
+  return await Deno.readFile(`${folder.dir}/layer.tar`);
 }
 
 /** A real Podman on a private socket. */
@@ -75,6 +94,7 @@ export class PodmanService {
     try {
       await service.#prepare();
       await service.#serve();
+      await service.#importImage();
       return service;
     } catch (error) {
       await service.close();
@@ -159,22 +179,22 @@ export class PodmanService {
 
   async #prepare(): Promise<void> {
     const { directory } = this;
-    const busybox = await busyboxPath() ?? "/bin/busybox";
-    const root = `${directory}/image`;
-    for (const folder of [`${root}/bin`, `${root}/tmp`, `${directory}/tmp`]) {
-      await Deno.mkdir(folder, { recursive: true });
-    }
-    await Deno.copyFile(busybox, `${root}/bin/busybox`);
-    for (const name of ["sh", "sleep", "cat", "true"]) await Deno.symlink("busybox", `${root}/bin/${name}`);
+    await Deno.mkdir(`${directory}/tmp`);
     await Deno.writeTextFile(`${directory}/containers.conf`, containersConf(directory, hasRunc()));
     await Deno.writeTextFile(
       `${directory}/registries.conf`,
       `[[registry]]\nlocation = ${JSON.stringify(this.registry.host)}\ninsecure = true\n`,
     );
-    await new Deno.Command("tar", { args: ["-C", root, "-cf", `${directory}/layer.tar`, "."] }).output();
-    this.layer = await Deno.readFile(`${directory}/layer.tar`);
-    const { code, stderr } = await this.podman("import", `${directory}/layer.tar`, IMAGE);
-    if (code !== 0) throw new Error(`Cannot import an image: ${stderr}`);
+  }
+
+  /** Through the service, which spares a start of Podman. */
+  async #importImage(): Promise<void> {
+    const body = this.layer = await (busyboxLayer ??= packBusybox());
+    using client = Deno.createHttpClient({ proxy: { transport: "unix", path: this.socket } });
+    const url = `http://podman/v4.0.0/libpod/images/import?reference=${IMAGE}`;
+    const answer = await fetch(url, { client, method: "POST", body });
+    const text = await answer.text();
+    if (!answer.ok) throw new Error(`Cannot import an image: ${text}`);
   }
 
   async #serve(): Promise<void> {
@@ -185,6 +205,7 @@ export class PodmanService {
       stdout: "null",
       stderr: "null",
     }).spawn();
-    await waitUntil("Podman's socket", async () => await Deno.lstat(this.socket).then(() => true, () => false), 30_000);
+    const connect = () => Deno.connect({ transport: "unix", path: this.socket }).catch(() => null);
+    (await waitUntil("Podman's socket", connect, 30_000)).close();
   }
 }

@@ -40,6 +40,10 @@ function podmanTest(name: string, test: (setting: Setting) => Promise<void>): vo
               workloadRetryMinMs: 200,
               workloadRetryMaxMs: 1_000,
               containerProvenMs: 500,
+              // Nothing here waits for an upgrade or a lost broker.
+              heartbeatIntervalMs: 1_000,
+              natsWatchHeartbeatMs: 5_000,
+              updaterPollIdleMs: 5_000,
             },
           });
           const engine = new PodmanEngine(podman.socket);

@@ -2,9 +2,11 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { OPERATOR, ProcessDevice } from "../../../testing/agent/agent_process.ts";
-import { fromSource } from "../../../testing/builds/from_source.ts";
+import { fromBundle } from "../../../testing/builds/from_bundle.ts";
+import { keptScript } from "../../../testing/builds/kept_script.ts";
 import { startChild } from "../../../testing/child_process.ts";
 import { FleetctlProgram } from "../../../testing/fleetctl/fleetctl_program.ts";
+import { succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 import { withConfig } from "../../../testing/temp_files.ts";
@@ -43,6 +45,7 @@ async function withFleet(
     fleetctl: (...args: string[]) => Promise<string>,
     podman: PodmanService,
     fixture: ProcessDevice,
+    configFile: string,
   ) => Promise<void>,
 ): Promise<void> {
   await ProcessDevice.use(async (fixture) => {
@@ -56,7 +59,7 @@ async function withFleet(
       };
       await fixture.configure({ podman: { enabled: true, socket: podman.socket }, bounds });
       const login = { directory: fixture.root, servers: [fixture.nats.url], ...OPERATOR };
-      const program = await FleetctlProgram.create(login);
+      const program = await FleetctlProgram.create({ ...login, program: await keptScript("fleetctl") });
       await body(
         async (...args) => {
           const { code, err, out } = await program.run(args, { cwd: fixture.root });
@@ -65,6 +68,7 @@ async function withFleet(
         },
         podman,
         fixture,
+        program.configFile,
       );
     } finally {
       await podman.close();
@@ -76,11 +80,12 @@ Deno.test({
   name: `a deployment is applied, runs on the device, is changed and deleted${skipped}`,
   ignore: missing !== undefined,
   fn: () =>
-    withFleet(async (fleetctl, podman, fixture) => {
+    withFleet(async (fleetctl, podman, fixture, configFile) => {
       const engine = new PodmanEngine(podman.socket);
       const running = async () => (await engine.list({})).map(({ name, state }) => `${name} ${state}`).sort().join();
       const figures = async () => {
-        const { status, metadata } = JSON.parse(await fleetctl("get", "deployment", "web", "-o", "json"));
+        // In this process: a program for each look would keep a core busy.
+        const { status, metadata } = JSON.parse(await succeeds(`--config ${configFile} get deployment web -o json`));
         const isSeen = status?.observedGeneration === metadata.generation;
         return isSeen ? `${status.ready}/${status.targets} failed ${status.failed}` : "";
       };
@@ -90,14 +95,15 @@ Deno.test({
       const nats = { servers: [fixture.nats.url], user: OPERATOR.user, passwordFile };
       const bounds = { natsReconnectMinMs: 20, natsReconnectMaxMs: 200, statusWriteIntervalMs: 50 };
       await withConfig({ nats, fleetSize: 10, bounds }, async (config) => {
-        let operator = startChild({ command: fromSource("fleet-operator", ["--config", config]) });
+        const command = (await fromBundle("fleet-operator"))(["--config", config]);
+        let operator = startChild({ command });
         const agent = await fixture.startReady();
         await Deno.writeTextFile(
           `${fixture.root}/fleet.yaml`,
           `${DEVICE_FILE}---\n${deploymentFile(podman.image, "hello")}`,
         );
         await fleetctl("apply", "-f", "fleet.yaml");
-        await waitUntil("ready", async () => await figures() === "1/1 failed 0", 60_000);
+        await waitUntil("ready", async () => await figures() === "1/1 failed 0", 60_000, 250);
         assertEquals(await running(), "foreign running,web.app running");
         assertEquals(
           await fleetctl("deployment", "devices", "web", "--phase", "ready", "-o", "name"),
@@ -108,8 +114,8 @@ Deno.test({
         await operator.end("SIGKILL");
         await Deno.writeTextFile(`${fixture.root}/web.yaml`, deploymentFile(`${podman.registry.host}/none:1`, "bye"));
         await fleetctl("apply", "-f", "web.yaml");
-        operator = startChild({ command: fromSource("fleet-operator", ["--config", config]) });
-        await waitUntil("the failure", async () => await figures() === "0/1 failed 1", 60_000);
+        operator = startChild({ command });
+        await waitUntil("the failure", async () => await figures() === "0/1 failed 1", 60_000, 250);
         // What ran before runs on while its successor cannot be had.
         assertEquals(await running(), "foreign running,web.app running");
         const told = await fleetctl("describe", "device", DEVICE_ID);
