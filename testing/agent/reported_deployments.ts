@@ -13,6 +13,9 @@ import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { waitUntil } from "../wait_until.ts";
 import { DEVICE_ID } from "../samples/agent_samples.ts";
 
+/** A purge is no write, and a snapshot may fail, so the bucket is read this often in any case. */
+const REREAD_MS = 1_000;
+
 /** Statuses of a device; empty while the broker does not answer. */
 export async function reportedDeployments(
   bus: Pick<Bus, "bucket">,
@@ -26,6 +29,12 @@ export async function reportedDeployments(
     if (isFleetError(error) && error.retry === "transient") return [];
     throw error;
   }
+}
+
+/** Tells the bucket's last write from all others; null if that is not to be had. */
+async function lastWrite(bus: Pick<Bus, "bucket">): Promise<string | null> {
+  const entry = await bus.bucket(BUCKETS.deploymentStatus).then((bucket) => bucket.last?.()).catch(() => undefined);
+  return entry === undefined ? null : `${entry?.revision} ${entry?.receivedAtMs}`;
 }
 
 /**
@@ -43,9 +52,14 @@ export async function untilReported(
   timeoutMs = 60_000,
 ): Promise<DeploymentStatus[]> {
   let last: string[] = [];
+  let seen = { write: "", atMs: 0 };
   try {
     return await waitUntil(expected.join(", "), async () => {
+      // A snapshot makes the broker create a consumer, which costs many times more than this question.
+      const write = await lastWrite(bus);
+      if (write === seen.write && performance.now() - seen.atMs < REREAD_MS) return null;
       const found = await reportedDeployments(bus, deviceId);
+      seen = { write: write ?? "", atMs: performance.now() };
       last = found.map(({ generation, name, phase, reason }) =>
         [name, generation, phase, reason].filter(Boolean).join(" ")
       );
