@@ -1,37 +1,27 @@
 /**
- * Today's programs take over an earlier release's control plane: its folder, backup, export and custom resources.
+ * Today's programs take over an earlier release's control plane: its folder, backup and export.
  *
  * The folder holds private keys and certificates that expire, so it is not recorded: the release's own `fleetctl` makes it.
  */
 import { assertEquals, assertObjectMatch, assertStringIncludes } from "@std/assert";
 import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { collectionPath } from "../../fleet/stores/kubernetes/objects.ts";
 import { startChild } from "../../testing/child_process.ts";
-import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../testing/fleet/fleet_device.ts";
-import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { asAdmin, fleetctl, succeeds } from "../../testing/fleetctl/run_command.ts";
 import { freePort } from "../../testing/free_port.ts";
-import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/api_server.ts";
-import { adminLogin } from "../../testing/servers/kubernetes/fleet_namespace.ts";
 import { startControlPlane } from "../../testing/servers/nats/control_plane.ts";
 import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { type EarlierRelease, nameOf } from "../../testing/builds/earlier_release.ts";
 import { LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
-import { operatorLogin, runWell, until } from "./mixed_fleet.ts";
+import { until } from "./mixed_fleet.ts";
 import { StoredRelease } from "./stored_release.ts";
 import { tryProgram } from "../../testing/run_program.ts";
 
 async function earlierFleetctl({ programs }: EarlierRelease, line: string): Promise<void> {
   const { code, err } = await tryProgram(programs.fleetctl.path, line.split(" "));
   assertEquals(code, 0, `${line}: ${err}`);
-}
-
-async function storedExport(name: string) {
-  return JSON.parse(await Deno.readTextFile(new StoredRelease(name).path("export.json")));
 }
 
 testWithRelease("a control plane's folder keeps serving its devices, before and after 'nats init'", async (release) => {
@@ -104,32 +94,6 @@ for (const name of LATER_RELEASES.map(nameOf)) {
     await using plane = await startControlPlane();
     await (await plane.connect("admin")).ensureBuckets(BUCKET_SPECS, 10, 1);
     await succeeds(`${asAdmin(plane)} import -f ${stored.path("export.json")}`);
-    assertObjectMatch(JSON.parse(await succeeds(`${asAdmin(plane)} export`)), await storedExport(name));
+    assertObjectMatch(JSON.parse(await succeeds(`${asAdmin(plane)} export`)), await stored.exported());
   });
 }
-
-testWithRelease("custom resources stay readable and valid under today's CRDs", async (release) => {
-  await using stack = new AsyncDisposableStack();
-  const server = stack.adopt(await ApiServer.start(), (server) => server.stop());
-  const applyCrds = async (source: string) => {
-    const applied = await server.kubectl(["apply", "--server-side", "-f", `${source}/deploy/kubernetes/crds`]);
-    assertEquals(applied.code, 0, applied.stderr);
-    for (const kind of RESOURCE_KINDS) {
-      await until(kind, async () => (await server.request("GET", collectionPath("default", kind))).status === 200);
-    }
-  };
-  await applyCrds(release.source);
-  const fleet = stack.use(await Fleet.start({ deviceIds: [] }));
-  const setup = { ...operatorLogin(fleet), kubeconfig: (await adminLogin(server)).kubeconfig };
-  const earlier = await FleetctlProgram.create({ ...setup, program: release.programs.fleetctl.path });
-  const importing = ["import", "-f", new StoredRelease(release.name).path("export.json")];
-  await runWell(earlier, importing);
-
-  await applyCrds(`${import.meta.dirname}/../..`);
-  const today = await FleetctlProgram.create({ ...setup, program: await keptScript("fleetctl") });
-  await runWell(today, ["label", "devices", "device-1", "added=today", "--yes"]);
-  await runWell(today, importing);
-  for (const program of [today, earlier]) {
-    assertObjectMatch(JSON.parse(await runWell(program, ["export"])), await storedExport(release.name));
-  }
-}, { only: LATER_RELEASES, skip: missingApiServer() });

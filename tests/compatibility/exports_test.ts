@@ -9,9 +9,10 @@ import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import * as today from "../../mod.ts";
 import { productNumbers } from "../architecture/product_numbers.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
-import { testWithRelease } from "./kept_releases.ts";
+import { availableReleases, testWithRelease } from "./kept_releases.ts";
 import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
 import { runProgram } from "../../testing/run_program.ts";
+import { tempFolder } from "../../testing/temp_files.ts";
 
 /** Types with parameters, with arguments that show them. */
 const TYPE_ARGUMENTS: Readonly<Record<string, string>> = {
@@ -100,22 +101,27 @@ function checksOf({ kind, name }: Export): string[] {
   ];
 }
 
-testWithRelease("code written against the earlier mod.ts type-checks with today's", async ({ name, source }) => {
-  const lines = [
-    `import * as earlier from ${JSON.stringify(pathToFileURL(join(source, "mod.ts")).href)};`,
-    `import * as today from ${JSON.stringify(pathToFileURL(join(REPOSITORY_ROOT, "mod.ts")).href)};`,
-    // A number may be another one: TypeScript need not know which.
-    "type Value<T> = T extends number ? number : T;",
-    ...(await earlierExports(new StoredRelease(name))).flatMap(checksOf),
-  ];
-  const directory = await Deno.makeTempDir();
-  try {
-    await Deno.writeTextFile(join(directory, "exports.ts"), lines.join("\n"));
-    await deno("check", "--quiet", "--config", "deno.json", join(directory, "exports.ts"));
-  } finally {
-    await Deno.remove(directory, { recursive: true });
+/** Checks a file for each release, named after it. In one run, because most of the work is the same for all. */
+async function checkTypes(): Promise<void> {
+  await using folder = await tempFolder();
+  const files = [];
+  for (const { name, source } of await availableReleases()) {
+    const lines = [
+      `import * as earlier from ${JSON.stringify(pathToFileURL(join(source, "mod.ts")).href)};`,
+      `import * as today from ${JSON.stringify(pathToFileURL(join(REPOSITORY_ROOT, "mod.ts")).href)};`,
+      // A number may be another one: TypeScript need not know which.
+      "type Value<T> = T extends number ? number : T;",
+      ...(await earlierExports(new StoredRelease(name))).flatMap(checksOf),
+    ];
+    const file = join(folder.dir, `${name}.ts`);
+    await Deno.writeTextFile(file, lines.join("\n"));
+    files.push(file);
   }
-});
+  await deno("check", "--quiet", "--config", "deno.json", ...files);
+}
+
+let checked: Promise<void> | undefined;
+testWithRelease("code written against the earlier mod.ts type-checks with today's", () => checked ??= checkTypes());
 
 testWithRelease("no document that the earlier release accepted has become too large", async (release) => {
   const earlier: Record<string, unknown> = await importFrom(release, "contracts/limits.ts");

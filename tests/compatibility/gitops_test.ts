@@ -1,19 +1,24 @@
 /**
  * During an upgrade the CRDs come first, so earlier programs meet the statuses that exist for GitOps tools.
  */
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertObjectMatch } from "@std/assert";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
+import { collectionPath, INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { refusedStatus } from "../../operator/controller/unreadable_resources.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { clusterFleet, manifest, WAIT_MS } from "../../testing/operator/cluster_fleet.ts";
 import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/api_server.ts";
 import { sampleOf } from "../../testing/samples/resource_corpus.ts";
-import { installCrds } from "../../testing/servers/kubernetes/fleet_namespace.ts";
-import { importFrom } from "../../testing/builds/earlier_release.ts";
+import { adminLogin } from "../../testing/servers/kubernetes/fleet_namespace.ts";
+import { type EarlierRelease, importFrom } from "../../testing/builds/earlier_release.ts";
 import { LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
 import { startChild } from "../../testing/child_process.ts";
+import { keptScript } from "../../testing/builds/kept_script.ts";
+import { Fleet } from "../../testing/fleet/fleet.ts";
+import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
+import { operatorLogin, runWell, until } from "./mixed_fleet.ts";
+import { StoredRelease } from "./stored_release.ts";
 
 testWithRelease("it reads the initial status of every kind, and that of an unreadable resource", async (earlier) => {
   const { KINDS } = await importFrom(earlier, "fleet/kinds/registry.ts");
@@ -23,10 +28,33 @@ testWithRelease("it reads the initial status of every kind, and that of an unrea
   }
 }, { only: LATER_RELEASES });
 
-testWithRelease("its operator handles every kind under today's CRDs", async ({ programs }) => {
+/** Stores the release's export under its own CRDs, and replaces those with today's. */
+async function upgradeCrds(server: ApiServer, release: EarlierRelease): Promise<void> {
+  const applyCrds = async (source: string) => {
+    const applied = await server.kubectl(["apply", "--server-side", "-f", `${source}/deploy/kubernetes/crds`]);
+    assertEquals(applied.code, 0, applied.stderr);
+    for (const kind of RESOURCE_KINDS) {
+      await until(kind, async () => (await server.request("GET", collectionPath("default", kind))).status === 200);
+    }
+  };
+  await applyCrds(release.source);
+  await using fleet = await Fleet.start({ deviceIds: [] });
+  const setup = { ...operatorLogin(fleet), kubeconfig: (await adminLogin(server)).kubeconfig };
+  const earlier = await FleetctlProgram.create({ ...setup, program: release.programs.fleetctl.path });
+  const importing = ["import", "-f", new StoredRelease(release.name).path("export.json")];
+  await runWell(earlier, importing);
+
+  await applyCrds(`${import.meta.dirname}/../..`);
+  const today = await FleetctlProgram.create({ ...setup, program: await keptScript("fleetctl") });
+  await runWell(today, ["label", "devices", "device-1", "added=today", "--yes"]);
+  await runWell(today, importing);
+  for (const program of [today, earlier]) {
+    assertObjectMatch(JSON.parse(await runWell(program, ["export"])), await new StoredRelease(release.name).exported());
+  }
+}
+
+async function runEarlierOperator(server: ApiServer, { programs }: EarlierRelease): Promise<void> {
   await using undo = new AsyncDisposableStack();
-  const server = undo.adopt(await ApiServer.start(), (started) => started.stop());
-  await installCrds(server);
   const fleet = undo.use(await clusterFleet(server));
   const { namespace, nats, world } = fleet;
   const config = `${server.directory}/operator.json`;
@@ -47,4 +75,15 @@ testWithRelease("its operator handles every kind under today's CRDs", async ({ p
   await fleet.kubectl("wait --for=condition=Ready agentrelease/stable fleetdeployment/web --timeout=120s");
   await world.until("TaskRun", "nobody", ({ status }) => status?.reason === "NoTargets", WAIT_MS);
   await world.until("TaskSchedule", "weekly", ({ status }) => status?.nextTick !== undefined, WAIT_MS);
-}, { only: LATER_RELEASES, skip: missingApiServer() });
+}
+
+testWithRelease(
+  "under today's CRDs, custom resources stay readable and valid, and its operator handles every kind",
+  async (release) => {
+    await using stack = new AsyncDisposableStack();
+    const server = stack.adopt(await ApiServer.start(), (server) => server.stop());
+    await upgradeCrds(server, release);
+    await runEarlierOperator(server, release);
+  },
+  { only: LATER_RELEASES, skip: missingApiServer() },
+);

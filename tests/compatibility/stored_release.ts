@@ -50,6 +50,11 @@ export class StoredRelease {
     return (await Deno.readTextFile(this.path(file))).trim().split("\n").map((line) => line.trim());
   }
 
+  /** What its `fleetctl export` has printed. */
+  async exported(): Promise<Record<string, unknown>> {
+    return JSON.parse(await Deno.readTextFile(this.path("export.json")));
+  }
+
   /** Every document of every bucket, in the order of their writes. */
   async entries(): Promise<StoredEntry[]> {
     const buckets: Readonly<Record<BucketName, Readonly<Record<string, StoredEntry["document"]>>>> = JSON.parse(

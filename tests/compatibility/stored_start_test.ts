@@ -1,6 +1,5 @@
 /** Today's programs go on from what an earlier release has left, and do nothing twice. */
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
-import { buildScript } from "../../build/script_form.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
@@ -10,6 +9,7 @@ import { encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { exchange } from "../../lib/unix_exchange.ts";
 import { buildAgent } from "../../testing/builds/agent_builds.ts";
+import { keptScript } from "../../testing/builds/kept_script.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../testing/fleet/fleet_device.ts";
@@ -28,7 +28,8 @@ import { type RecordedJournal, STORED_RELEASES, type StoredRelease } from "./sto
 async function startOperator(release: StoredRelease): Promise<void> {
   await using fleet = await Fleet.start({ deviceIds: [] });
   await release.putInto(fleet.bus);
-  await using operator = await FleetOperator.create({ ...operatorLogin(fleet), fleetSize: 10 });
+  const program = await keptScript("fleet-operator");
+  await using operator = await FleetOperator.create({ ...operatorLogin(fleet), fleetSize: 10, program });
   operator.start();
   const store = new EmbeddedStore(await fleet.bus.bucket(BUCKETS.resources));
   // Its deadline has passed since.
@@ -55,18 +56,13 @@ async function startOperator(release: StoredRelease): Promise<void> {
 
 async function startUpdater(release: StoredRelease): Promise<void> {
   const directory = await Deno.makeTempDir({ prefix: "u-" });
-  const updater = await buildScript({
-    program: "fleet-updater",
-    version: "1.0.0",
-    outPath: `${directory}/fleet-updater`,
-  });
   const device = await FleetDevice.create({
     id: "device-1",
     root: directory,
     servers: ["nats://127.0.0.1:1"],
     password: "none",
     agent: { version: "0.2.0", path: (await buildAgent(directory, { version: "0.2.0" })).path },
-    updater: [updater.path],
+    updater: [await keptScript("fleet-updater")],
     artifactCaFile: `${directory}/none.pem`,
   });
   const { root, text } = await release.journal();
