@@ -10,7 +10,7 @@ import { nkeys } from "@nats-io/nats-core";
 import { Buffer } from "node:buffer";
 import { type KeyObject, sign } from "node:crypto";
 import nacl from "tweetnacl";
-import { keyBytes, privateKeyOf } from "./nkey.ts";
+import { keyBytes, privateKeyOf, publicNkeyOf } from "./nkey.ts";
 
 /** Servers whose shared encryption key a callout keeps. A server has a new one after each start. */
 const CALLOUT_SERVER_KEYS_MAX = 64;
@@ -30,7 +30,7 @@ export function newCalloutSeed(kind: CalloutKeyKind): string {
 export function calloutPublicKey(kind: CalloutKeyKind, seed: string): string {
   const { name, seedPrefix } = KINDS[kind];
   try {
-    if (seed.trim().startsWith(seedPrefix)) return nkeys.fromSeed(Buffer.from(seed.trim())).getPublicKey();
+    if (seed.trim().startsWith(seedPrefix)) return publicNkeyOf(seed.trim());
   } catch {
     // Reported below.
   }

@@ -7,7 +7,7 @@ import { Buffer } from "node:buffer";
 import { type KeyObject, sign, verify } from "node:crypto";
 import { type Credential, credentialText, signedText } from "../../contracts/joining.ts";
 import { nkeys } from "./nats_core.ts";
-import { privateKeyOf, publicKeyOf } from "./nkey.ts";
+import { privateKeyOf, publicKeyOf, publicNkeyOf } from "./nkey.ts";
 
 /** Members of the client's `CONNECT`. */
 export interface KeyLogin {
@@ -27,7 +27,7 @@ export class DeviceKey {
   /** @throws {Error} unless it is the seed of a user nkey */
   constructor(seed: string) {
     if (!seed.startsWith("SU")) throw new Error("it is not the seed of a user nkey");
-    this.publicKey = nkeys.fromSeed(Buffer.from(seed)).getPublicKey();
+    this.publicKey = publicNkeyOf(seed);
     this.#key = privateKeyOf(seed);
   }
 
