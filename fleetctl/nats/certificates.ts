@@ -106,7 +106,7 @@ export async function certificateProblem(
 ): Promise<string | null> {
   const x509 = await library();
   try {
-    const certificate = new x509.X509Certificate(certificatesIn(cert)[0] ?? "");
+    const certificate = parse(x509, certificatesIn(cert)[0] ?? "");
     if (!Buffer.from(certificate.publicKey.rawData).equals(publicKey(key))) return "it does not match the key";
     if (certificate.notAfter.getTime() < atMs) return `it expired at ${certificate.notAfter.toISOString()}`;
     if (certificate.notBefore.getTime() > atMs) return `it is not valid before ${certificate.notBefore.toISOString()}`;
@@ -118,12 +118,21 @@ export async function certificateProblem(
   }
 }
 
+/** Parsing is slow, and one command asks many questions about the same few certificates. */
+const PARSED = new Map<string, X509Certificate>();
+
+function parse(x509: Awaited<ReturnType<typeof library>>, pem: string): X509Certificate {
+  const certificate = PARSED.get(pem) ?? new x509.X509Certificate(pem);
+  PARSED.set(pem, certificate);
+  return certificate;
+}
+
 /** Leaves out what cannot be parsed. */
 async function parsed(pem: string): Promise<X509Certificate[]> {
   const x509 = await library();
   return certificatesIn(pem).flatMap((text) => {
     try {
-      return new x509.X509Certificate(text);
+      return parse(x509, text);
     } catch {
       return [];
     }
