@@ -11,8 +11,14 @@ export function sameJson(a: unknown, b: unknown): boolean {
   }
   const left = a as Record<string, unknown>;
   const right = b as Record<string, unknown>;
-  for (const name of Object.keys(left)) {
-    if (!sameJson(left[name], Object.hasOwn(right, name) ? right[name] : undefined)) return false;
+  // Every member of `left` is in `right`, so equal counts leave room for no other.
+  let unmatched = 0;
+  for (const name in left) {
+    const value = left[name];
+    if (value === undefined) continue;
+    if (!Object.hasOwn(right, name) || !sameJson(value, right[name])) return false;
+    unmatched--;
   }
-  return Object.keys(right).every((name) => Object.hasOwn(left, name) || right[name] === undefined);
+  for (const name in right) if (right[name] !== undefined) unmatched++;
+  return unmatched === 0;
 }

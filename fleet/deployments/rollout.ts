@@ -204,15 +204,15 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
   const isOnline = device.status?.liveness === "Online";
   const { problem, stage } = stageOf(deployment, view);
   const slot = stage === "due" ? "wants" : stage === "underWay" ? "uses" : undefined;
-  const entrant = deploymentEntrant(deployment, view);
+  const { cohort, hasRunBefore, isUnfit } = deploymentEntrant(deployment, view);
   return {
-    ...entrant,
+    cohort,
+    hasRunBefore,
     life: lifeOf(
-      { ...entrant, isOnHold, ...silenceOf(device.status) },
+      { cohort, isOnHold, ...silenceOf(device.status) },
       view,
       hasChange(deployment, view) ? stagedChange(deployment).content : undefined,
     ),
-    ...problem === undefined ? {} : { problem },
     stage,
     goesFirst: goesFirst(deployment, view),
     slot: isOnline && !isOnHold ? slot : undefined,
@@ -233,6 +233,9 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
       : undefined,
     deferral: undefined,
     reportRevision: report?.revision,
+    // Last: members that follow a spread are several times slower to add, and every step builds this for each device.
+    ...isUnfit && { isUnfit },
+    ...problem !== undefined && { problem },
   };
 }
 

@@ -77,12 +77,16 @@ export function entrantOf(
 /** Undefined if the device is not a target of this release. */
 export function targetOf(release: AgentRelease | undefined, view: DeviceView | undefined): Target | undefined {
   if (release === undefined || view?.status.desiredRelease !== release.metadata.name) return undefined;
-  const { intent, status, ...facts } = view;
+  const { hasCanaryLabel, heartbeatAtMs, intent, process, reportRevision, status } = view;
+  const { cohort, hasRunBefore } = entrantOf(release, status);
   const deferred = conditionOf({ status }, "UpgradeDeferred");
   return {
-    ...facts,
-    ...entrantOf(release, status),
-    ...stageOf(status),
+    hasCanaryLabel,
+    heartbeatAtMs,
+    process,
+    reportRevision,
+    cohort,
+    hasRunBefore,
     life: lifeOf(status),
     toldAtMs: intent && releaseChange(release).attempts.includes(intent.identity ?? "")
       ? Math.max(intent.receivedAtMs, Date.parse(status.livenessSince))
@@ -93,6 +97,8 @@ export function targetOf(release: AgentRelease | undefined, view: DeviceView | u
     // The reason of a device that is up to date does not show its hold.
     isOnHold: conditionOf({ status }, "OnHold") !== undefined,
     deferral: deferred && { reason: deferred.reason, sinceMs: Date.parse(deferred.lastTransitionTime) },
+    // Last: members that follow a spread are several times slower to add, and every step builds this for each device.
+    ...stageOf(status),
   };
 }
 

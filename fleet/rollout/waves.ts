@@ -45,7 +45,8 @@ export interface WaveFacts {
 
 /** A cohort's name begins with its architecture. */
 export function cohortName(arch: string | undefined, form?: string): string {
-  return [arch ?? UNKNOWN_ARCHITECTURE, ...form === undefined ? [] : [form]].join(" ");
+  const name = arch ?? UNKNOWN_ARCHITECTURE;
+  return form === undefined ? name : `${name} ${form}`;
 }
 
 function newCohort(name: string): Cohort {

@@ -293,7 +293,7 @@ function contributionOf({ entries, reports, turns }: DeviceRecord, uid: string):
 }
 
 export function deviceEntry(held: HeldEntry | undefined): DeviceEntry | undefined {
-  return held?.content && { ...held.content, receivedAtMs: held.receivedAtMs };
+  return held?.content && { receivedAtMs: held.receivedAtMs, ...held.content };
 }
 
 /** Splits `<device>.<token>` at the first dot. */

@@ -186,7 +186,10 @@ export class Rollouts<R extends Resource> {
     const { name } = resource.metadata;
     const change = this.#kind.change(resource);
     const current = currentRollout(change, stored, time.nowMs());
-    const record = withoutSoaks(current, await this.#reboots.among(current, (id) => this.#kind.target(name, id)));
+    // A target costs a plan of its device, so the guess reuses those of the soaking devices.
+    const cached = new Map<string, Target | undefined>();
+    const remembered = (id: string) => cached.set(id, this.#kind.target(name, id)).get(id);
+    const record = withoutSoaks(current, await this.#reboots.among(current, remembered));
     const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
       (record.hold !== undefined || (this.#kind.hasTargets(resource) && !this.#awaitsLabels(record, time.nowMs())));
     const labeled = isDeciding || takesLateCanaries(record, time.nowMs()) ? fleet.canaries : undefined;
@@ -195,7 +198,7 @@ export class Rollouts<R extends Resource> {
       : NOBODY;
     const facts = (fresh: FreshTargets, canaries?: Iterable<string>) =>
       this.#facts(resource, fresh, unindexed, canaries);
-    const guess = nextRollout(record, facts(new Map(), labeled));
+    const guess = nextRollout(record, facts(cached, labeled));
     if (sameJson(guess, stored)) return guess;
     const canaries = isDeciding ? await this.#possibleCanaries(resource, record) : labeled;
     const offered = record.cohorts?.flatMap((cohort) => cohort.offered) ?? [];
