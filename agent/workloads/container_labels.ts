@@ -110,9 +110,14 @@ function digestV1(container: WorkloadContainer): string {
   return canonicalDigest(containerContent(container));
 }
 
+/** Every pass compares each container with its workload several times. */
+const DIGESTS = new WeakMap<WorkloadContainer, Readonly<Record<string, string>>>();
+
 /** Content digests by algorithm version, newest last. */
 export function specDigests(container: WorkloadContainer): Readonly<Record<string, string>> {
-  return { v1: digestV1(container) };
+  const digests = DIGESTS.get(container) ?? { v1: digestV1(container) };
+  DIGESTS.set(container, digests);
+  return digests;
 }
 
 /** Whether an existing container matches the desired digests. */
