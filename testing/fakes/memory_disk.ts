@@ -93,7 +93,9 @@ export function nodesAfterCrash(directory: DirectoryNode, name: string): readonl
 
 /** Every name that the directory has or may have after a crash, in a fixed order. */
 export function namesAfterCrash(directory: DirectoryNode): string[] {
-  return [...new Set([...directory.durable.keys(), ...directory.unsynced.keys()])].sort();
+  const names = [...directory.durable.keys()];
+  for (const name of directory.unsynced.keys()) if (!directory.durable.has(name)) names.push(name);
+  return names.sort();
 }
 
 /** Copies a tree with everything that is not durable in it. */
@@ -105,8 +107,11 @@ export function cloneNode<T extends DiskNode>(node: T, copies: Map<DiskNode, Dis
   copies.set(node, copy);
   if (copy.kind === "directory") {
     const cloned = (value: DiskNode | null) => value === null ? null : cloneNode(value, copies);
-    const clonedMap = (map: Map<string, DiskNode>) =>
-      new Map([...map].map(([name, value]) => [name, cloneNode(value, copies)]));
+    const clonedMap = (map: Map<string, DiskNode>) => {
+      const result = new Map<string, DiskNode>();
+      map.forEach((value, name) => result.set(name, cloneNode(value, copies)));
+      return result;
+    };
     copy.entries = clonedMap(copy.entries);
     copy.durable = clonedMap(copy.durable);
     copy.unsynced = new Map([...copy.unsynced].map(([name, values]) => [name, values.map(cloned)]));
@@ -114,7 +119,20 @@ export function cloneNode<T extends DiskNode>(node: T, copies: Map<DiskNode, Dis
   return copy as T;
 }
 
-const contentDigests = new WeakMap<Uint8Array, string>();
+const NUMBERS_BY_CONTENT = new WeakMap<Uint8Array, number>();
+const NUMBERS_BY_DIGEST = new Map<string, number>();
+
+/** The same number for the same bytes. Unlike a digest it is short, so that a test can keep many descriptions. */
+function contentNumber(content: Uint8Array): number {
+  let number = NUMBERS_BY_CONTENT.get(content);
+  if (number === undefined) {
+    const digest = sha256Hex(content);
+    number = NUMBERS_BY_DIGEST.get(digest) ?? NUMBERS_BY_DIGEST.size;
+    NUMBERS_BY_DIGEST.set(digest, number);
+    NUMBERS_BY_CONTENT.set(content, number);
+  }
+  return number;
+}
 
 /** All that a program can find out about a tree now, as text. A second name of a node shows the node's number. */
 export function describeNode(node: DiskNode, numbers: Map<DiskNode, number> = new Map()): string {
@@ -122,10 +140,7 @@ export function describeNode(node: DiskNode, numbers: Map<DiskNode, number> = ne
   numbers.set(node, numbers.size);
   let text = `${node.kind} ${node.mode} ${node.uid} ${node.gid} `;
   if (node.kind === "link") return text + JSON.stringify(node.target);
-  if (node.kind === "file") {
-    if (!contentDigests.has(node.content)) contentDigests.set(node.content, sha256Hex(node.content));
-    return `${text}${node.blocks} ${contentDigests.get(node.content)}`;
-  }
+  if (node.kind === "file") return `${text}${node.blocks} ${contentNumber(node.content)}`;
   for (const [name, child] of node.entries) text += `/${name}/(${describeNode(child, numbers)})`;
   return text;
 }

@@ -20,8 +20,17 @@ export interface Resolved {
 const LINKS_MAX = 40;
 const NAME_MAX_BYTES = 255;
 
+/** A simulation walks the same few paths a million times. Temporary names are random, so the cache needs a bound. */
+const PARTS = new Map<string, readonly string[]>();
+const PARTS_MAX = 4_096;
+
 function partsOf(path: string): string[] {
-  return path.split("/").filter((part) => part !== "" && part !== ".");
+  let parts = PARTS.get(path);
+  if (parts === undefined) {
+    if (PARTS.size >= PARTS_MAX) PARTS.clear();
+    PARTS.set(path, parts = path.split("/").filter((part) => part !== "" && part !== "."));
+  }
+  return parts.slice();
 }
 
 /** A UTF-16 unit takes at most three bytes, so that short names need no encoding, which is slow. */

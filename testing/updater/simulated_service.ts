@@ -17,7 +17,9 @@ import type { Gate } from "./gated_file_system.ts";
 /** How an agent behaves when it is started. */
 export type AgentBehaviour = "ready" | "exits-1" | "never-ready";
 
-const BINARY_REGEXP = /^agent ([0-9.]+) (ready|exits-1|never-ready)\n(?:#+\n)$/;
+const HEADER_REGEXP = /^agent ([0-9.]+) (ready|exits-1|never-ready)\n/;
+const PADDING = `${"#".repeat(5_000)}\n`;
+const DECODER = new TextDecoder();
 const BINARY_MAX_BYTES = 64 * 1_024;
 
 /**
@@ -27,7 +29,7 @@ const BINARY_MAX_BYTES = 64 * 1_024;
  * @param behaviour What it does
  */
 export function agentBinary(version: string, behaviour: AgentBehaviour = "ready"): Uint8Array {
-  return new TextEncoder().encode(`agent ${version} ${behaviour}\n${"#".repeat(5_000)}\n`);
+  return new TextEncoder().encode(`agent ${version} ${behaviour}\n${PADDING}`);
 }
 
 /**
@@ -47,10 +49,9 @@ export async function readAgent(
     if (error instanceof FleetError) return undefined;
     throw error;
   }
-  const match = bytes === null ? null : BINARY_REGEXP.exec(new TextDecoder().decode(bytes));
-  if (match === null || bytes?.byteLength !== agentBinary(match[1] ?? "", match[2] as AgentBehaviour).byteLength) {
-    return undefined;
-  }
+  const text = DECODER.decode(bytes ?? undefined);
+  const match = HEADER_REGEXP.exec(text);
+  if (match === null || text.slice(match[0].length) !== PADDING) return undefined;
   return { version: match[1] ?? "", behaviour: match[2] as AgentBehaviour };
 }
 

@@ -4,7 +4,6 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { killingGate } from "../../../testing/updater/killing_gate.ts";
@@ -98,7 +97,7 @@ export class Recoveries {
    * @param disk A state that the cut left; it is used up
    */
   async assertRecovers(what: string, life: CutLife, disk: MemoryFileSystem): Promise<void> {
-    const key = sha256Hex(`${life.scenario.name} ${disk.fingerprint()}`);
+    const key = `${life.scenario.name} ${disk.fingerprint()}`;
     if (this.#recovered.has(key)) return;
     const options = optionsOf(recoveryLife(life, disk), disk);
     const end = await live(options);
