@@ -6,7 +6,7 @@
  */
 import { decodeProtectedHeader, importSPKI, type JWTPayload, jwtVerify } from "jose";
 import { Buffer } from "node:buffer";
-import { generateKeyPairSync, sign } from "node:crypto";
+import { generateKeyPairSync, type KeyObject, sign } from "node:crypto";
 import { errorText } from "../../../contracts/errors.ts";
 import { type TokenSettings, zitadelTokenSettings } from "../../../fleet/callout_settings.ts";
 import {
@@ -24,9 +24,8 @@ interface TestIssuerOptions {
   readonly tls?: { readonly cert: string; readonly key: string };
 }
 
-function newKey() {
-  return { id: crypto.randomUUID(), ...generateKeyPairSync("rsa", { modulusLength: 2_048 }) };
-}
+/** A key takes a fifth of a second to make, so the issuers of a process share them. No issuer takes one twice. */
+const KEY_PAIRS: { readonly privateKey: KeyObject; readonly publicKey: KeyObject }[] = [];
 
 export class TestIssuer implements AsyncDisposable {
   readonly url: string;
@@ -40,7 +39,8 @@ export class TestIssuer implements AsyncDisposable {
   readonly devices = new Set<string>();
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
   readonly #userKeys = new Map<string, { readonly userId: string; readonly publicPem: string }>();
-  #signing = newKey();
+  #keysTaken = 0;
+  #signing = this.#newKey();
   #published = [this.#signing];
 
   constructor({ hostname = "127.0.0.1", reachedAt = hostname, tls }: TestIssuerOptions = {}) {
@@ -67,7 +67,7 @@ export class TestIssuer implements AsyncDisposable {
 
   /** Creates a service user with the device role. @returns the text of its key file */
   newKeyFile(userId: string, expirationDate = "9999-12-31T23:59:59Z"): string {
-    const { privateKey, publicKey } = newKey();
+    const { privateKey, publicKey } = this.#newKey();
     const keyId = this.addKey(userId, publicKey.export({ type: "spki", format: "pem" }).toString());
     const key = privateKey.export({ type: "pkcs1", format: "pem" });
     return JSON.stringify({ type: "serviceaccount", keyId, key, expirationDate, userId });
@@ -100,7 +100,7 @@ export class TestIssuer implements AsyncDisposable {
 
   /** Signs with a new key. The previous ones stay published until {@link withdrawOldKeys}. */
   rotate(): void {
-    this.#signing = newKey();
+    this.#signing = this.#newKey();
     this.#published.push(this.#signing);
   }
 
@@ -110,6 +110,11 @@ export class TestIssuer implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#server.shutdown();
+  }
+
+  #newKey() {
+    const pair = KEY_PAIRS[this.#keysTaken++] ??= generateKeyPairSync("rsa", { modulusLength: 2_048 });
+    return { id: crypto.randomUUID(), ...pair };
   }
 
   async #answer(request: Request): Promise<Response> {
