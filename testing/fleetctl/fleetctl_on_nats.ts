@@ -100,9 +100,13 @@ export class FleetctlOnNats {
   }
 
   /** Runs a command in the test's process, which saves the start of a program. No argument may contain a space. */
-  command(args: readonly string[], { stdin = "" }: Pick<FleetctlOptions, "stdin"> = {}): ReturnType<typeof fleetctl> {
+  command(
+    args: readonly string[],
+    { env, stdin = "" }: Omit<FleetctlOptions, "permissions"> = {},
+  ): ReturnType<typeof fleetctl> {
+    const variables = { ...this.connection, ...env };
     return fleetctl(args.join(" "), {
-      resolveConnection: (flags) => resolveConnection(flags, (name) => this.connection[name]),
+      resolveConnection: (flags) => resolveConnection(flags, (name) => variables[name]),
       readInput: (file, maxBytes) =>
         file === "-" ? Promise.resolve(new TextEncoder().encode(stdin)) : readInput(file, maxBytes),
     });

@@ -85,7 +85,7 @@ function steady(text: string): string {
 fleetctlTest("applies a whole file and shows it in tables", async (world) => {
   await fill(world);
   const file = await world.file("fleet.yaml", RELEASE + deviceFile("device-4"));
-  const preview = await world.run(["apply", "-f", file, "--dry-run"]);
+  const preview = await world.command(["apply", "-f", file, "--dry-run"]);
   assertEquals([preview.code, preview.err], [0, ""]);
   await assertGolden("fleetctl/apply_dry_run.txt", preview.out);
   const applied = await world.run(["apply", "-f", file]);
@@ -97,8 +97,8 @@ fleetctlTest("applies a whole file and shows it in tables", async (world) => {
   const again = await world.run(["apply", "-f", "-"], { stdin: RELEASE + deviceFile("device-4") });
   assertEquals(again.out, "agentrelease/agent-1-1 unchanged\ndevice/device-4 unchanged\n");
   await assertGolden("fleetctl/get_devices.txt", steady((await world.run(["get", "devices"])).out));
-  await assertGolden("fleetctl/get_releases.txt", steady((await world.run(["get", "releases"])).out));
-  const behind = await world.run(["release", "devices", "agent-1-1", "--phase", "rolled-back"]);
+  await assertGolden("fleetctl/get_releases.txt", steady((await world.command(["get", "releases"])).out));
+  const behind = await world.command(["release", "devices", "agent-1-1", "--phase", "rolled-back"]);
   await assertGolden("fleetctl/release_devices.txt", steady(behind.out));
 });
 

@@ -3,7 +3,7 @@ import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { FleetctlOnNats, fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
-import { fromSource } from "../../../testing/builds/from_source.ts";
+import { fromBundle } from "../../../testing/builds/from_bundle.ts";
 
 fleetctlTest("connects by variables, by options and by a file", async (world) => {
   const { connection, directory } = world;
@@ -12,7 +12,7 @@ fleetctlTest("connects by variables, by options and by a file", async (world) =>
   assertEquals([byVariables.code, byVariables.err], [0, ""]);
   assertEquals(JSON.parse(byVariables.out).items, []);
   const login = ["--user", "ops", "--password-file", `${directory}/password`];
-  const byOptions = await world.run(["--server", world.server.url, ...login, "get", "devices", "-o", "name"], {
+  const byOptions = await world.command(["--server", world.server.url, ...login, "get", "devices", "-o", "name"], {
     env: none,
   });
   assertEquals([byOptions.code, byOptions.err], [0, ""]);
@@ -31,11 +31,11 @@ fleetctlTest("connects by variables, by options and by a file", async (world) =>
       env: { ...none, FLEETCTL_CONFIG: config },
     }]
   ) {
-    const byFile = await world.run([...options.args, "get", "devices", "-o", "name"], { env: options.env });
+    const byFile = await world.command([...options.args, "get", "devices", "-o", "name"], { env: options.env });
     assertEquals([byFile.code, byFile.err], [0, ""]);
   }
   const wrong = await world.file("wrong.json", '{"servers": [], "pasword": 1}');
-  const refused = await world.run(["--config", wrong, "get", "devices"], { env: none });
+  const refused = await world.command(["--config", wrong, "get", "devices"], { env: none });
   assertEquals(refused.code, 2);
   assert(refused.err.includes("servers: has 0 items, at least 1"), refused.err);
   assert(refused.err.includes("pasword: is unknown, expected one of"), refused.err);
@@ -51,17 +51,18 @@ fleetctlTest("says who was refused, and never the password", async (world) => {
       `tried the token in ${wrong}`,
     ],
   ];
-  for (const [env, expected] of cases) {
-    const { code, out, err } = await world.run(["get", "devices"], { env });
+  for (const [index, [env, expected]] of cases.entries()) {
+    // One real process shows that no library prints the password either.
+    const { code, out, err } = await world[index === 0 ? "run" : "command"](["get", "devices"], { env });
     assertEquals([code, out], [6, ""], err);
     assert(err.startsWith("fleetctl: Cannot log in to NATS: "), err);
     assert(err.includes(expected), err);
     assert(!err.includes("not-the-password"), err);
   }
-  const missing = await world.run(["get", "devices"], { env: { FLEETCTL_PASSWORD_FILE: "/nowhere/password" } });
+  const missing = await world.command(["get", "devices"], { env: { FLEETCTL_PASSWORD_FILE: "/nowhere/password" } });
   assertEquals(missing.code, 2);
   assert(missing.err.startsWith("fleetctl: Cannot read /nowhere/password: No such file"), missing.err);
-  const inUrl = await world.run(["--server", "nats://ops:s3cret@127.0.0.1", "get", "devices"]);
+  const inUrl = await world.command(["--server", "nats://ops:s3cret@127.0.0.1", "get", "devices"]);
   assertEquals(inUrl.code, 2);
   assert(inUrl.err.includes("--password-file") && !inUrl.err.includes("s3cret"), inUrl.err);
 });
@@ -84,7 +85,7 @@ Deno.test("fleetctl: promptly says what to do when no server answers", async () 
 });
 
 fleetctlTest("says that the operator has never run when there are no buckets", async (world) => {
-  const { code, out, err } = await world.run(["get", "devices"]);
+  const { code, out, err } = await world.command(["get", "devices"]);
   assertEquals([code, out], [5, ""]);
   assert(err.includes("fleet-operator creates the buckets"), err);
 }, { buckets: false });
@@ -130,7 +131,7 @@ fleetctlTest("trusts a private CA given with --ca-file, and suggests the option 
   const server = await startNatsServer({ config: tlsConfig({ certFile, keyFile }) });
   try {
     const env = { FLEETCTL_SERVERS: `tls://localhost:${server.port}`, FLEETCTL_USER: "", FLEETCTL_PASSWORD_FILE: "" };
-    const unknown = await world.run(["get", "devices"], { env });
+    const unknown = await world.command(["get", "devices"], { env });
     assertEquals(unknown.code, 5);
     assert(unknown.err.includes("pass it with --ca-file"), unknown.err);
     const trusted = await world.run(["--ca-file", caFile, "get", "devices"], { env });
@@ -145,8 +146,8 @@ fleetctlTest("fits its tables to a terminal and colours them, unless NO_COLOR fo
   const stdin = `{apiVersion: fleet.nationtech.io/v1alpha1, kind: Device, metadata: {name: device-1}, spec: {groups: [${
     Array.from({ length: 12 }, (_, index) => `group-number-${index}`).join(", ")
   }]}}`;
-  assertEquals((await world.run(["apply", "-f", "-"], { stdin })).code, 0);
-  const command = [...fromSource("fleetctl"), "get", "devices"].map((part) => `'${part}'`).join(" ");
+  assertEquals((await world.command(["apply", "-f", "-"], { stdin })).code, 0);
+  const command = (await fromBundle("fleetctl"))(["get", "devices"]).map((part) => `'${part}'`).join(" ");
   const onTerminal = async (env: Record<string, string>) => {
     const { stdout } = await new Deno.Command("script", {
       args: ["--quiet", "--return", "--command", `stty cols 90 rows 24; ${command}`, "/dev/null"],

@@ -10,16 +10,16 @@ fleetctlTest("records the local user, and still works for a login that may not w
     spec: release({ name: "agent" }).spec,
   });
   await world.run(["release", "pause", "agent"], { env: { USER: "oncall" } });
-  assertStringIncludes((await world.run(["release", "history", "agent"])).out, "changed by oncall (login ");
+  assertStringIncludes((await world.command(["release", "history", "agent"])).out, "changed by oncall (login ");
 
   const { FLEETCTL_USER: user = "", FLEETCTL_PASSWORD_FILE: file = "" } = world.connection;
   const allow = ["$SYS.>", "$JS.FC.>", "$JS.API.DIRECT.>", "$JS.API.CONSUMER.>", "$KV.fleet-resources.>"];
   const permissions = { publish: { allow }, subscribe: { allow: [">"] } };
   await world.server.reload(usersConfig([{ user, password: (await Deno.readTextFile(file)).trim(), permissions }]));
-  const resumed = await world.run(["release", "resume", "agent"]);
+  const resumed = await world.command(["release", "resume", "agent"]);
   assertEquals([resumed.code, resumed.out], [0, "agentrelease/agent resumed\n"]);
   assertStringIncludes(resumed.err, "will not name you as the author");
-  const status = await world.run(["status"]);
+  const status = await world.command(["status"]);
   assertEquals(status.code, 0);
   assertStringIncludes(status.err, "the report may be incomplete");
 });
