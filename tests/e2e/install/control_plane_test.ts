@@ -1,6 +1,8 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { buildScript } from "../../../build/script_form.ts";
 import { identitySettings } from "../../../lib/identity/identity_settings.ts";
+import { keptScript } from "../../../testing/builds/kept_script.ts";
+import { ownCache } from "../../../testing/builds/own_cache.ts";
+import { runProgram, shellQuote } from "../../../testing/run_program.ts";
 import { InstallSandbox } from "./install_sandbox.ts";
 
 const DEPLOY = new URL("../../../deploy/", import.meta.url);
@@ -15,6 +17,14 @@ async function refuses(
   const { code, err } = await world.live(args);
   assertStringIncludes(err, message);
   assertEquals([code, err.trim().split("\n").length], [exitCode, 1], err);
+}
+
+/** A script that runs the real program. Every run of install.sh asks for its version, so it repeats the first answer. */
+async function realFleetctl(world: InstallSandbox): Promise<string> {
+  const { DENO_DIR: cache = world.path("cache") } = ownCache("fleetctl");
+  const run = `FLEET_DENO= DENO_DIR=${shellQuote(cache)} exec ${shellQuote(await keptScript("fleetctl"))}`;
+  const version = await runProgram("sh", ["-c", `${run} --version`]);
+  return `#!/bin/sh\n[ "$*" = --version ] || ${run} "$@"\nprintf %s ${shellQuote(version)}\n`;
 }
 
 Deno.test("--zitadel-key configures the identity, and leaves no copy of a replaced key", () =>
@@ -72,16 +82,7 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     const release = await world.release("1.0.0");
     const printing = (path: string, line: string) => world.write(path, `#!/bin/sh\necho '${line}'\n`, 0o755);
     await printing(`${release}/bin/x86_64/fleet-operator`, "fleet-operator 1.0.0");
-    await buildScript({
-      program: "fleetctl",
-      version: "1.0.0",
-      outPath: world.path("fleetctl"),
-      denoPath: Deno.execPath(),
-    });
-    await world.write(
-      `${release}/bin/x86_64/fleetctl`,
-      `#!/bin/sh\nFLEET_DENO= DENO_DIR=${world.path("cache")} exec ${world.path("fleetctl")} "$@"\n`,
-    );
+    await world.write(`${release}/bin/x86_64/fleetctl`, await realFleetctl(world));
     for (
       const name of [
         "control-plane.sh",

@@ -3,6 +3,7 @@ import { agentConfig } from "../../../agent/config.ts";
 import { readConfig } from "../../../lib/config/read_config.ts";
 import { updaterConfig } from "../../../updater/config.ts";
 import { firstInstall, InstallSandbox, PODMAN_NETWORK } from "./install_sandbox.ts";
+import { setUp } from "./installed_device.ts";
 
 const AGENT = "/usr/lib/harmony-fleet/fleet-agent-v1.0.0";
 const UPDATER = "/usr/lib/harmony-fleet/fleet-updater-v1.0.0";
@@ -142,9 +143,7 @@ Deno.test("install.sh changes nothing on an up-to-date device, with or without o
 
 Deno.test("install.sh repairs what was changed by hand", () =>
   InstallSandbox.use(async (world) => {
-    const release = await world.release("1.0.0");
-    const args = firstInstall(world, release);
-    assertEquals((await world.live(args)).code, 0);
+    const args = firstInstall(world, await setUp(world));
     const tree = await world.tree();
     await Deno.chmod(world.device("/etc/harmony-fleet/nats-password"), 0o644);
     await Deno.chmod(world.device("/var/lib/harmony-fleet/updater"), 0o755);

@@ -235,9 +235,15 @@ function systemPath(): Promise<string> {
   return madePath ??= makeSystemPath();
 }
 
+/** A temporary folder that lasts until the process ends. */
+export function processFolder(): string {
+  const folder = Deno.makeTempDirSync();
+  addEventListener("unload", () => Deno.removeSync(folder, { recursive: true }));
+  return folder;
+}
+
 async function makeSystemPath(): Promise<string> {
-  const target = await Deno.makeTempDir();
-  addEventListener("unload", () => Deno.removeSync(target, { recursive: true }));
+  const target = processFolder();
   const folders: string[] = [];
   const existing = (Deno.env.get("PATH") ?? "").split(":").filter((folder) => existsSync(folder));
   for (const folder of new Set(existing.map((folder) => Deno.realPathSync(folder)))) {

@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
+import { setUp } from "./installed_device.ts";
 
 const KILLED = 137;
 /** What the kernel's lock and the system's own services leave. */
@@ -91,7 +92,7 @@ Deno.test("the next run finishes a first install that was killed at any step", (
 Deno.test("a killed install.sh upgrade leaves both programs running, and the next run finishes it", () =>
   killEverywhere({
     begin: async (world) => {
-      assertEquals((await world.live(firstInstall(world, await world.release("1.0.0")))).code, 0);
+      await setUp(world);
       await Deno.writeTextFile(world.path("password"), "secret\n");
       await world.release("2.0.0");
     },
@@ -109,14 +110,14 @@ Deno.test("a killed install.sh upgrade leaves both programs running, and the nex
 Deno.test("the next run finishes an uninstall that was killed", () =>
   killEverywhere({
     begin: async (world) => {
-      assertEquals((await world.live(firstInstall(world, await world.release("1.0.0")))).code, 0);
+      await setUp(world);
     },
     args: () => ["--uninstall", "--purge"],
   }));
 
 Deno.test("the next run restarts a service that was changed but not yet restarted", () =>
   InstallSandbox.use(async (world) => {
-    assertEquals((await world.live(firstInstall(world, await world.release("1.0.0")))).code, 0);
+    await setUp(world);
     const release = await world.release("2.0.0");
     const args = ["--from", release, "--switch-agent"];
     await world.live([...args, "--dry-run"]);

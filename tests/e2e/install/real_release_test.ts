@@ -7,6 +7,8 @@ const BUILD = new URL("../../../build/main.ts", import.meta.url).pathname;
 Deno.test("the install.sh of a built release installs its programs, and they run", () =>
   InstallSandbox.use(async (world) => {
     const release = world.path("release");
+    // It never answers. A real server might have the default port.
+    using silent = Deno.listen({ hostname: "127.0.0.1", port: 0 });
     const built = await new Deno.Command(Deno.execPath(), {
       args: ["run", "--quiet", "--allow-all", BUILD, "--out", release, "--format=script", "--version=3.2.1"],
       stdin: "null",
@@ -19,7 +21,7 @@ Deno.test("the install.sh of a built release installs its programs, and they run
         "--deno",
         Deno.execPath(),
         "--device-id=device-1",
-        "--nats-server=nats://127.0.0.1:4222",
+        `--nats-server=nats://127.0.0.1:${silent.addr.port}`,
       ],
       stdin: "null",
     }).output();

@@ -1,6 +1,7 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { join } from "node:path";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
+import { setUp } from "./installed_device.ts";
 
 async function assertRefused(
   world: InstallSandbox,
@@ -130,9 +131,8 @@ Deno.test("install.sh accepts a device ID of 63 characters", () =>
 
 Deno.test("install.sh refuses to change the selected binary in place", () =>
   InstallSandbox.use(async (world) => {
-    const release = await world.release("1.0.0");
+    const release = await setUp(world);
     const args = firstInstall(world, release);
-    assertEquals((await world.live(args)).code, 0);
     const program = join(release, "bin/x86_64/fleet-agent");
     await Deno.writeTextFile(program, `${await Deno.readTextFile(program)}# another one\n`);
     await world.sign(release);
