@@ -45,21 +45,19 @@ function lessOne(permissions: readonly string[]): Map<string, string[]> {
   return less;
 }
 
-async function assertLeast(program: ProgramName, runs: readonly Run[]): Promise<void> {
+/** A run, and the grants for which it is tried first. Each try starts a program. */
+type Candidate = readonly [run: Run, likelyNeeds?: RegExp];
+
+async function assertLeast(program: ProgramName, candidates: readonly Candidate[]): Promise<void> {
   const { permissions } = PROGRAMS[program];
-  for (const run of runs) assertEquals(await run(permissions), null, "with all grants");
-  let order = runs;
-  const breaks = async (less: readonly string[]) => {
-    for (const run of order) {
-      if (await run(less) === null) continue;
-      // Neighboring grants mostly break the same run, and each run starts a program.
-      order = [run, ...order.filter((other) => other !== run)];
-      return true;
-    }
+  for (const [run] of candidates) assertEquals(await run(permissions), null, "with all grants");
+  const breaks = async (grant: string, less: readonly string[]) => {
+    const likely = candidates.filter(([, likelyNeeds]) => likelyNeeds?.test(grant));
+    for (const [run] of new Set([...likely, ...candidates])) if (await run(less) !== null) return true;
     return false;
   };
   const spare: string[] = [];
-  for (const [grant, less] of lessOne(permissions)) if (!await breaks(less)) spare.push(grant);
+  for (const [grant, less] of lessOne(permissions)) if (!await breaks(grant, less)) spare.push(grant);
   assertEquals(spare, [], "grants without which everything works");
 }
 
@@ -160,11 +158,11 @@ Deno.test("fleet-agent needs each of its permissions to become ready and report"
     };
     const bounds = { natsRetryWindowMs: 2_000 };
     await assertLeast("fleet-agent", [
-      runWith({ identity, nats: { user: undefined, passwordFile: undefined } }, getsToken),
-      runWith({ bounds }, reports),
-      runWith({ nats: { servers: [tls.url] }, bounds }, trustsSystem),
-      runWith({ podman: { enabled: true } }, looksForPodman),
-      runWith({}, pullsImage),
+      [runWith({ identity, nats: { user: undefined, passwordFile: undefined } }, getsToken)],
+      [runWith({ bounds }, reports), /statfs|uname/],
+      [runWith({ nats: { servers: [tls.url] }, bounds }, trustsSystem)],
+      [runWith({ podman: { enabled: true } }, looksForPodman), /uid/],
+      [runWith({}, pullsImage), /sync/],
     ]);
     assert(remote.proxy.asked.length > 0);
   }));
@@ -223,10 +221,10 @@ Deno.test("fleet-operator needs each of its permissions to read the fleet and sa
     return await Deno.stat(jwksFile).then(() => null, () => said);
   };
   await assertLeast("fleet-operator", [
-    savesKeys,
-    (permissions) => logs("outside a cluster", permissions, { serviceAccountDirectory: tls.directory }),
-    (permissions) => logs(PLUGIN_RAN, permissions, { kubeconfig }),
-    (permissions) => logs("caches are synced", permissions),
+    [savesKeys],
+    [(permissions) => logs("outside a cluster", permissions, { serviceAccountDirectory: tls.directory }), /KUBERNETES/],
+    [(permissions) => logs(PLUGIN_RAN, permissions, { kubeconfig }), /run|LOG_/],
+    [(permissions) => logs("caches are synced", permissions)],
   ]);
   assert(remote.proxy.asked.length > 0);
 });
@@ -258,17 +256,18 @@ Deno.test("fleetctl needs each of its permissions to get, apply, help and fetch"
       const { err } = await world.run(args, { permissions, env });
       return err.includes(text) ? null : err;
     };
+    const newFolder = () => `${tls.directory}/${crypto.randomUUID()}`;
+    const inHome = { HOME: world.directory, KUBECONFIG: "" };
+    const trusting = { SSL_CERT_FILE: tls.caFile };
     await assertLeast("fleetctl", [
-      prints(() => ["get", "devices"]),
-      prints(() => ["apply", "--dry-run", "-f", file]),
-      prints(() => ["--help"]),
-      prints(() => ["artifact", "inspect", url]),
-      prints(() => ["nats", "init", "--host", "localhost", "--dir", `${tls.directory}/${crypto.randomUUID()}`]),
-      complains(PLUGIN_RAN, ["-n", "fleet", "get", "devices"], { HOME: world.directory, KUBECONFIG: "" }),
+      [prints(() => ["get", "devices"])],
+      [prints(() => ["apply", "--dry-run", "-f", file])],
+      [prints(() => ["--help"])],
+      [prints(() => ["artifact", "inspect", url]), /SSL_|TERM|proxy/i],
+      [prints(() => ["nats", "init", "--host", "localhost", "--dir", newFolder()]), /write/],
+      [complains(PLUGIN_RAN, ["-n", "fleet", "get", "devices"], inHome), /run|KUBECONFIG|HOME|USER|LOG_/],
       // Connected: what is missing there is the fleet.
-      complains("fleet-operator creates the buckets", ["--server", tls.url, "get", "devices"], {
-        SSL_CERT_FILE: tls.caFile,
-      }),
+      [complains("fleet-operator creates the buckets", ["--server", tls.url, "get", "devices"], trusting)],
     ]);
   } finally {
     await host.close();
