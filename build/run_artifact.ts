@@ -17,8 +17,11 @@ export interface Emulator {
   readonly command: readonly string[];
 }
 
-/** An emulated start of a program takes some 10 s, and a busy machine several times that. */
+/** An emulated start of a program takes some seconds, and a busy machine many times that. */
 const RUN_TIMEOUT_MS = 180_000;
+
+/** A Raspberry Pi 4's processor. The default one has every extension of aarch64, and takes three times as long. */
+const CPU_FLAGS: Readonly<Record<Architecture, readonly string[]>> = { aarch64: ["-cpu", "cortex-a72"], x86_64: [] };
 
 /**
  * Finds qemu-user and the libraries of an architecture.
@@ -36,7 +39,7 @@ export async function findEmulator(
   for (const name of [`qemu-${arch}-static`, `qemu-${arch}`]) {
     for (const folder of folders) {
       if (await isFile(`${folder}/${name}`) && await hasLoader(prefix)) {
-        return { command: [`${folder}/${name}`, "-L", prefix] };
+        return { command: [`${folder}/${name}`, "-L", prefix, ...CPU_FLAGS[arch]] };
       }
     }
   }

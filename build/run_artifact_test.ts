@@ -44,6 +44,7 @@ Deno.test("findEmulator() requires both the emulator and the libraries", () =>
     assertEquals(await findEmulator("aarch64", env), null);
     await Deno.mkdir(join(dir, "root", "lib"), { recursive: true });
     await Deno.writeTextFile(join(dir, "root", "lib", "ld-linux-aarch64.so.1"), "");
-    assertEquals(await findEmulator("aarch64", env), { command: [emulator, "-L", join(dir, "root")] });
+    const command = [emulator, "-L", join(dir, "root"), "-cpu", "cortex-a72"];
+    assertEquals(await findEmulator("aarch64", env), { command });
     assertEquals(await findEmulator("x86_64", env), null);
   }));
