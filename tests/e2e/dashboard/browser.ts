@@ -29,6 +29,14 @@ export function launchBrowser(): Promise<Browser> {
   return chromium.launch({ executablePath: CHROMIUM, args });
 }
 
+/** A headless browser still paints its toolbar and tabs, unless its window is minimized. The page stays visible. */
+async function minimizeWindow(page: Page): Promise<void> {
+  const session = await page.context().newCDPSession(page);
+  const { windowId } = await session.send("Browser.getWindowForTarget");
+  await session.send("Browser.setWindowBounds", { windowId, bounds: { windowState: "minimized" } });
+  await session.detach();
+}
+
 /** Also fails on an error in the page's script, or a breach of its content security policy. */
 export function browserTest(name: string, fn: (page: Page, t: Deno.TestContext) => Promise<void>): void {
   Deno.test({
@@ -40,6 +48,7 @@ export function browserTest(name: string, fn: (page: Page, t: Deno.TestContext) 
     async fn(t) {
       await using browser = await launchBrowser();
       const page = await browser.newPage({ permissions: ["clipboard-read", "clipboard-write"] });
+      await minimizeWindow(page);
       page.setDefaultTimeout(60_000);
       const errors: string[] = [];
       page.on("pageerror", ({ message }) => errors.push(message));

@@ -4,6 +4,7 @@
  * @module
  */
 import { keptScript } from "../../../testing/builds/kept_script.ts";
+import { ownCache } from "../../../testing/builds/own_cache.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
 import { type RunningDashboard, startDashboard } from "../../../testing/fleetctl/fleetctl_program.ts";
@@ -19,7 +20,9 @@ export async function teamDashboard(plane: ControlPlane, settings: object = {}):
   const generated = JSON.parse(await Deno.readTextFile(`${plane.dir}/dashboard/dashboard.json`));
   const file = `${plane.dir}/${crypto.randomUUID()}`;
   await Deno.writeTextFile(file, JSON.stringify({ ...generated, port: 0, ...settings }));
-  return await startDashboard([await keptScript("fleet-operator"), "dashboard", "--config", file], `${file}.log`);
+  const variables = Object.entries(ownCache("fleet-operator")).map((pair) => pair.join("="));
+  const command = [await keptScript("fleet-operator"), "dashboard", "--config", file];
+  return await startDashboard(["env", ...variables, ...command], `${file}.log`);
 }
 
 export async function personalDashboard(plane: ControlPlane, login = "admins/admin"): Promise<RunningDashboard> {
