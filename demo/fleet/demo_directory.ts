@@ -5,15 +5,16 @@
  */
 import { FleetError } from "../../contracts/errors.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
+import { numberedTempDir } from "../../testing/temp_files.ts";
 import { UNIX_SOCKET_PATH_MAX_BYTES } from "../../updater/socket/request_server.ts";
 
 /**
- * Makes a fresh directory in the temporary folder.
+ * Makes a fresh directory in the temporary folder. Under an earlier run's name, the programs are already in Deno's cache.
  *
  * @throws {FleetError} `E_USAGE` when its path is too long for the sockets in it
  */
 export async function makeDemoDirectory(): Promise<string> {
-  const directory = await Deno.makeTempDir({ prefix: "fleet-demo-" });
+  const directory = await numberedTempDir("fleet-demo");
   const { updaterSocket, repairSocket, notifySocket } = managedPaths(`${directory}/d9`);
   const encoder = new TextEncoder();
   const longest = Math.max(...[updaterSocket, repairSocket, notifySocket].map((path) => encoder.encode(path).length));

@@ -6,6 +6,7 @@
 import { fileURLToPath } from "node:url";
 import { Child } from "../../../testing/child_process.ts";
 import { tryProgram } from "../../../testing/run_program.ts";
+import { numberedTempDir } from "../../../testing/temp_files.ts";
 
 const MAIN = fileURLToPath(new URL("../../../demo/main.ts", import.meta.url));
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
@@ -22,7 +23,7 @@ export class DemoProcess extends Child {
 
   /** Starts it. */
   static async start(args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<DemoProcess> {
-    return new DemoProcess(await Deno.makeTempDir({ prefix: "demo-" }), args, env);
+    return new DemoProcess(await numberedTempDir("demo"), args, env);
   }
 
   /** Its story is long. */
@@ -62,7 +63,7 @@ export class DemoProcess extends Child {
       if (!/^[0-9]+$/.test(pid)) continue;
       // It may have ended meanwhile.
       const commandLine = await Deno.readTextFile(`/proc/${pid}/cmdline`).catch(() => "");
-      if (commandLine.includes(this.folder) && commandLine.includes(name)) found.push(Number(pid));
+      if (commandLine.includes(`${this.folder}/`) && commandLine.includes(name)) found.push(Number(pid));
     }
     return found;
   }
