@@ -6,7 +6,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { dirname, join, resolve } from "node:path";
+import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 /** The root of the repository. */
@@ -15,13 +15,13 @@ export const REPOSITORY_ROOT: string = resolve(dirname(fileURLToPath(import.meta
 /** Whether this is the demo in the npm package, which has no sources but the programs' bundles beside it. */
 export const IS_PACKAGED: boolean = import.meta.url.endsWith(".js");
 
-/** Where bundles are kept unless the caller says otherwise. Worktrees that share `.tools` have a folder each. */
-export const DEFAULT_CACHE_DIR: string = join(
-  REPOSITORY_ROOT,
-  ".tools",
-  "bundles",
-  createHash("sha256").update(REPOSITORY_ROOT).digest("hex").slice(0, 8),
-);
+/** Where the tree at `root` keeps its bundles. Worktrees that share `.tools` have a folder each. */
+export function cacheDirOf(root: string): string {
+  return join(root, ".tools", "bundles", createHash("sha256").update(root).digest("hex").slice(0, 8));
+}
+
+/** Where bundles are kept unless the caller says otherwise. */
+export const DEFAULT_CACHE_DIR: string = cacheDirOf(REPOSITORY_ROOT);
 
 /** What {@link bundleProgram} takes. */
 export interface BundleOptions {
@@ -35,10 +35,11 @@ export interface BundleOptions {
   readonly cacheDir?: string;
 }
 
+/** Its paths are relative to the root of the repository, so it also holds for a copy of the tree. */
 interface CachedBundle {
   readonly bundler: string;
   readonly entryPoint: string;
-  /** SHA-256 by absolute path of every file that went in, the configuration and the lock file among them. */
+  /** SHA-256 by path of every file that went in, the configuration and the lock file among them. */
   readonly sources: Readonly<Record<string, string>>;
   readonly bundle: string;
 }
@@ -73,7 +74,7 @@ function withRequire(bundle: string): string {
 
 async function bundleOrReuse(options: BundleOptions): Promise<string> {
   const bundlerPath = options.bundlerPath ?? Deno.execPath();
-  const entryPoint = resolve(REPOSITORY_ROOT, options.entryPoint);
+  const entryPoint = relative(REPOSITORY_ROOT, resolve(REPOSITORY_ROOT, options.entryPoint));
   const cacheDir = options.cacheDir ?? DEFAULT_CACHE_DIR;
   const cachePath = join(cacheDir, `${options.name}.json`);
   const bundler = `deno ${Deno.version.deno} ${bundlerPath}`;
@@ -143,7 +144,7 @@ function configPath(): string {
 }
 
 function digestAll(paths: readonly string[]): Record<string, string> {
-  return Object.fromEntries(paths.map((path) => [path, digestOf(path)]));
+  return Object.fromEntries(paths.map((path) => [relative(REPOSITORY_ROOT, path), digestOf(path)]));
 }
 
 function isUnchanged(sources: Readonly<Record<string, string>>): boolean {
@@ -152,7 +153,7 @@ function isUnchanged(sources: Readonly<Record<string, string>>): boolean {
 
 function digestOf(path: string): string {
   try {
-    return createHash("sha256").update(Deno.readFileSync(path)).digest("hex");
+    return createHash("sha256").update(Deno.readFileSync(resolve(REPOSITORY_ROOT, path))).digest("hex");
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return "missing";
     throw error;

@@ -6,8 +6,10 @@
 import { createHash } from "node:crypto";
 import { cpSync, existsSync } from "node:fs";
 import { join } from "node:path";
-import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+import { bundleProgram, cacheDirOf, DEFAULT_CACHE_DIR, REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { buildPackage } from "../../../build/package.ts";
+import { PROGRAMS } from "../../../build/programs.ts";
+import { SIMULATED_UPDATER } from "../../../demo/simulation/simulated_machines.ts";
 import manifest from "../../../package.json" with { type: "json" };
 import { runProgram } from "../../../testing/run_program.ts";
 
@@ -55,10 +57,23 @@ export class Workspace implements Disposable {
   async pack(hasRegistry: boolean): Promise<void> {
     await this.commit();
     await this.run(this.root, "git", "clone", `file://${this.repository}`, this.clone);
-    if (hasRegistry) await this.run(this.clone, Deno.execPath(), "task", "package");
-    else await buildPackage(join(this.clone, "dist", "package"));
+    if (hasRegistry) {
+      await this.#lendBundles();
+      await this.run(this.clone, Deno.execPath(), "task", "package");
+    } else await buildPackage(join(this.clone, "dist", "package"));
     // Before version 11, npm runs `prepare` despite --ignore-scripts, which would need the network.
     await this.run(this.clone, "npm", "pack", "--ignore-scripts", "--script-shell=true");
+  }
+
+  /**
+   * Gives the clone the bundles that other tests need anyway. It still fetches the bundler and bundles the demo, and npm's
+   * install from Git makes every bundle anew.
+   */
+  async #lendBundles(): Promise<void> {
+    for (const { name, entryPoint } of [...Object.values(PROGRAMS), SIMULATED_UPDATER]) {
+      await bundleProgram({ name, entryPoint });
+      cpSync(join(DEFAULT_CACHE_DIR, `${name}.json`), join(cacheDirOf(Deno.realPathSync(this.clone)), `${name}.json`));
+    }
   }
 
   /** A new folder with only these files. */
