@@ -6,6 +6,7 @@
 import { USERS } from "../../fleetctl/nats/accounts.ts";
 import type { DeviceSetup } from "../../testing/fleet/fleet_device.ts";
 import { startSecuredPlane } from "../../testing/servers/identity/secured_plane.ts";
+import { STEADY_WATCH } from "../../testing/servers/nats/test_bus.ts";
 
 export type DemoAuth = Awaited<ReturnType<typeof startDemoAuth>>;
 
@@ -31,7 +32,7 @@ export async function startDemoAuth(directory: string, deviceIds: readonly strin
     plane,
     callout,
     calloutLog,
-    broker: { server, bus: await plane.connect("admin") },
+    broker: { server, bus: await plane.connect("admin", STEADY_WATCH) },
     changes,
     operatorLogin: await login(USERS.operator, "operator"),
     adminLogin: await login("admin@admins", "admins/admin"),

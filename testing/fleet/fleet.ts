@@ -16,7 +16,7 @@ import { STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import { buildScript, type BuiltScript } from "../../build/script_form.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
 import { fleetAccountsConfig } from "../servers/nats/server_config.ts";
-import { openTestBus, type TestBus } from "../servers/nats/test_bus.ts";
+import { openTestBus, STEADY_WATCH, type TestBus } from "../servers/nats/test_bus.ts";
 import { numberedTempDir } from "../temp_files.ts";
 import { waitUntil } from "../wait_until.ts";
 import { type ArtifactHost, startArtifactHost } from "../servers/https/artifact_host.ts";
@@ -135,6 +135,7 @@ export class Fleet implements AsyncDisposable {
     options.signal?.throwIfAborted();
     const bus = options.broker?.bus ?? await openTestBus(server, {
       auth: { kind: "password", user: "operator", password: { value: operatorPassword } },
+      bounds: STEADY_WATCH,
     });
     undo.defer(() => bus.close());
     if (options.makesBuckets !== false) await bus.ensureBuckets(BUCKET_SPECS, ids.length, 1);

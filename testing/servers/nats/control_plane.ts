@@ -60,8 +60,8 @@ export async function startControlPlane(
     url,
     caFile,
     open,
-    connect: (role: keyof typeof USERS | "admin") =>
-      open({ auth: role === "admin" ? auth("admin@admins", "admins/admin") : auth(USERS[role], role) }),
+    connect: (role: keyof typeof USERS | "admin", bounds: BusOptions["bounds"] = {}) =>
+      open({ bounds, auth: role === "admin" ? auth("admin@admins", "admins/admin") : auth(USERS[role], role) }),
     connectDevice: (deviceId: string, bounds: BusOptions["bounds"] = {}) =>
       open({ deviceId, bounds, auth: auth(deviceId, `devices/${deviceId}`) }),
     [Symbol.asyncDispose]: () => owned.disposeAsync(),

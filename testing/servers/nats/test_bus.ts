@@ -20,7 +20,7 @@ export const TEST_BOUNDS: Partial<BusBounds> = {
   watchHeartbeatMs: 200,
 };
 
-/** For a test of a watch's exact events: with shorter heartbeats, a busy server's pause would restart the watch. */
+/** For a watch that no fault hits. Shorter heartbeats cost CPU, and a busy server's pause would restart the watch. */
 export const STEADY_WATCH = { watchHeartbeatMs: 2_500 };
 
 /** A bus that can also inspect and delete streams and consumers. */

@@ -10,12 +10,13 @@ import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard } from "./built_dashboards.ts";
 
 browserTest("one's own dashboard", async (page, t) => {
   await using plane = await startControlPlane();
-  const world = await InProcessFleet.open({ connect: () => plane.connect("operator") });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("operator", STEADY_WATCH) });
   await using _ = { [Symbol.asyncDispose]: () => world.close() };
   const stopOperator = await world.operator({ bounds: DEFAULT_BOUNDS });
   await using dashboard = await personalDashboard(plane);
