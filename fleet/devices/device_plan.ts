@@ -79,7 +79,7 @@ export interface DeviceFacts {
 
 /** All known releases. */
 export interface ReleaseFacts {
-  readonly releases: Iterable<AgentRelease>;
+  readonly releases: readonly AgentRelease[];
   /** Names of releases that cannot be read. */
   readonly unreadable: ReadonlySet<string>;
   /** What a release's rollout allows this device. Default `open`. */
@@ -109,7 +109,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   const quarantined = nextQuarantined(previous, upgrade);
   const desired = desiredRelease(facts, releases);
   const attempted = nextFailures(previous, upgrade, attemptedRevision(facts, desired), releases.releases);
-  const failures = withReplacedAgent(attempted, facts, desired, releases.releases);
+  const failures = withReplacedAgent(attempted, facts, releases.releases);
   const sharedIdSince = nextSharedIdSince(previous?.sharedIdSince, device.spec.confirmedAt, facts.idIsShared, nowMs);
   const holdable = { spec: device.spec, status: { localHold: localHoldOf(facts.info, previous) } };
   const [hold] = activeHolds(holdable, nowMs);
@@ -134,10 +134,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     desired,
   });
   const replacedAtMs = release === undefined ? null : replacedSinceMs(facts, release.spec.version);
-  // If root has replaced the agent, the report that says so is on its way.
-  const reportDueMs = replacedAtMs === null ? 0 : replacedAtMs + DEVICE_INFO_SETTLE_MS;
-  const waitUntilMs = atGate?.write && nowMs < reportDueMs ? reportDueMs : null;
-  const decision = waitUntilMs === null ? atGate : null;
+  const decision = atGate && awaitingRepairReport(atGate, replacedAtMs, nowMs);
   const vitals = nextVitals(previous, facts);
   const intentAtMs = facts.intent?.attempt?.attemptId === upgrade?.attemptId ? undefined : facts.intent?.receivedAtMs;
   const liveness = judgeLiveness({
@@ -176,7 +173,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     releaseName: release?.metadata.name,
     recheckAtMs: soonest(
       liveness.recheckAtMs,
-      decision?.recheckAtMs ?? waitUntilMs,
+      decision?.recheckAtMs ?? null,
       hold ? nowMs + holdWaitMs(hold, nowMs) : null,
     ),
     gate,
@@ -196,6 +193,17 @@ function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: Atte
   // A device that defers its attempt gives up its slot but keeps the intent, or it would ask for a slot again.
   const isDeferring = gate === "Queued" && decision.write === null && heartbeat?.deferred !== undefined;
   return gate === "open" || isDeferring ? decision : holdBack(decision, facts, gate);
+}
+
+/**
+ * Puts an attempt off: if root has replaced the agent, the report that says so is on its way. The device is `Pending`
+ * meanwhile, because a rollout would take its earlier `UpToDate` for the result of whatever the release offers now.
+ */
+function awaitingRepairReport(decision: AttemptDecision, replacedAtMs: number | null, nowMs: number): AttemptDecision {
+  // The stored time lies ahead if the broker's clock has been set back.
+  const isOver = replacedAtMs === null || Math.abs(nowMs - replacedAtMs) >= DEVICE_INFO_SETTLE_MS;
+  if (decision.write === null || isOver) return decision;
+  return { ...decision, write: null, recheckAtMs: replacedAtMs + DEVICE_INFO_SETTLE_MS };
 }
 
 /** Null while the device's groups are unknown. */

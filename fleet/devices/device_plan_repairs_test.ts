@@ -179,3 +179,20 @@ Deno.test("planDevice() does not let the restarts of a crashing agent put off it
   const starts = [0, 30_000, 60_000].map((afterMs) => reflashed(STARTING, COMPLETE, { afterMs }));
   assertEquals(starts.map(({ attempt }) => attempt?.targetVersion), [undefined, undefined, "1.1.0"]);
 });
+
+Deno.test("planDevice() does not prolong the wait for a repair's report when the broker's clock is set back", () => {
+  const plan = planner(1);
+  plan(RUNNING, COMPLETE);
+  assertEquals(plan(STARTING, COMPLETE, { afterMs: 86_400_000 }).status.desiredReason, "Pending");
+  assertEquals(plan(STARTING, COMPLETE).attempt?.targetVersion, "1.1.0");
+});
+
+Deno.test("planDevice() lets a retry follow a repair during the switch, and a repair that lifts a quarantine", () => {
+  const plan = planner(1);
+  const chosen = { ...COMPLETE, ...REPAIR, failureClass: "environment" } as const;
+  assertEquals(plan(STARTING, { ...chosen, phase: "rollback-failed" }).status.desiredReason, "Quarantined");
+  const failed = { ...chosen, phase: "failed" } as const;
+  const { attempt, status } = plan(READY, failed);
+  assertEquals([attempt, status.desiredReason], [null, "RolledBack"]);
+  assertEquals(plan(READY, failed, { revision: 2 }).attempt?.releaseRevision, 2);
+});

@@ -20,7 +20,7 @@ import {
   NOT_RETRIED_MAX,
 } from "../../contracts/limits.ts";
 import { conditionOf } from "../conditions.ts";
-import { type DesiredRelease, releaseTarget } from "../releases/desired_release.ts";
+import { releaseTarget } from "../releases/desired_release.ts";
 
 /** The failures recorded in a device's status. */
 export interface FailureMemory {
@@ -49,7 +49,7 @@ export function nextFailures(
   previous: Partial<FailureMemory> | undefined,
   upgrade: FailureReport | null,
   revision: number | undefined,
-  releases: Iterable<AgentRelease>,
+  releases: readonly AgentRelease[],
 ): FailureMemory {
   const failedIdentities = previous?.failedIdentities ?? [];
   // Older operators wrote only `failedIdentities`.
@@ -83,7 +83,7 @@ function candidateOf({ targetVersion, artifactSha256 }: FailureReport, revision:
 }
 
 /** Prunes a full list to what releases still offer. If it stays full, the device gets no further attempts. */
-function withoutGone(notRetried: readonly string[], releases: Iterable<AgentRelease>): readonly string[] {
+function withoutGone(notRetried: readonly string[], releases: readonly AgentRelease[]): readonly string[] {
   if (notRetried.length < NOT_RETRIED_MAX) return notRetried;
   const released = new Set<string>();
   for (const { spec: { version, revision, artifacts } } of releases) {
@@ -156,22 +156,24 @@ export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, v
 }
 
 /**
- * Counts a replaced agent as a failure of the release that offers its bytes now. The report itself may name an earlier
- * revision, or none. This happens once, when the report is new, so that `release retry` still works.
+ * Counts a replaced agent as a failure of every release that offers its bytes now, because the device may have no
+ * release at this moment. The report itself may name an earlier revision, or none. This happens once, when the report
+ * is new, so that `release retry` still works.
  */
 export function withReplacedAgent(
   failures: FailureMemory,
   { device, info, upgrade }: RepairFacts,
-  desired: DesiredRelease | null,
-  releases: Iterable<AgentRelease>,
+  releases: readonly AgentRelease[],
 ): FailureMemory {
   if (upgrade?.reason !== "RepairRequested" || upgrade.failureClass !== "version") return failures;
   const known = device.status?.upgrade;
   if (known?.attemptId === upgrade.attemptId && known?.reason === upgrade.reason) return failures;
-  if (desired?.kind !== "release" || info === null) return failures;
-  const { revision, version } = desired.release.spec;
-  const target = releaseTarget(desired.release, info.arch, info.form);
-  if (target === undefined || version !== upgrade.targetVersion) return failures;
-  if (target.artifact.sha256 !== upgrade.artifactSha256) return failures;
-  return nextFailures(failures, { ...upgrade, phase: "failed", releaseIdentity: target.identity }, revision, releases);
+  const { arch = "", form = "" } = info ?? device.status ?? {};
+  return releases.reduce((memory, release) => {
+    const { revision, version } = release.spec;
+    const target = releaseTarget(release, arch, form);
+    if (target === undefined || version !== upgrade.targetVersion) return memory;
+    if (target.artifact.sha256 !== upgrade.artifactSha256) return memory;
+    return nextFailures(memory, { ...upgrade, phase: "failed", releaseIdentity: target.identity }, revision, releases);
+  }, failures);
 }

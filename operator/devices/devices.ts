@@ -286,7 +286,7 @@ export class Devices implements DeviceAccess {
       ...this.#context.otherFacts?.(device.metadata.name),
     };
     return planDevice(facts, {
-      releases: fleet.releases,
+      releases: [...fleet.releases],
       unreadable: fleet.unreadableReleases,
       gate: (release, entrant) =>
         isGated ? gateOf(releases.rollouts.of(release), release.spec, device.metadata.name, entrant) : "open",

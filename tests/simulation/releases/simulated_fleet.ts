@@ -15,8 +15,8 @@ import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
-import { statusOf } from "../../../testing/samples/agent_samples.ts";
-import { release } from "../../../testing/samples/operator_samples.ts";
+import { attemptOf, statusOf } from "../../../testing/samples/agent_samples.ts";
+import { ARTIFACT, release } from "../../../testing/samples/operator_samples.ts";
 import { type OperatorFaults, startOperator } from "../fleet/faulty_operator.ts";
 
 export const NAME = "agent";
@@ -40,6 +40,8 @@ export class ModelDevice {
   arch = "x86_64";
   form = "script";
   bootId = "b";
+  /** How far its agent's start gets. */
+  step = "ready";
   /** Whether its heartbeats say that the agent has been running for long. */
   isSteady = true;
   startedAtMs = 0;
@@ -59,11 +61,17 @@ export class ModelDevice {
     const state = {
       updater: { version: "1.0.0", capabilities: ["https"] },
       workloads: this.workloads,
-      step: "ready",
+      step: this.step,
       startedAt: at,
       updatedAt: at,
     };
     this.#put(BUCKETS.deviceInfo, { schema: 1, deviceId: this.id, agentVersion: this.version, ...machine, ...state });
+  }
+
+  /** Root has replaced a version 1.1.0 that install.sh brought, so the report names no release. */
+  reportRepair(): void {
+    const attempt = attemptOf(1, { deviceId: this.id, targetVersion: "1.1.0", artifact: ARTIFACT });
+    this.#reportRollback(attempt, "RepairRequested");
   }
 
   get intent(): AgentUpgradeAttempt | undefined {
@@ -103,21 +111,18 @@ export class ModelDevice {
       return this.#report(attempt, "failed", { failureClass: this.failure, reason: this.failureReason, error: "bad" });
     }
     if (attempt.targetVersion === this.rollsBack) {
-      const transitions = ["rolling-back", "failed"].map((phase) => ({
-        phase,
-        at: new Date(this.startedAtMs).toISOString(),
-      }));
-      return this.#report(attempt, "failed", {
-        failureClass: "version",
-        reason: this.failureReason ?? "NeverReady",
-        error: "bad",
-        transitions,
-      });
+      return this.#reportRollback(attempt, this.failureReason ?? "NeverReady");
     }
     this.version = attempt.targetVersion;
     this.binarySha256 &&= attempt.artifact.sha256;
     this.restart();
     this.#report(attempt, "complete");
+  }
+
+  #reportRollback(attempt: AgentUpgradeAttempt, reason: string): void {
+    const at = new Date(this.startedAtMs).toISOString();
+    const transitions = ["rolling-back", "failed"].map((phase) => ({ phase, at }));
+    this.#report(attempt, "failed", { failureClass: "version", reason, error: "bad", transitions });
   }
 
   #report(attempt: AgentUpgradeAttempt, phase: UpgradePhase, more = {}): void {
