@@ -45,12 +45,22 @@ export function startClusterServer(options: NatsServerOptions = {}): Promise<Nat
 }
 
 /** Like `waitUntil`, but an error counts as "not yet": any request can fail during an election. */
-export async function eventually<T>(what: string, condition: () => Promise<T>, timeoutMs = RECOVERY_TIMEOUT_MS) {
+export async function eventually<T>(
+  what: string,
+  condition: () => Promise<T>,
+  timeoutMs = RECOVERY_TIMEOUT_MS,
+  intervalMs = 50,
+) {
   let last = "none";
   const attempt = () => condition().catch((error) => void (last = errorText(error)));
-  return await waitUntil(what, attempt, timeoutMs, 50).catch((error) => {
+  return await waitUntil(what, attempt, timeoutMs, intervalMs).catch((error) => {
     throw new Error(`${errorText(error)}; last error: ${last}`);
   });
+}
+
+/** Like `eventually`, for a lasting state that takes a `fleetctl` command to see: each try connects and reads anew. */
+export function eventuallyByCommand<T>(what: string, condition: () => Promise<T>) {
+  return eventually(what, condition, RECOVERY_TIMEOUT_MS, 500);
 }
 
 /** The URL on which a server accepts routes. */

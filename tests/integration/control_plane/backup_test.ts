@@ -14,8 +14,13 @@ import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { startOperator } from "../../../testing/operator/start_operator.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { eventually, startClusterServer, testWithCluster } from "../../../testing/servers/nats/nats_cluster.ts";
-import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import {
+  eventually,
+  eventuallyByCommand,
+  startClusterServer,
+  testWithCluster,
+} from "../../../testing/servers/nats/nats_cluster.ts";
+import { STEADY_WATCH, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -93,7 +98,7 @@ Deno.test("a damaged backup changes nothing, and an unfinished restore cannot be
 
 async function operatorOf(plane: ControlPlane) {
   const config = await loadConfig(`${plane.dir}/operator/operator.json`);
-  return startOperator({ config, connect: () => plane.connect("operator") });
+  return startOperator({ config, connect: () => plane.connect("operator", STEADY_WATCH) });
 }
 
 Deno.test("a restore is refused until the team's dashboard has stopped", async () => {
@@ -106,7 +111,7 @@ Deno.test("a restore is refused until the team's dashboard has stopped", async (
     await page.shows("/devices", "No device matches");
     await fails(restore, 4, "an operator or dashboard is connected");
   }
-  await eventually("the restore", () => succeeds(restore).then(() => true));
+  await eventuallyByCommand("the restore", () => succeeds(restore).then(() => true));
 });
 
 Deno.test("after a restore, new and reconnecting operators only observe until someone resumes", async () => {
@@ -176,8 +181,8 @@ testWithCluster("a generated cluster passes the check, and takes over a single s
     servers.defer(() => server.stop());
   }
   assertEquals((await loadConfig(`${dir}/operator/operator.json`)).replicas, 3);
-  await eventually("the routes", () => succeeds(`nats check --dir ${dir}`));
-  await eventually("the restore", () => succeeds(`${asAdmin(cluster)} nats restore ${dir}/before --replace`));
+  await eventuallyByCommand("the routes", () => succeeds(`nats check --dir ${dir}`));
+  await eventuallyByCommand("the restore", () => succeeds(`${asAdmin(cluster)} nats restore ${dir}/before --replace`));
   await succeeds(`${asAdmin(cluster)} nats resume`);
   await succeeds(`--config ${dir}/dashboard/fleetctl.json get devices`);
   assert(/fleet-resources +2 entries/.test(await succeeds(`${asAdmin(cluster)} nats backup ${dir}/after`)));

@@ -21,21 +21,24 @@ import { testReadOnly } from "../../../testing/read_only_mount.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
+import { eventually, eventuallyByCommand } from "../../../testing/servers/nats/nats_cluster.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
-import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { openTestBus, STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 
 const configOf = ({ dir }: { readonly dir: string }) => loadConfig(`${dir}/operator/operator.json`);
 
 async function operatorOf(plane: ControlPlane, changes: Partial<OperatorConfig> = {}): Promise<AsyncDisposable> {
-  return startOperator({ config: { ...await configOf(plane), ...changes }, connect: () => plane.connect("operator") });
+  return startOperator({
+    config: { ...await configOf(plane), ...changes },
+    connect: () => plane.connect("operator", STEADY_WATCH),
+  });
 }
 
 /** Waits until `status` has exactly these findings about the fleet as a whole or about NATS. */
 function reports(login: string, ...expected: string[]) {
-  return eventually(`the findings [${expected}]`, async () => {
+  return eventuallyByCommand(`the findings [${expected}]`, async () => {
     const findings: { code: string; subject: string }[] =
       JSON.parse((await fleetctl(`${login} status -o json`)).out).findings;
     assertEquals(findings.filter(({ subject }) => /^(fleet|nats)/.test(subject)).map(({ code }) => code), expected);
@@ -105,12 +108,15 @@ Deno.test("a running operator reports a device that NATS has lost, while it is o
   const register = async () => {
     const device = new ScriptedDevice(await plane.connect("admin"), "d1");
     await eventually("its info", () => device.publishInfo().then(() => true));
-    await eventually("its resource", () => succeeds(`${admin} get device d1`));
+    await eventuallyByCommand("its resource", () => succeeds(`${admin} get device d1`));
   };
   await register();
   await Deno.writeTextFile(file, (await succeeds(`${admin} export`)).replace('"groups":[]', '"groups":["edge"]'));
   await succeeds(`${admin} import -f ${file}`);
-  await eventually("its groups", async () => (await succeeds(`${admin} get device d1 -o json`)).includes("NoRelease"));
+  await eventuallyByCommand(
+    "its groups",
+    async () => (await succeeds(`${admin} get device d1 -o json`)).includes("NoRelease"),
+  );
   await plane.server.kill9();
   await Deno.remove(`${plane.dir}/data`, { recursive: true });
   await plane.server.restart();

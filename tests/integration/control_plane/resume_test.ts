@@ -11,7 +11,7 @@ import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_comma
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
+import { eventuallyByCommand } from "../../../testing/servers/nats/nats_cluster.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 Deno.test("resume previews and asks first, and no tick from before the restore runs", async () => {
@@ -39,7 +39,7 @@ Deno.test("resume previews and asks first, and no tick from before the restore r
   const status = { schema: 1, deviceId: "late", deploymentId, name: "web", phase: "ready", containers: [] };
   const report = bytesOf({ ...status, generation: 1, since: createdAt, updatedAt: createdAt });
   await (await world.bus.bucket(BUCKETS.deploymentStatus)).put(deploymentStatusKey("late", deploymentId), report);
-  await eventually("the devices' reports", async () => {
+  await eventuallyByCommand("the devices' reports", async () => {
     const { err } = await fleetctl(`${nats} resume --dry-run`);
     assertStringIncludes(err, "downgrade the agent from 9.0.0 to 1.1.0 (release/stable) on 1 device (d1)");
     assertStringIncludes(err, "remove the containers of deployment/web on 1 device (late)");

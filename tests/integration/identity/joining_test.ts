@@ -15,7 +15,8 @@ import { JoiningDevice } from "../../../testing/servers/identity/joining_device.
 import { readyCallout, runCallout } from "../../../testing/servers/identity/running_callout.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
+import { eventually, eventuallyByCommand } from "../../../testing/servers/nats/nats_cluster.ts";
+import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 const assertRefused = (connect: () => Promise<unknown>) => assertRejects(connect, FleetError, "Cannot log in");
@@ -27,7 +28,7 @@ Deno.test("with join tokens and no issuer", async (t) => {
   await using callout = await readyCallout(plane);
   const ctl = asAdmin(plane);
   const config = await loadConfig(`${plane.dir}/operator/operator.json`);
-  const runOperator = () => startOperator({ config, connect: () => plane.connect("operator") });
+  const runOperator = () => startOperator({ config, connect: () => plane.connect("operator", STEADY_WATCH) });
   const json = async (command: string) => JSON.parse((await fleetctl(`${ctl} ${command} -o json`)).out);
   const placement = async (id: string) => {
     const { metadata, spec } = await json(`get device ${id}`);
@@ -63,7 +64,7 @@ Deno.test("with join tokens and no issuer", async (t) => {
     assertEquals(await placement(early.id), [["edge"], "harbour"]);
     // An id of the same form that is not from a join.
     await (await admin.bucket(BUCKETS.deviceInfo)).put("pi-dca632000001", new Uint8Array(1));
-    assertEquals(await eventually("its Device", () => placement("pi-dca632000001")), [[], undefined]);
+    assertEquals(await eventuallyByCommand("its Device", () => placement("pi-dca632000001")), [[], undefined]);
     assertMatch(await succeeds(`${ctl} token list`), new RegExp(`${early.tokenId} +Active +1/3 +edge +site=harbour`));
     assertStringIncludes(callout.scrape(), 'callout_joins_total{result="admitted"} 1\n');
   });
@@ -84,14 +85,14 @@ Deno.test("with join tokens and no issuer", async (t) => {
   await t.step(
     "after a restore, status asks for the approval of later devices, and they get their ids back",
     async () => {
-      await eventually("a restore", () => succeeds(`${ctl} nats restore ${plane.dir}/backup --replace`));
+      await eventuallyByCommand("a restore", () => succeeds(`${ctl} nats restore ${plane.dir}/backup --replace`));
       const ids = [late.id, ofLostToken.id];
       await eventually("the callout to forget it", () => assertRefused(() => late.logIn()));
       await Promise.all([early.logIn(), ofLostToken.waitsAs(), latest.waitsAs()]);
       await fails(`${ctl} device approve ${ofLostToken.id}`, 4, "give --group");
       {
         await using operator = runOperator();
-        await eventually(
+        await eventuallyByCommand(
           "the findings",
           () =>
             fails(`${ctl} status`, 11, "DevicesForgotten", late.id, "DevicesWaiting", "TokensUnconfirmed").then(() =>

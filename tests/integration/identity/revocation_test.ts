@@ -21,8 +21,13 @@ import { readyCallout } from "../../../testing/servers/identity/running_callout.
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { eventually, startClusterServer, testWithCluster } from "../../../testing/servers/nats/nats_cluster.ts";
-import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import {
+  eventually,
+  eventuallyByCommand,
+  startClusterServer,
+  testWithCluster,
+} from "../../../testing/servers/nats/nats_cluster.ts";
+import { openTestBus, STEADY_WATCH, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -50,8 +55,11 @@ Deno.test("device revoke", async (t) => {
       "no callout has confirmed",
     );
     const config = await loadConfig(`${plane.dir}/operator/operator.json`);
-    await using _operator = startOperator({ config, connect: () => plane.connect("operator") });
-    await eventually("the finding", () => fails(`${ctl} status`, 11, "RevocationPending", "early").then(() => true));
+    await using _operator = startOperator({ config, connect: () => plane.connect("operator", STEADY_WATCH) });
+    await eventuallyByCommand(
+      "the finding",
+      () => fails(`${ctl} status`, 11, "RevocationPending", "early").then(() => true),
+    );
     assert(early.connected);
     await using _callout = await readyCallout(plane);
     await disconnected(early);
@@ -111,7 +119,7 @@ Deno.test("device revoke", async (t) => {
   });
 
   await t.step("outlasts the restore of an earlier backup", async () => {
-    await eventually(
+    await eventuallyByCommand(
       "a restore",
       () => fails(`${ctl} nats restore ${plane.dir}/backup --replace`, 0, `to retire: ${id}`).then(() => true),
     );
