@@ -13,9 +13,14 @@ const VERSION = "1.3.0";
 const PREVIOUS = "1.1.0";
 const PRIORITY = 20;
 const NAME = "agent-1-3";
-/** A good agent that takes its time, so that there is a switch to be killed in. */
-const SLOW_START = 'if (!Deno.args.includes("--self-test") && !Deno.args.includes("--version")) ' +
-  "await new Promise((resolve) => setTimeout(resolve, 1500));";
+
+/** Holds a good agent's start until a file exists, so that even a busy machine has a switch to be killed in. */
+function slowStart(file: string): string {
+  return 'if (!Deno.args.includes("--self-test") && !Deno.args.includes("--version")) ' +
+    `while (!await Deno.stat(${
+      JSON.stringify(file)
+    }).catch(() => null)) await new Promise((go) => setTimeout(go, 100));`;
+}
 
 export async function recoverCrash(story: Story): Promise<void> {
   const { screen, world } = story;
@@ -25,11 +30,13 @@ export async function recoverCrash(story: Story): Promise<void> {
     `${DEVICE} gets a good release that is slow to start. We kill the updater during that start, after it has ` +
       "stopped the old agent and switched the link. A power cut would leave the same journal.",
   );
-  const plan = { name: NAME, build: { version: VERSION, prelude: SLOW_START }, deviceId: DEVICE, priority: PRIORITY };
-  const release = await world.publish(plan);
+  const mayStart = `${world.directory}/may-start`;
+  const build = { version: VERSION, prelude: slowStart(mayStart) };
+  const release = await world.publish({ name: NAME, build, deviceId: DEVICE, priority: PRIORITY });
   const before = await selectedBinary(device);
   await story.fleetctl("apply", "-f", release.file);
   const failed = await killInSwitch(story, device);
+  await Deno.writeTextFile(mayStart, "");
   story.check(expectEqual(`${DEVICE}, selected binary and its SHA-256`, before, await selectedBinary(device)));
   await story.deviceStatus(
     DEVICE,
