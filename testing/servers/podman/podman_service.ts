@@ -128,6 +128,18 @@ export class PodmanService {
     };
   }
 
+  /** Removes everything but the image of busybox, which costs far less than another service. */
+  async reset(): Promise<void> {
+    for (const { Id } of await this.#ask("GET", "containers/json?all=true")) {
+      await this.#ask("DELETE", `containers/${Id}?force=true&timeout=0`);
+    }
+    for (const { Id, Names } of await this.#ask("GET", "images/json")) {
+      if (!Names?.includes(IMAGE)) await this.#ask("DELETE", `images/${Id}?force=true`);
+    }
+    for (const { ID } of await this.#ask("GET", "secrets/json")) await this.#ask("DELETE", `secrets/${ID}`);
+    for (const kind of ["volumes", "networks"]) await this.#ask("POST", `${kind}/prune`);
+  }
+
   /** Ends the service as a crash does; containers run on. */
   async kill(): Promise<void> {
     this.#child?.kill("SIGKILL");
@@ -190,11 +202,15 @@ export class PodmanService {
   /** Through the service, which spares a start of Podman. */
   async #importImage(): Promise<void> {
     const body = this.layer = await (busyboxLayer ??= packBusybox());
+    await this.#ask("POST", `images/import?reference=${IMAGE}`, body);
+  }
+
+  async #ask(method: string, path: string, body: BodyInit | null = null) {
     using client = Deno.createHttpClient({ proxy: { transport: "unix", path: this.socket } });
-    const url = `http://podman/v4.0.0/libpod/images/import?reference=${IMAGE}`;
-    const answer = await fetch(url, { client, method: "POST", body });
+    const answer = await fetch(`http://podman/v4.0.0/libpod/${path}`, { client, method, body });
     const text = await answer.text();
-    if (!answer.ok) throw new Error(`Cannot import an image: ${text}`);
+    if (!answer.ok) throw new Error(`Cannot ${method} ${path} at Podman: ${text}`);
+    return JSON.parse(text || "null") ?? [];
   }
 
   async #serve(): Promise<void> {

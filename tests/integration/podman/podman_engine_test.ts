@@ -11,8 +11,7 @@ import { hasRunc, podmanMissing, PodmanService } from "../../../testing/servers/
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
 
-async function realWorld(): Promise<EngineWorld> {
-  const service = await PodmanService.start();
+function realWorld(service: PodmanService): EngineWorld {
   const { registry } = service;
   // More padding makes it another layer.
   const fragile = new Uint8Array(service.layer.length + 1_024);
@@ -36,7 +35,7 @@ async function realWorld(): Promise<EngineWorld> {
     },
     volumes: async () => (await service.podman("volume", "ls", "--quiet")).stdout.split("\n").filter(Boolean),
     networks: async () => (await service.podman("network", "ls", "--quiet")).stdout.split("\n"),
-    close: () => service.close(),
+    close: () => service.reset(),
   };
 }
 
@@ -117,20 +116,24 @@ Deno.test({
   },
 });
 
-for (const { name, run } of ENGINE_SUITE) {
-  Deno.test({
-    name: `Podman: ${name}${skipped}`,
-    ignore: missing !== undefined,
-    fn: async () => {
-      const world = await realWorld();
-      try {
-        await run(world);
-      } finally {
-        await world.close();
-      }
-    },
-  });
-}
+Deno.test({
+  name: `Podman passes the engine's suite${skipped}`,
+  ignore: missing !== undefined,
+  fn: async (t) => {
+    await using stack = new AsyncDisposableStack();
+    const service = stack.adopt(await PodmanService.start(), (service) => service.close());
+    for (const { name, run } of ENGINE_SUITE) {
+      await t.step(`Podman: ${name}`, async () => {
+        const world = realWorld(service);
+        try {
+          await run(world);
+        } finally {
+          await world.close();
+        }
+      });
+    }
+  },
+});
 
 Deno.test({
   name: `Podman: a pull repairs a damaged layer once the images that share it are removed${skipped}`,
