@@ -72,6 +72,14 @@ async function podOptions(server: ApiServer, pod: Awaited<ReturnType<typeof inst
   ];
 }
 
+const imageParent = await Deno.makeTempDir();
+Deno.test.afterAll(() => Deno.remove(imageParent, { recursive: true }));
+const IMAGE = `${imageParent}/image`;
+let built: Promise<string> | undefined;
+
+/** Its digest. Both tests take the same first build. */
+const firstBuild = () => built ??= buildImage(VERSION, IMAGE);
+
 const missing = missingApiServer() ?? await podmanMissing();
 
 Deno.test({
@@ -88,9 +96,9 @@ Deno.test({
       return (stdout + stderr).trim();
     };
     const pod = await install(server, plane);
-    await buildImage(VERSION, `${plane.dir}/image`);
+    await firstBuild();
     const options = await podOptions(server, pod, plane.dir);
-    await podman("run", "--detach", "--name=operator", ...options, `oci:${plane.dir}/image:${VERSION}`);
+    await podman("run", "--detach", "--name=operator", ...options, `oci:${IMAGE}:${VERSION}`);
     const until = (what: string, check: () => Promise<boolean>) =>
       waitUntil(what, check, TIMEOUT_MS, POLL_MS).catch(async (cause) => {
         throw new Error(`The operator logged: ${await podman("logs", "operator")}`, { cause });
@@ -116,7 +124,5 @@ Deno.test({
 });
 
 Deno.test("the same sources give the same image", async () => {
-  await using stack = new AsyncDisposableStack();
-  const dir = stack.adopt(await Deno.makeTempDir(), (dir) => Deno.remove(dir, { recursive: true }));
-  assertEquals(await buildImage(VERSION, `${dir}/image`), await buildImage(VERSION, `${dir}/image`));
+  assertEquals(await firstBuild(), await buildImage(VERSION, IMAGE));
 });
