@@ -15,7 +15,7 @@ import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { type EarlierRelease, nameOf } from "../../testing/builds/earlier_release.ts";
 import { LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
-import { until } from "./mixed_fleet.ts";
+import { untilShown } from "./mixed_fleet.ts";
 import { StoredRelease } from "./stored_release.ts";
 import { tryProgram } from "../../testing/run_program.ts";
 
@@ -54,7 +54,7 @@ testWithRelease("a control plane's folder keeps serving its devices, before and 
   stack.defer(() => device.stop());
   const admin = asAdmin({ dir });
   const isOnline = async () => (await fleetctl(`${admin} get devices`)).out.includes("Online");
-  await until("the device", isOnline);
+  await untilShown("the device", isOnline);
   // The logins of that folder can read all that today's report needs.
   for (const login of [admin, `--config ${dir}/dashboard/fleetctl.json`]) {
     assertEquals((await fleetctl(`${login} status`)).err, "");
@@ -68,7 +68,7 @@ testWithRelease("a control plane's folder keeps serving its devices, before and 
   // Heartbeats are kept in memory, so the device is online only if it has logged in again.
   await server.restart();
   operator = startOperator();
-  await until("the device to log in again", isOnline);
+  await untilShown("the device to log in again", isOnline);
   await succeeds(`nats check --dir ${dir}`);
 }, { only: LATER_RELEASES });
 

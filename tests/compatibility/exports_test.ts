@@ -5,14 +5,13 @@
 import { assertEquals } from "@std/assert";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { REPOSITORY_ROOT } from "../../build/bundle.ts";
+import { DEFAULT_CACHE_DIR, REPOSITORY_ROOT } from "../../build/bundle.ts";
 import * as today from "../../mod.ts";
 import { productNumbers } from "../architecture/product_numbers.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
 import { availableReleases, testWithRelease } from "./kept_releases.ts";
 import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
 import { runProgram } from "../../testing/run_program.ts";
-import { tempFolder } from "../../testing/temp_files.ts";
 
 /** Types with parameters, with arguments that show them. */
 const TYPE_ARGUMENTS: Readonly<Record<string, string>> = {
@@ -103,7 +102,9 @@ function checksOf({ kind, name }: Export): string[] {
 
 /** Checks a file for each release, named after it. In one run, because most of the work is the same for all. */
 async function checkTypes(): Promise<void> {
-  await using folder = await tempFolder();
+  // Always the same path, so that deno can skip the check for as long as no file that goes into it has changed.
+  const folder = join(DEFAULT_CACHE_DIR, "exports");
+  await Deno.mkdir(folder, { recursive: true });
   const files = [];
   for (const { name, source } of await availableReleases()) {
     const lines = [
@@ -113,7 +114,7 @@ async function checkTypes(): Promise<void> {
       "type Value<T> = T extends number ? number : T;",
       ...(await earlierExports(new StoredRelease(name))).flatMap(checksOf),
     ];
-    const file = join(folder.dir, `${name}.ts`);
+    const file = join(folder, `${name}.ts`);
     await Deno.writeTextFile(file, lines.join("\n"));
     files.push(file);
   }

@@ -1,22 +1,21 @@
 /** What today's operator and `fleetctl status` can tell about an agent of an earlier release. */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESTARTS_IN_A_ROW_MIN } from "../../fleet/devices/vitals.ts";
+import { FAST_AGENT } from "../../testing/fleet/fleet.ts";
 import { succeeds } from "../../testing/fleetctl/run_command.ts";
-import { waitUntil } from "../../testing/wait_until.ts";
 import { testWithRelease } from "./kept_releases.ts";
-import { MixedFleet, until } from "./mixed_fleet.ts";
+import { MixedFleet, until, untilShown } from "./mixed_fleet.ts";
 
 testWithRelease("status reports an earlier agent that keeps restarting, or has lost its updater", async (release) => {
   const { programs, version } = release;
+  const agentBounds = { ...FAST_AGENT, updaterAwayAfterMs: 3_000 };
   await using mixed = await MixedFleet.start({
-    devices: { "device-1": { agent: { version, path: programs["fleet-agent"].path } } },
+    devices: { "device-1": { agent: { version, path: programs["fleet-agent"].path }, agentBounds } },
   });
   await mixed.place();
   // In this process: a program for each look would keep a core busy.
   const status = () => succeeds(`--config ${mixed.fleetctl.configFile} status`);
-  const untilSaid = async (text: string) => {
-    await waitUntil(text, async () => (await status()).includes(text), 60_000, 500);
-  };
+  const untilSaid = (text: string) => untilShown(text, async () => (await status()).includes(text));
   await untilSaid("Nothing needs you now. 1 of 1 device online.");
   const [device] = mixed.fleet.devices;
   const infos = await mixed.fleet.bus.bucket(BUCKETS.deviceInfo);

@@ -1,17 +1,24 @@
 import { assertEquals } from "@std/assert";
-import { dirname } from "node:path";
-import { REPOSITORY_ROOT } from "../../build/bundle.ts";
+import { dirname, join } from "node:path";
+import { DEFAULT_CACHE_DIR, REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { testWithRelease } from "./kept_releases.ts";
 import { runProgram } from "../../testing/run_program.ts";
 
+let built: Promise<string> | undefined;
+
+/** Once for all earlier releases. */
+async function buildToday(): Promise<string> {
+  const out = join(DEFAULT_CACHE_DIR, "default-release");
+  const args = ["run", "--allow-all", "build/main.ts", "--format", "script", "--out", out];
+  await runProgram(Deno.execPath(), args, { cwd: REPOSITORY_ROOT });
+  return out;
+}
+
 testWithRelease("the default build's installer upgrades a device that an earlier one set up", async (release) => {
   await using folder = await tempFolder();
-  const [root, today, deno] = [`${folder.dir}/device`, `${folder.dir}/release`, Deno.execPath()];
+  const [root, today, deno] = [`${folder.dir}/device`, await (built ??= buildToday()), Deno.execPath()];
   await Deno.mkdir(root);
-  await runProgram(deno, ["run", "--allow-all", "build/main.ts", "--format", "script", "--out", today], {
-    cwd: REPOSITORY_ROOT,
-  });
   const settings = ["--deno", deno, "--device-id", "device-7", "--nats-server", "nats://127.0.0.1:4222"];
   await runProgram("sh", [`${dirname(release.source)}/release/install.sh`, "--root", root, ...settings], { cwd: root });
   await runProgram("sh", [`${today}/install.sh`, "--root", root, "--switch-agent"], { cwd: root });

@@ -178,6 +178,11 @@ export function until<T>(what: string, condition: () => T | Promise<T>): Promise
   return waitUntil(what, condition, 60_000);
 }
 
+/** Like {@link until}, for a condition that runs `fleetctl`: each look opens a connection and reads whole buckets. */
+export async function untilShown(what: string, condition: () => Promise<boolean>): Promise<void> {
+  await waitUntil(what, condition, 60_000, 500);
+}
+
 function unlessTransient(error: unknown): null {
   if (isFleetError(error) && error.retry === "transient") return null;
   throw error;

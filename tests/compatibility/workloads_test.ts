@@ -3,7 +3,7 @@ import { assertEquals, assertNotEquals } from "@std/assert";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { FAST_AGENT } from "../../testing/fleet/fleet.ts";
 import { FIRST_RELEASE, LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
-import { MixedFleet, resource, until } from "./mixed_fleet.ts";
+import { MixedFleet, resource, untilShown } from "./mixed_fleet.ts";
 
 testWithRelease(
   "an earlier agent runs no container without its limits, and runs it once it is upgraded",
@@ -63,7 +63,7 @@ testWithRelease("a container that restarts under an earlier agent stops the chan
   await untilReported(mixed.fleet.bus, ["web 2 ready"], "canary");
   canary?.restart(canary.all[0]?.id ?? "");
   await untilReported(mixed.fleet.bus, ["web 2 failed ContainerRestarts"], "canary");
-  await until("the hold", async () => (await mixed.run("describe", "deployment", "web")).includes("CanaryFailed"));
+  await untilShown("the hold", async () => (await mixed.run("describe", "deployment", "web")).includes("CanaryFailed"));
   await mixed.run("deployment", "undo", "web", "--yes");
   await untilReported(mixed.fleet.bus, ["web 3 ready"], "canary");
   assertEquals(other?.all, before);
