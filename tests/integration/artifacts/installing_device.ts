@@ -25,16 +25,20 @@ export interface ArtifactWorld {
   readonly caFile: string;
 }
 
+/** No test changes them, so those of a process share them. */
+let authorities: [own: TestAuthority, unrelated: TestAuthority] | undefined;
+
 /** Runs a test in a fresh world. */
 export async function withArtifactWorld(test: (world: ArtifactWorld) => Promise<void>): Promise<void> {
   const directory = await Deno.makeTempDir({ prefix: "art-" });
   try {
-    const authority = await createTestAuthority();
+    authorities ??= [await createTestAuthority(), await createTestAuthority("An unrelated authority")];
+    const [authority, unrelated] = authorities;
     const caFile = `${directory}/ca.pem`;
     await Deno.writeTextFile(caFile, authority.caCert);
     // Each connection reads the system's store, and the machine's own has hundreds of certificates.
     const systemFile = `${directory}/system-store.pem`;
-    await Deno.writeTextFile(systemFile, (await createTestAuthority("An unrelated authority")).caCert);
+    await Deno.writeTextFile(systemFile, unrelated.caCert);
     await withSystemAuthorities(systemFile, () => test({ directory, authority, caFile }));
   } finally {
     await Deno.remove(directory, { recursive: true });
