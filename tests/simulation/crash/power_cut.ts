@@ -11,6 +11,9 @@ import { type LifeOptions, live, newDevice, type Scenario } from "../../../testi
 import type { AgentProcess } from "../../../testing/updater/simulated_service.ts";
 import { assertLegalEnd } from "./legal_end.ts";
 
+/** The random part of a temporary name. A recovery does the same whatever it is. */
+const RANDOM_SUFFIX_REGEXP = /\.[0-9a-f]{16}\.tmp\//g;
+
 /** A life of which the power is cut. */
 export interface CutLife {
   readonly scenario: Scenario;
@@ -97,7 +100,7 @@ export class Recoveries {
    * @param disk A state that the cut left; it is used up
    */
   async assertRecovers(what: string, life: CutLife, disk: MemoryFileSystem): Promise<void> {
-    const key = `${life.scenario.name} ${disk.fingerprint()}`;
+    const key = `${life.scenario.name} ${disk.fingerprint().replace(RANDOM_SUFFIX_REGEXP, ".tmp/")}`;
     if (this.#recovered.has(key)) return;
     const options = optionsOf(recoveryLife(life, disk), disk);
     const end = await live(options);

@@ -43,14 +43,19 @@ Deno.test("the updater recovers from a seeded sample of power cuts during an ear
   report(`power cut: seed ${seed}`);
   const random = seededRandom(seed);
   const wanted = Math.max(0, SAMPLE_STATES - statesOfOneCut);
+  const upgrades = [];
+  for (const scenario of SCENARIOS) {
+    const life = await upgradeLife(scenario);
+    upgrades.push({ life, cuts: await cutsOf(life) });
+  }
   let states = 0;
   while (states < wanted) {
-    const scenario = pick(SCENARIOS, random);
-    const recovery = await interrupted(await upgradeLife(scenario), random);
+    const { cuts, life } = pick(upgrades, random);
+    const recovery = await interrupted(life, cuts, random);
     for (const [point, cut] of (await cutsOf(recovery)).entries()) {
       let index = 0;
       for (const disk of cut.crashStates({ limit: STATES_PER_CUT_MAX })) {
-        const what = `${scenario.name}, seed ${seed}, cut again at ${point}, state ${index++}`;
+        const what = `${life.scenario.name}, seed ${seed}, cut again at ${point}, state ${index++}`;
         await recoveries.assertRecovers(what, recovery, disk);
         states++;
       }
@@ -67,8 +72,8 @@ function pick<T>(items: readonly T[], random: () => number): T {
 }
 
 /** An upgrade that met a power cut, or whose updater was killed while the kernel kept what it had not written. */
-async function interrupted(life: CutLife, random: () => number): Promise<CutLife> {
-  const [point, cut] = pick([...(await cutsOf(life)).entries()], random);
+async function interrupted(life: CutLife, cuts: readonly MemoryFileSystem[], random: () => number): Promise<CutLife> {
+  const [point, cut] = pick([...cuts.entries()], random);
   if (random() < 0.5) return await killedLife(life, point);
   return recoveryLife(life, pick([...cut.crashStates({ limit: STATES_PER_CUT_MAX })], random));
 }
