@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { errnoError, type WritableFile } from "../../lib/durable/file_system.ts";
 import type { OperationName } from "./file_operation.ts";
 import { BLOCK_BYTES, type FileNode, setDurable } from "./memory_disk.ts";
@@ -12,6 +13,17 @@ export interface Disk {
   change<T>(name: OperationName, body: () => T): Promise<T>;
   freeBlocks(): number;
   closed(): void;
+}
+
+let lastWritten: Uint8Array = new Uint8Array();
+
+/** The content after a write. Each life of an updater fills its reserve with large equal files, which share theirs. */
+function written(before: Uint8Array, part: Uint8Array, position: number): Uint8Array {
+  if (before.byteLength === 0 && position === 0 && Buffer.compare(part, lastWritten) === 0) return lastWritten;
+  lastWritten = new Uint8Array(Math.max(before.byteLength, position + part.byteLength));
+  lastWritten.set(before);
+  lastWritten.set(part, position);
+  return lastWritten;
 }
 
 /** An open file of the simulated disk. */
@@ -35,10 +47,7 @@ export class MemoryFile implements WritableFile {
       const allowedBytes = (node.blocks + this.#disk.freeBlocks()) * BLOCK_BYTES;
       const part = bytes.subarray(0, Math.max(0, Math.min(bytes.byteLength, allowedBytes - this.#position)));
       const end = this.#position + part.byteLength;
-      const content = new Uint8Array(Math.max(node.content.byteLength, end));
-      content.set(node.content);
-      content.set(part, this.#position);
-      this.#setContent(content);
+      this.#setContent(written(node.content, part, this.#position));
       node.blocks = Math.max(node.blocks, Math.ceil(end / BLOCK_BYTES));
       this.#position = end;
       if (part.byteLength < bytes.byteLength) throw errnoError("ENOSPC", `write ${this.#path}`);
