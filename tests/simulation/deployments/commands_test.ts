@@ -22,10 +22,9 @@ containerTest("deployment undo takes a held and paused change back from the devi
   await world.untilCondition("Ready AllReady");
   await world.deploy(image("missing"));
   await world.untilCondition("Held WaveFailed");
-  assertStringIncludes(
-    await fleetctl(world, "deployment status web"),
-    "0 of 13 ready, 0 changing, 3 waiting, 10 failed",
-  );
+  const held = await fleetctl(world, "deployment status web");
+  assertStringIncludes(held, "0 of 13 ready, 0 changing, 3 waiting, 10 failed");
+  assertStringIncludes(held, "soak: three heartbeats");
   assertStringIncludes(await fleetctl(world, "deployment proceed web --dry-run"), "in this wave: 3 devices");
   assertStringIncludes(await fleetctl(world, "deployment retry web --dry-run"), "first wave soaks: 10 devices");
   await fleetctl(world, "deployment pause web");
@@ -35,7 +34,7 @@ containerTest("deployment undo takes a held and paused change back from the devi
   assertStringIncludes(await fleetctl(world, "deployment undo web"), "no good workload is left");
   assertEquals((await fleetctl(world, "deployment retry web --dry-run")).includes("at once"), false);
   const status = await fleetctl(world, "deployment status web");
-  assertEquals([status.includes("soak: three heartbeats"), status.includes("0 started")], [true, false]);
+  assertEquals([status.includes("already run this successfully"), status.includes("0 started")], [true, false]);
   await world.run(35);
   const rows = (await fleetctl(world, "deployment history web")).split("Rollouts:\n")[1]?.trim().split("\n") ?? [];
   const generationAndTag = (row: string) => `${parseInt(row)} ${row.split(":").at(-1)}`;
