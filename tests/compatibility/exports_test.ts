@@ -5,13 +5,14 @@
 import { assertEquals } from "@std/assert";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { DEFAULT_CACHE_DIR, REPOSITORY_ROOT } from "../../build/bundle.ts";
+import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import * as today from "../../mod.ts";
 import { productNumbers } from "../architecture/product_numbers.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
 import { availableReleases, testWithRelease } from "./kept_releases.ts";
 import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
 import { runProgram } from "../../testing/run_program.ts";
+import { numberedTempDir } from "../../testing/temp_files.ts";
 
 /** Types with parameters, with arguments that show them. */
 const TYPE_ARGUMENTS: Readonly<Record<string, string>> = {
@@ -102,9 +103,9 @@ function checksOf({ kind, name }: Export): string[] {
 
 /** Checks a file for each release, named after it. In one run, because most of the work is the same for all. */
 async function checkTypes(): Promise<void> {
-  // Always the same path, so that deno can skip the check for as long as no file that goes into it has changed.
-  const folder = join(DEFAULT_CACHE_DIR, "exports");
-  await Deno.mkdir(folder, { recursive: true });
+  // At a path that it knows, deno reuses its verdict until a file changes. It would ignore files below `.tools`.
+  await using stack = new AsyncDisposableStack();
+  const folder = stack.adopt(await numberedTempDir("exports"), (folder) => Deno.remove(folder, { recursive: true }));
   const files = [];
   for (const { name, source } of await availableReleases()) {
     const lines = [
