@@ -42,12 +42,12 @@ const SLOW_SUITES: Readonly<Record<string, readonly string[]>> = {
  */
 const LONG_TESTS: readonly string[] = [
   "tests/e2e/package/package_test.ts",
+  "tests/integration/kubernetes/with_policy_test.ts",
+  "tests/integration/kubernetes/without_policy_test.ts",
   "tests/e2e/demo/secured_test.ts",
   "tests/integration/podman/agent_podman_test.ts",
-  "tests/integration/kubernetes/client_test.ts",
   "tests/e2e/demo/demo_test.ts",
   "tests/e2e/build/least_permissions_test.ts",
-  "tests/integration/kubernetes/side_by_side_test.ts",
   "tests/e2e/dashboard/buttons_test.ts",
   "tests/integration/kubernetes/",
   "tests/integration/cluster/cluster_test.ts",
