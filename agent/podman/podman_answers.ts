@@ -33,6 +33,8 @@ export const listed = object({
   Status: optional(anyString),
   StartedAt: seconds,
   ExitedAt: seconds,
+  /** Whether Podman has seen the last run end. */
+  Exited: optional(flag),
   ExitCode: seconds,
   /** Podman 4.3 lists no count. */
   Restarts: optional(integer(0)),
@@ -80,10 +82,19 @@ export function containerOf(value: Decoded<typeof listed>): EngineContainer {
     phase: PHASES[state] ?? "other",
     state,
     startedAtS: Math.max(0, value.StartedAt),
-    exitedAtS: Math.max(0, value.ExitedAt),
+    exitedAtS: Math.max(0, PHASES[given] === "exited" ? endOfRun(value) : value.ExitedAt),
     exitCode: wasCutShort ? KILLED_EXIT_CODE : value.ExitCode,
     health: HEALTH.find((health) => health === value.Status) ?? null,
   };
+}
+
+/**
+ * When the last run ended, or 0 if a power failure cut it off. Podman's times alone do not tell: it notes a start only
+ * afterwards, when a quick job has already ended, and it keeps the exit time of the run before.
+ */
+function endOfRun({ Exited, ExitedAt, StartedAt }: Decoded<typeof listed>): number {
+  if (Exited === undefined) return ExitedAt;
+  return Exited ? Math.max(ExitedAt, StartedAt) : 0;
 }
 
 /** Whether a container runs, or Podman is about to restart it: it is `stopped` until Podman has decided, then `exited`. */

@@ -20,6 +20,7 @@ function listed(container: EngineContainer): Record<string, unknown> {
     Status: health ?? "",
     StartedAt: startedAtS,
     ExitedAt: exitedAtS,
+    Exited: container.phase === "exited" && exitedAtS > 0,
     ExitCode: exitCode,
   };
 }
