@@ -17,7 +17,7 @@ export const TEST_BOUNDS: Partial<BusBounds> = {
   requestTimeoutMs: 5_000,
   reconnectMinMs: 20,
   reconnectMaxMs: 200,
-  watchHeartbeatMs: 200,
+  watchHeartbeatMs: 1_000,
 };
 
 /** For a watch that no fault hits. Shorter heartbeats cost CPU, and a busy server's pause would restart the watch. */
