@@ -81,6 +81,13 @@ Deno.test("the search for lost resources lets other work run in a large fleet", 
   const deployments = new DeploymentCache();
   for (let index = 0; index < 5_000; index++) deployments.putGeneration(`d${index}`, { revision: 1, value: null });
   let hasRun = false;
+  // On a fast machine the search would end within its first slice, so it crawls until the timer has had its turn.
+  const held = deployments.held.bind(deployments);
+  deployments.held = (id) => {
+    const startMs = performance.now();
+    while (!hasRun && performance.now() - startMs < 1);
+    return held(id);
+  };
   setTimeout(() => hasRun = true);
   await lossCheck(store, () => ({ current: true, deployments, fleet: new FleetCache() }) as OperatorState)();
   assertEquals(hasRun, true);
