@@ -25,7 +25,7 @@ import { Joins } from "./devices/joins.ts";
 import { listen } from "./metrics/listener.ts";
 import { Monitor } from "./metrics/monitor.ts";
 import { Operator } from "./operator.ts";
-import { BrokerTime } from "./runtime/connection_keeper.ts";
+import { BrokerTime } from "./runtime/broker_time.ts";
 import { observing } from "./runtime/observe.ts";
 import { PACING } from "./runtime/work_queue.ts";
 

@@ -13,7 +13,7 @@ import type { Logger } from "../../lib/log.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";
 import type { GroupSource } from "../cache/group_source.ts";
 import type { Durations } from "../metrics/durations.ts";
-import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import type { WatchedTime } from "../runtime/broker_time.ts";
 import type { Interner, MalformedLog } from "../runtime/documents.ts";
 import type { Reconcile, WorkQueue } from "../runtime/work_queue.ts";
 

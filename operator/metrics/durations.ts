@@ -11,7 +11,7 @@ import type { TaskResult } from "../../fleet/tasks/workload.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
-import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import type { WatchedTime } from "../runtime/broker_time.ts";
 import type { Reconcile } from "../runtime/work_queue.ts";
 import { Histogram } from "./exposition.ts";
 

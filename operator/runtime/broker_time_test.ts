@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { BrokerTime } from "./connection_keeper.ts";
+import { BrokerTime } from "./broker_time.ts";
 
 Deno.test("the broker's time advances by the monotonic clock, not the local wall clock", async () => {
   const clock = new FakeClock(1_000_000);

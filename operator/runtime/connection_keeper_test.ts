@@ -4,7 +4,8 @@ import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { createLogger } from "../../lib/log.ts";
 import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../../testing/fakes/memory_bus.ts";
-import { BROKER_CLOCK_REFRESH_MS, BrokerTime, ConnectionKeeper } from "./connection_keeper.ts";
+import { BrokerTime } from "./broker_time.ts";
+import { BROKER_CLOCK_REFRESH_MS, ConnectionKeeper } from "./connection_keeper.ts";
 
 interface World {
   readonly clock: FakeClock;

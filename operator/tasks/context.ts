@@ -3,7 +3,7 @@ import type { TaskPlan } from "../../fleet/fleet_access.ts";
 import { loadPlan } from "../../fleet/tasks/plan.ts";
 import type { InformerOptions } from "../../lib/informer.ts";
 import type { OperatorContext } from "../controller/context.ts";
-import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import type { WatchedTime } from "../runtime/broker_time.ts";
 import type { IntentCache, RunCache } from "./caches.ts";
 import type { UpgradeTimes } from "./upgrade_times.ts";
 
