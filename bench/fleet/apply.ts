@@ -5,7 +5,7 @@
  */
 import { API_VERSION } from "../../contracts/resource.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import { type Link, startSlowLink } from "../measure/slow_link.ts";
+import { type Link, startSlowLink } from "../../testing/servers/slow_link.ts";
 import { closedConnectionMessages, nowS } from "./meters.ts";
 import { type FleetRun, loginOf, startBroker, startOperator, until } from "./processes.ts";
 import type { Readings } from "./report.ts";

@@ -15,7 +15,7 @@ import { makeBenchDirectory, removeBenchDirectory } from "../../measure/bench_di
 import { missingProgram } from "../../../testing/find_program.ts";
 import { describeMachine, loadPerProcessor } from "../../measure/machine.ts";
 import { runProgram } from "../../../testing/run_program.ts";
-import { type Link, startSlowLink } from "../../measure/slow_link.ts";
+import { type Link, startSlowLink } from "../../../testing/servers/slow_link.ts";
 
 const LINK: Link = { bytesPerMs: 125, roundTripMs: 100 };
 const ROUNDS = 5;
@@ -88,8 +88,8 @@ async function compare(directory: string, program: string, write: (text: string)
   await Deno.writeTextFile(`${directory}/ca.pem`, authority.caCert);
   const ports = freePorts();
   await using _ = await startNginx({ program, directory, certificate: await authority.issue(), ports });
-  using https = await startSlowLink(ports.https, LINK);
-  using http = await startSlowLink(ports.http, LINK);
+  await using https = await startSlowLink(ports.https, LINK);
+  await using http = await startSlowLink(ports.http, LINK);
   const build = (path: string, version: string, prelude = "") => {
     const outPath = `${directory}/${path}`;
     return buildLabProgram({ program: "fleet-agent", form: "compiled", version, prelude, outPath, denoPath: "" });
