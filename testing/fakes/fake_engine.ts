@@ -35,13 +35,15 @@ export class FakeEngine implements ContainerEngine {
   readonly images = new Set<string>();
   readonly registry = new Map<string, RegistryAnswer>();
   readonly secrets = new Set<string>();
-  /** Holds the names only. */
+  /** The value that each secret was last created with. */
+  readonly secretValues = new Map<string, Uint8Array>();
   readonly secretStore: SecretStore = {
     names: () => Promise.resolve([...this.secrets]),
-    create: async (name) => {
+    create: async (name, value) => {
       await this.#call(`add secret ${name}`);
       if (this.secrets.has(name)) throw engineError("E_ENGINE_REFUSED", `Cannot create ${name}: secret name in use`);
       this.secrets.add(name);
+      this.secretValues.set(name, value);
     },
     remove: async (name) => {
       await this.#call(`drop secret ${name}`);
@@ -324,6 +326,14 @@ export class FakeEngine implements ContainerEngine {
     } as const;
     this.#containers.set(id, { spec, container: { ...whole, ...container } });
     return id;
+  }
+
+  /** Puts back a container of another fake engine, with its id and times. */
+  restore(container: EngineContainer, spec: ContainerSpec): void {
+    this.#containers.set(container.id, { spec, container });
+    this.#ids = Math.max(this.#ids, Number.parseInt(container.id, 16));
+    this.#nowS = Math.max(this.#nowS, container.startedAtS, container.exitedAtS);
+    if (spec.network !== undefined) this.networking.ensure(spec.network);
   }
 
   #portProblem(id: string): string | undefined {

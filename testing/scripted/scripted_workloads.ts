@@ -19,7 +19,7 @@ import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 
 /** What becomes of a deployment on a device. */
-export type WorkloadOutcome = "ready" | "failed" | "silent";
+export type WorkloadOutcome = "ready" | "pending" | "failed" | "silent";
 
 /** What a device does with its deployments. */
 export interface WorkloadScript {

@@ -15,31 +15,10 @@ const nodes: Record<string, { symbols: DocSymbol[] }> = JSON.parse(new TextDecod
 const symbols = Object.values(nodes).flatMap((node) => node.symbols);
 
 /** What `mod.ts` has gained since the last recorded release. Each name here is promised for good. */
-const ADDED_EXPORTS: readonly string[] = [
-  "ChangeRecord",
-  "meteringOrder",
-  "meteringKey",
-  "MeteringOrder",
-  "HEARTBEAT_INTERVAL_MAX_MS",
-  "changeKey",
-  "DeploymentChangeRecord",
-  "deploymentChangeRecord",
-  "deploymentRolloutRecord",
-  "Cohort",
-  "DeviceValues",
-  "SecretProblem",
-  "ValueChange",
-  "WaveStatus",
-  "logsSubject",
-  "answerPrefix",
-  "ANSWERS_PROBE_SUBJECT",
-  "HISTORY_DEAD_MAX",
-  "SERVER_MOVE_KEY",
-  "SOCKET_WATCH_MS",
-];
+const ADDED_EXPORTS: readonly string[] = [];
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {
-  const released = await Deno.readTextFile(new URL("../compatibility/fixtures/8843483/exports.txt", import.meta.url));
+  const released = await Deno.readTextFile(new URL("../compatibility/fixtures/437d2d7/exports.txt", import.meta.url));
   const chosen = new Set([...released.trim().split("\n").map((line) => line.split(" ")[0]), ...ADDED_EXPORTS]);
   assertEquals(new Set(symbols.map(({ name }) => name)).symmetricDifference(chosen), new Set());
 });

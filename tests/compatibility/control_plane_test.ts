@@ -1,7 +1,7 @@
 /**
  * Today's programs take over an earlier release's control plane: its folder, backup and export.
  *
- * The folder holds private keys and certificates that expire, so it is not recorded: the release's own `fleetctl` makes it.
+ * Here the release's own `fleetctl` makes the folder. `joined_fleet_test.ts` starts from a recorded one.
  */
 import { assertEquals, assertObjectMatch, assertStringIncludes } from "@std/assert";
 import { keptScript } from "../../testing/builds/kept_script.ts";
@@ -14,9 +14,9 @@ import { startControlPlane } from "../../testing/servers/nats/control_plane.ts";
 import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { type EarlierRelease, nameOf } from "../../testing/builds/earlier_release.ts";
-import { LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
+import { LATER_RELEASES, SECOND_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { untilShown } from "./mixed_fleet.ts";
-import { StoredRelease } from "./stored_release.ts";
+import { JOINED_FLEETS, StoredRelease } from "./stored_release.ts";
 import { tryProgram } from "../../testing/run_program.ts";
 
 async function earlierFleetctl({ programs }: EarlierRelease, line: string): Promise<void> {
@@ -70,10 +70,10 @@ testWithRelease("a control plane's folder keeps serving its devices, before and 
   operator = startOperator();
   await untilShown("the device to log in again", isOnline);
   await succeeds(`nats check --dir ${dir}`);
-}, { only: LATER_RELEASES });
+}, { only: [SECOND_RELEASE] });
 
-for (const name of LATER_RELEASES.map(nameOf)) {
-  const stored = new StoredRelease(name);
+for (const stored of [...LATER_RELEASES.map((commit) => new StoredRelease(nameOf(commit))), ...JOINED_FLEETS]) {
+  const { name } = stored;
 
   Deno.test(`${name}: a backup is restored whole`, async () => {
     await using plane = await startControlPlane();
@@ -85,9 +85,11 @@ for (const name of LATER_RELEASES.map(nameOf)) {
     );
     for (const { bucket, document, key } of (await stored.entries()).filter(({ bucket }) => lasting.includes(bucket))) {
       const entry = await (await bus.bucket(bucket)).get(key);
-      assertEquals(JSON.parse(new TextDecoder().decode(entry?.value)), document, `${bucket} ${key}`);
+      // A restore marks the join tokens that still work, because it may have undone their revocation.
+      const { unconfirmed: _, ...restored } = JSON.parse(new TextDecoder().decode(entry?.value));
+      assertEquals(restored, document, `${bucket} ${key}`);
     }
-    assertStringIncludes(await succeeds(`${asAdmin(plane)} get schedules`), "yearly");
+    assertStringIncludes(await succeeds(`${asAdmin(plane)} get deployments`), "web");
   });
 
   Deno.test(`${name}: an export is imported whole`, async () => {

@@ -5,7 +5,7 @@ import { startChild } from "../../testing/child_process.ts";
 import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { selfTestProber } from "../../updater/agent_upgrade/probe.ts";
-import { testWithRelease } from "./kept_releases.ts";
+import { OLDEST_RELEASES, testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
 import { MixedFleet } from "./mixed_fleet.ts";
 
 /** What must outlive an exchange of the updater: the agent, and what is known of the last attempt. */
@@ -71,7 +71,21 @@ testWithRelease("today's operator upgrades earlier agents, under earlier and tod
   } finally {
     await earlier.stop();
   }
-});
+}, { only: OLDEST_RELEASES });
+
+testWithRelease("an earlier agent and updater take today's agent, and its containers keep running", async (release) => {
+  const { programs, version } = release;
+  const agent = { version, path: programs["fleet-agent"].path };
+  await using mixed = await MixedFleet.start({
+    devices: { "device-1": { agent, updater: [programs["fleet-updater"].path] } },
+  });
+  await mixed.place();
+  const [engine] = mixed.engines.values();
+  const containers = engine?.all;
+  await mixed.release({ version: "1.2.0" });
+  assertEquals(await mixed.ends("1.2.0"), ["complete"]);
+  assertEquals([await mixed.versions(), engine?.all], [["1.2.0"], containers]);
+}, { only: [THIRD_RELEASE] });
 
 testWithRelease("an agent from before join tokens fails its probe on a device that has joined", async (release) => {
   await using folder = await tempFolder();
@@ -85,4 +99,4 @@ testWithRelease("an agent from before join tokens fails its probe on a device th
     new AbortController().signal,
   );
   assertObjectMatch(outcome, { kind: "failed", reason: "SelfTestFailed", failureClass: "version" });
-});
+}, { only: OLDEST_RELEASES });

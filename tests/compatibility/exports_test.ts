@@ -16,6 +16,7 @@ import { numberedTempDir } from "../../testing/temp_files.ts";
 
 /** Types with parameters, with arguments that show them. */
 const TYPE_ARGUMENTS: Readonly<Record<string, string>> = {
+  ChangeRecord: "<string>",
   Decoder: "<string>",
   JournalContent: "<string>",
   JournalReader: "<string>",

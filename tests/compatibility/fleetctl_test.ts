@@ -73,6 +73,51 @@ status --output json
 version --client --output json
 wait devices --all --for condition=Ready
 wait devices --selector a=b --for delete
+deployment from-compose compose.yaml --name web --group edge --env A=b --env-file .env --profile debug --secret A=a --waive build
+deployment history web --output json
+deployment pause web --dry-run --yes
+deployment proceed web --dry-run --yes
+deployment resume web --dry-run --yes
+deployment retry web --dry-run --yes
+deployment status web --output json
+deployment undo web --to 2 --dry-run --yes
+device approve --all --group edge --label a=b
+device approve edge-1 --as pump-7
+device approve --output json
+device enroll device-1 --readmit password
+device meter --all
+device meter --selector a=b
+device revoke device-1 --dir d --reason stolen --force --dry-run --yes --output json
+device unmeter --all
+device unmeter --selector a=b
+device unrevoke device-1
+export --force
+get devices --unpatched-for 30d
+import --file - --keep --yes
+logs device-1 web/app --follow --since 1h --tail 10 --timestamps
+logs device-1 web/app --previous
+nats init --allow-lockout --join-tokens --viewer you --websocket-port 443 --websocket-url wss://a.example
+nats init --no-viewers --oidc-issuer https://id.example --oidc-audience fleet --oidc-claim role=device --oidc-device-claim sub --oidc-scope fleet
+nats move --to tls://a.example:4222 --trust ca.pem
+nats move --withdraw --force
+nats move --cancel
+nats resume --dry-run --yes
+release create agent --from dist --to oci://registry.example/fleet/agent --group edge --selector a=b --soak 5m --force --dry-run --yes --registry-auth-file a.json --registry-ca-file ca.pem
+release create agent --from dist --to oci://registry.example/fleet/agent --group edge --print --registry-user ci --registry-password-file p
+release undo agent --to 2 --dry-run --yes
+secret delete db --group edge --dry-run --yes
+secret delete --registry registry.example --device device-1
+secret list --output json
+secret set db --group edge --from-file f --exact --dry-run --yes
+secret set --registry registry.example --username robot --device device-1
+secret set db --group edge --wait
+secret undo db --group edge --dry-run --yes
+secret undo --registry registry.example --device device-1
+secret undo db --group edge --wait
+token confirm --all
+token create --group edge --label a=b --prefix pump --uses 5 --expires 7d --require-approval --device-server tls://a.example --dir d --out join.json
+token list --output json
+token revoke 3fa85f64
 `.trim().split("\n");
 
 Deno.test("every command and option of the earlier fleetctl is accepted", async () => {
@@ -82,7 +127,7 @@ Deno.test("every command and option of the earlier fleetctl is accepted", async 
   for (const fact of (await Promise.all(PUBLISHED_RELEASES.map((release) => release.lines("fleetctl.txt")))).flat()) {
     const [, command = "", option = ""] = /^([^-]*?) ?(--.*)?$/.exec(fact) ?? [];
     const isText = option === "--help" || option === "--version" ||
-      ["artifact", "deployment", "device", "nats", "release", "schedule", "task"].includes(fact);
+      ["artifact", "deployment", "device", "nats", "release", "schedule", "secret", "task", "token"].includes(fact);
     if (isText) assertEquals((await parseLine(`${command} ${option || "--help"}`)).kind, "text", fact);
     else {assert(
         LINES.some((line) => line.startsWith(command) && `${line} `.includes(`${option} `)),

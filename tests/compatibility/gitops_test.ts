@@ -12,7 +12,7 @@ import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/ap
 import { sampleOf } from "../../testing/samples/resource_corpus.ts";
 import { adminLogin } from "../../testing/servers/kubernetes/fleet_namespace.ts";
 import { type EarlierRelease, importFrom } from "../../testing/builds/earlier_release.ts";
-import { LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
+import { LATER_RELEASES, SECOND_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { startChild } from "../../testing/child_process.ts";
 import { keptScript } from "../../testing/builds/kept_script.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
@@ -85,5 +85,5 @@ testWithRelease(
     await upgradeCrds(server, release);
     await runEarlierOperator(server, release);
   },
-  { only: LATER_RELEASES, skip: missingApiServer() },
+  { only: [SECOND_RELEASE], skip: missingApiServer() },
 );

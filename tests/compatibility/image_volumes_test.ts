@@ -1,7 +1,7 @@
 /** The anonymous volume of a container that an earlier agent created. */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { IMAGE } from "../../testing/samples/workload_samples.ts";
-import { testWithRelease } from "./kept_releases.ts";
+import { OLDEST_RELEASES, testWithRelease } from "./kept_releases.ts";
 import { MixedFleet } from "./mixed_fleet.ts";
 
 testWithRelease(
@@ -24,4 +24,5 @@ testWithRelease(
     assertEquals(await mixed.ends(version), ["complete"]);
     assertEquals(state(), after);
   },
+  { only: OLDEST_RELEASES },
 );

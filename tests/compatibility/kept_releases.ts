@@ -7,8 +7,19 @@ import { buildRelease, type EarlierRelease, missingHistory, nameOf } from "../..
 
 export const FIRST_RELEASE = "7da08101db5b4378b1e6a4a104b823c41be92293";
 
-/** Those with a control plane's folder, backups, exports, schedules and custom resources. */
-export const LATER_RELEASES: readonly string[] = ["8843483531e575f64fe0fda716fb7c549c3f0119"];
+/** The first with a control plane's folder, backups, exports, schedules and custom resources. */
+export const SECOND_RELEASE = "8843483531e575f64fe0fda716fb7c549c3f0119";
+
+/** The first with join tokens, secrets, moves, and waves for deployments. */
+export const THIRD_RELEASE = "437d2d72cc14fbfc2c370e78359e0688deff3a70";
+
+export const LATER_RELEASES: readonly string[] = [SECOND_RELEASE, THIRD_RELEASE];
+
+/**
+ * The releases that differ most from today's. A test that takes many seconds runs only with these, and
+ * `joined_fleet_test.ts` and `devices_test.ts` pair the programs of the newer ones with today's in less time.
+ */
+export const OLDEST_RELEASES: readonly string[] = [FIRST_RELEASE, SECOND_RELEASE];
 
 /** The releases whose promises are kept: what they offered, wrote and sent goes on working. */
 const EARLIER_RELEASES = [FIRST_RELEASE, ...LATER_RELEASES];

@@ -11,56 +11,16 @@
  */
 import { BUCKETS, deviceKey, runKey } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
-import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
-import { Fleet } from "../../testing/fleet/fleet.ts";
-import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import { buildRelease, type EarlierRelease, nameOf } from "../../testing/builds/earlier_release.ts";
-import { FIXTURES } from "./kept_releases.ts";
-import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
-import { StoredRelease } from "./stored_release.ts";
-import { importTestSupport } from "./earlier_test_support.ts";
+import { buildRelease } from "../../testing/builds/earlier_release.ts";
+import { MixedFleet, resource, until } from "./mixed_fleet.ts";
+import { recordJoinedFleet } from "./record_joined_fleet.ts";
+import { type Modules, modulesOf, Recording } from "./recording.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 
 const [commit = ""] = Deno.args;
 if (!/^[0-9a-f]{40}$/.test(commit)) {
   throw new TypeError("the argument must be a commit in full, as git rev-parse prints it");
-}
-
-/** The modules that play what cannot run here are the release's own, too. */
-async function modulesOf(release: EarlierRelease) {
-  const names = ["agent_builds", "scripted_device", "memory_file_system", "simulated_machine", "scripted_system"];
-  const modules = await Promise.all(names.map((name) => importTestSupport(release, `${name}.ts`)));
-  return Object.assign({}, ...modules) as
-    & typeof import("../../testing/builds/agent_builds.ts")
-    & typeof import("../../testing/scripted/scripted_device.ts")
-    & typeof import("../../testing/fakes/memory_file_system.ts")
-    & typeof import("../../testing/updater/simulated_machine.ts")
-    & typeof import("../../testing/scripted/scripted_system.ts");
-}
-
-type Modules = Awaited<ReturnType<typeof modulesOf>>;
-
-async function write(name: string, content: string | Uint8Array): Promise<void> {
-  const folder = new URL(`${nameOf(commit)}/`, FIXTURES);
-  await Deno.mkdir(folder, { recursive: true });
-  const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;
-  await Deno.writeFile(new URL(name, folder), bytes);
-}
-
-/** One document a line, as it was written: a member that moved would show. */
-async function writeBuckets({ fleet }: MixedFleet): Promise<void> {
-  const blocks: string[] = [];
-  for (const name of Object.values(BUCKETS)) {
-    const entries = [...(await snapshotMap(await fleet.bus.bucket(name), ">")).values()];
-    // In the order of their writes: some say by it that they are complete.
-    const lines = entries.sort((a, b) => a.revision - b.revision).map(({ key, value }) =>
-      `    ${JSON.stringify(key)}: ${new TextDecoder().decode(value)}`
-    );
-    blocks.push(`  ${JSON.stringify(name)}: {\n${lines.join(",\n")}\n  }`);
-  }
-  // Whose machine it was recorded on is nobody's business.
-  await write("buckets.json", `{\n${blocks.join(",\n")}\n}\n`.replaceAll(Deno.osRelease(), "6.1.0-28-amd64"));
 }
 
 /** A run that has ended, with a failure, and one that is under way. */
@@ -91,7 +51,7 @@ async function recordRuns(mixed: MixedFleet, { ScriptedDevice, ScriptedSystem }:
       await until("the first run to end", () => history.get(runKey(uid)));
     }
   }
-  await writeBuckets(mixed);
+  await recording.writeBuckets(bus);
   ending.abort();
   await Promise.all(running);
 }
@@ -121,16 +81,6 @@ async function addScheduleAndHold(mixed: MixedFleet): Promise<void> {
   await mixed.run("device", "hold", "device-1", "--reason", "new disk", "--until", "1h");
 }
 
-/** Made from the recorded buckets, so that all three hold the same fleet. */
-async function recordBackupAndExport(release: EarlierRelease): Promise<void> {
-  const stored = new StoredRelease(release.name);
-  await using fleet = await Fleet.start({ deviceIds: [] });
-  await stored.putInto(fleet.bus);
-  const fleetctl = await FleetctlProgram.create({ ...operatorLogin(fleet), program: release.programs.fleetctl.path });
-  await write("export.json", await runWell(fleetctl, ["export"]));
-  await runWell(fleetctl, ["nats", "backup", stored.path("backup")]);
-}
-
 /** Ledgers of a machine that is about to boot again, and of one whose upgrade failed. */
 async function recordLedgers(modules: Modules): Promise<void> {
   const { liveOnMachine, MACHINE_SCENARIOS, newDisk, newMachine, PATHS } = modules;
@@ -144,11 +94,12 @@ async function recordLedgers(modules: Modules): Promise<void> {
     if (file === undefined || scenario === undefined) throw new RangeError(`no scenario ends ${ends}`);
     const disk = await newDisk(scenario);
     await liveOnMachine({ disk, machine: newMachine(scenario), scenario, send: true });
-    await write(file, await disk.readFile(PATHS.ledger, 1_000_000) ?? "");
+    await recording.write(file, await disk.readFile(PATHS.ledger, 1_000_000) ?? "");
   }
 }
 
 const release = await buildRelease(commit);
+const recording = new Recording(release.name);
 const modules = await modulesOf(release);
 await recordLedgers(modules);
 const { programs } = release;
@@ -177,7 +128,8 @@ await mixed.releaseProgram("0.3.0", await modules.buildAgent(directory, { versio
 await mixed.ends("0.3.0");
 await addScheduleAndHold(mixed);
 await recordRuns(mixed, modules);
-await write("journal.json", await Deno.readFile(device.paths.journal));
-await write("last-drain.json", await Deno.readFile(device.paths.lastDrain));
-await write("agent-process.json", await Deno.readFile(device.paths.processRecord));
-await recordBackupAndExport(release);
+await recording.write("journal.json", await Deno.readFile(device.paths.journal));
+await recording.write("last-drain.json", await Deno.readFile(device.paths.lastDrain));
+await recording.write("agent-process.json", await Deno.readFile(device.paths.processRecord));
+await recording.writeBackupAndExport(release);
+await recordJoinedFleet(release, modules);

@@ -18,8 +18,12 @@ import { managedPaths } from "../../contracts/managed_paths.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
+import { deliveredLogin, deliveredSecret } from "../../contracts/secrets.ts";
+import { serverMove } from "../../contracts/server_move.ts";
+import { storedSecret } from "../../contracts/stored_secret.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/task_run.ts";
+import { KEYS, REVOCATIONS, TOKENS } from "../../fleet/logins/records.ts";
 import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
@@ -31,13 +35,17 @@ import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { PATHS } from "../../testing/updater/simulated_machine.ts";
 import { nameOf } from "../../testing/builds/earlier_release.ts";
 import { FIRST_RELEASE } from "./kept_releases.ts";
-import { STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_release.ts";
+import { JOINED_FLEETS, STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_release.ts";
+
+/** The operator writes padding there to learn whether the disk is full, and nothing reads it. */
+const UNREAD_KEY = "operator.disk-probe";
 
 const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>>> = {
   rollout: rolloutHistoryRecord,
   change: releaseChangeRecord,
   "deployment-rollout": deploymentRolloutRecord,
   "deployment-change": deploymentChangeRecord,
+  "deployment-values": deploymentChangeRecord,
   tick: tickRecord,
 };
 
@@ -57,9 +65,16 @@ const DECODERS: Readonly<
   "release-rollout": (key) => key.startsWith(GOOD_WORKLOADS_PREFIX) ? goodWorkloads : rolloutRecord,
   "task-history": (key) => HISTORY_DECODERS[key.split(".", 1).join()] ?? taskHistoryRecord,
   "device-groups": () => deviceGroups,
+  "fleet-secrets": () => storedSecret,
+  "device-secrets": () => (value, path) => ("base64" in Object(value) ? deliveredSecret : deliveredLogin)(value, path),
+  "device-settings": () => serverMove,
 };
 
 function decoded({ bucket, bytes, key }: StoredEntry): Record<string, unknown> {
+  if (bucket === BUCKETS.logins) {
+    const records = [TOKENS, KEYS, REVOCATIONS].find((candidate) => candidate.key(candidate.nameOf(key)) === key);
+    return { ...records?.decode({ key, value: bytes, revision: 1, deleted: false, receivedAtMs: 0 })?.record };
+  }
   if (bucket !== BUCKETS.resources) {
     const decoder = DECODERS[bucket]?.(key);
     assert(decoder, `no decoder is listed for ${bucket}`);
@@ -80,6 +95,17 @@ async function diskWith(release: StoredRelease, name: string, path: string) {
   return { disk, document: JSON.parse(new TextDecoder().decode(bytes)) };
 }
 
+for (const release of [...STORED_RELEASES, ...JOINED_FLEETS]) {
+  const entries = await release.entries();
+  for (const name of new Set(entries.map(({ bucket }) => bucket))) {
+    Deno.test(`a document stored by ${release.name} is readable: ${name}`, () => {
+      for (const entry of entries.filter(({ bucket, key }) => bucket === name && key !== UNREAD_KEY)) {
+        assertObjectMatch(decoded(entry), entry.document, entry.key);
+      }
+    });
+  }
+}
+
 for (const release of STORED_RELEASES) {
   const entries = await release.entries();
 
@@ -90,14 +116,6 @@ for (const release of STORED_RELEASES) {
     const later = release.name === nameOf(FIRST_RELEASE) ? [] : ["TaskSchedule"];
     assertEquals([...new Set(kinds)].sort(), ["AgentRelease", "Device", "FleetDeployment", "TaskRun", ...later]);
   });
-
-  for (const name of new Set(entries.map(({ bucket }) => bucket))) {
-    Deno.test(`a document stored by ${release.name} is readable: ${name}`, () => {
-      for (const entry of entries.filter(({ bucket }) => bucket === name)) {
-        assertObjectMatch(decoded(entry), entry.document, entry.key);
-      }
-    });
-  }
 
   Deno.test(`the upgrade journal stored by ${release.name} is readable`, async () => {
     const paths = managedPaths((await release.journal()).root);

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
@@ -70,9 +71,15 @@ export class StoredRelease {
     );
   }
 
-  /** Puts all of it into the buckets of a broker. */
-  async putInto(bus: Bus): Promise<void> {
-    for (const { bucket, bytes, key } of await this.entries()) await (await bus.bucket(bucket)).put(key, bytes);
+  /**
+   * Puts all of it into the buckets of a broker.
+   *
+   * @param rewrite Adapts a document's text to where it is now
+   */
+  async putInto(bus: Bus, rewrite = (text: string) => text): Promise<void> {
+    for (const { bucket, document, key } of await this.entries()) {
+      await (await bus.bucket(bucket)).put(key, new TextEncoder().encode(rewrite(JSON.stringify(document))));
+    }
   }
 
   /** The journal, and the prefix of the managed paths in it. */
@@ -86,7 +93,12 @@ export class StoredRelease {
 
 /** Every release of which there is a record. */
 export const STORED_RELEASES: readonly StoredRelease[] = [...Deno.readDirSync(FIXTURES)]
+  .filter(({ isDirectory }) => isDirectory)
   .map(({ name }) => new StoredRelease(name)).sort((a, b) => a.name < b.name ? -1 : 1);
+
+/** The fleets with join tokens, secrets and unfinished rollouts that the newer records have in `joined/`. */
+export const JOINED_FLEETS: readonly StoredRelease[] = STORED_RELEASES
+  .map(({ name }) => new StoredRelease(`${name}/joined`)).filter((fleet) => existsSync(fleet.path("buckets.json")));
 
 /** Those that were published. The others only record a schema, and promise no exports or command lines. */
 export const PUBLISHED_RELEASES: readonly StoredRelease[] = [FIRST_RELEASE, ...LATER_RELEASES]

@@ -2,7 +2,7 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { FAST_AGENT } from "../../testing/fleet/fleet.ts";
-import { FIRST_RELEASE, LATER_RELEASES, testWithRelease } from "./kept_releases.ts";
+import { FIRST_RELEASE, OLDEST_RELEASES, SECOND_RELEASE, testWithRelease } from "./kept_releases.ts";
 import { MixedFleet, resource, untilShown } from "./mixed_fleet.ts";
 
 testWithRelease(
@@ -44,7 +44,7 @@ testWithRelease(
     await untilReported(mixed.fleet.bus, ["web 2 failed UnknownWorkload"], "device-1");
     assertEquals(engine?.all, before);
   },
-  { only: LATER_RELEASES },
+  { only: [SECOND_RELEASE] },
 );
 
 testWithRelease("a container that restarts under an earlier agent stops the change at the canary", async (release) => {
@@ -67,4 +67,4 @@ testWithRelease("a container that restarts under an earlier agent stops the chan
   await mixed.run("deployment", "undo", "web", "--yes");
   await untilReported(mixed.fleet.bus, ["web 3 ready"], "canary");
   assertEquals(other?.all, before);
-});
+}, { only: OLDEST_RELEASES });

@@ -12,7 +12,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { LATER_RELEASES } from "../../compatibility/kept_releases.ts";
+import { SECOND_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -53,7 +53,7 @@ async function untilReady(server: Device, resource: string): Promise<void> {
 async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
   await lab.device.cut();
   const [earlier, release] = [`${lab.fleet.directory}/earlier`, `${lab.fleet.directory}/release`];
-  await buildRelease(earlier, (await buildEarlier(LATER_RELEASES.at(-1) ?? "")).source);
+  await buildRelease(earlier, (await buildEarlier(SECOND_RELEASE)).source);
   await buildRelease(release);
   const authority = await createTestAuthority();
   const { cert, key } = await authority.issue({ names: [GATEWAY] });
