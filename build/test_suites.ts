@@ -61,6 +61,7 @@ const LONG_TESTS: readonly string[] = [
   "tests/compatibility/devices_test.ts",
   "tests/conformance/resource_store_kubernetes_test.ts",
   "tests/conformance/bus_nats_test.ts",
+  "tests/integration/nats/cut_points_test.ts",
   "tests/simulation/fleet/fleet_model_test.ts",
   "tests/simulation/crash/power_cut_test.ts",
   "tests/simulation/system_upgrade/upgrade_crash_test.ts",

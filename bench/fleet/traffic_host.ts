@@ -69,7 +69,7 @@ const parts = countTraffic();
 const warnings: string[] = [];
 setSpeed(Number(speed));
 // On a fast clock, any pause of the machine makes the link look dead.
-if (Number(speed) > 1) BusTransport.prototype.disconnect = () => {};
+if (Number(speed) > 1) BusTransport.prototype.end = () => {};
 
 createInterface({ input: process.stdin }).on("close", () => Deno.exit()).on("line", (question) => {
   if (question === "real-time") setSpeed(1);

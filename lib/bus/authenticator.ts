@@ -12,7 +12,7 @@ import { jwtAuthenticator, tokenAuthenticator, usernamePasswordAuthenticator } f
 import type { BusAuth, Secret } from "./nats_settings.ts";
 
 /**
- * The returned authenticator never throws, because the package would close the connection for good. If the file becomes
+ * The returned authenticator never throws, and serves every later connection too. If the file becomes
  * unreadable, it keeps using the last credentials.
  *
  * @throws {BusConnectError} `E_BUS_AUTH` if the secret cannot be read now

@@ -1,32 +1,30 @@
 /**
- * An open NATS connection with bounded requests, typed errors and status events. Buckets and readers are built on it.
+ * A program's access to NATS across reconnects, with bounded requests, typed errors and status events. Buckets and
+ * readers are built on it.
  *
  * @module
  */
-import type { Msg, MsgHdrs, NatsConnection, Status } from "@nats-io/nats-core";
+import type { Msg, NatsConnection, ServerInfo } from "@nats-io/nats-core";
 import { type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { isWebSocketUrl } from "../../contracts/server_url.ts";
 import { API_PREFIX, DEVICE_API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { withDeadline } from "../deadline.ts";
 import { type ApiError, apiError, busError } from "./bus_error.ts";
-import type { Keepalive } from "./keepalive.ts";
-import { errors, type NatsClient } from "./nats_core.ts";
+import { errors } from "./nats_core.ts";
 import { type Endpoints, requiresTls, type ResolvedBusOptions } from "./nats_settings.ts";
 import type { BusStatus } from "./port.ts";
 import { isRefusedSilently, ReadOnlyError, readOnlyUser } from "./read_only.ts";
-import { ReconnectPace } from "./reconnect_pace.ts";
-import { Timeouts } from "./timeouts.ts";
-import { BusTransport } from "./transport.ts";
+import type { ReconnectPace } from "./reconnect_pace.ts";
+import { type FirstConnection, Reconnector } from "./reconnector.ts";
+import type { OutgoingRequest } from "./request_inbox.ts";
 
-interface BusRequest {
-  readonly subject: string;
+interface BusRequest extends OutgoingRequest {
   /** For error messages: "read device-info/device-1". */
   readonly what: string;
-  readonly data?: Uint8Array | string;
-  readonly headers?: MsgHdrs | undefined;
   /** A write that gets no answer has an unknown outcome. */
   readonly isWrite?: boolean;
-  /** Default: the request timeout of the bounds. */
+  /** The server's time to answer, which a slow link prolongs. Default: the request timeout of the bounds. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -35,61 +33,72 @@ type ApiAnswer = Readonly<Record<string, unknown>> & { readonly error?: ApiError
 export class BusCore {
   /** {@link setEndpoints} replaces them. */
   options: ResolvedBusOptions;
-  readonly connection: NatsConnection;
-  readonly pace: ReconnectPace;
   /** Buckets whose leader this login may not ask. Forgotten with the connection, since permissions can change. */
   readonly leaderReadsDenied = new Set<BucketName>();
-  /** Whether the server sent a nonce at the first login. `connection.info` loses it with the server's next update. */
-  gotNonce = false;
-  /** Set for a device. */
-  keepalive: Pick<Keepalive, "expectAnswer"> | undefined;
-  readonly #client: NatsClient;
-  readonly #lifetime: AbortController;
+  readonly #reconnector: Reconnector;
+  readonly #lifetime = new AbortController();
   readonly #listeners = new Set<(status: BusStatus) => void>();
-  /** The `reject` function of each call in flight. */
-  readonly #pending = new Set<(error: Error) => void>();
-  readonly #timeouts = new Timeouts();
   #apiPrefix: string | null = null;
 
-  /** @param lifetime Aborted by {@link close}; ends dials, watches and snapshots */
-  constructor(client: NatsClient, options: ResolvedBusOptions, lifetime: AbortController) {
-    this.#client = client;
-    this.connection = client.connection;
+  constructor(first: FirstConnection, options: ResolvedBusOptions) {
     this.options = options;
-    this.pace = new ReconnectPace(options);
-    this.#lifetime = lifetime;
-    void this.#followStatus();
+    this.#reconnector = new Reconnector(first, this);
+    this.onStatus(({ kind }) => kind === "disconnected" && this.leaderReadsDenied.clear());
+    void this.#reconnector.run(this.closing);
+    void this.#giveUpIfStranded();
   }
 
+  /** Aborted by {@link close}; ends dials, watches and snapshots. */
   get closing(): AbortSignal {
     return this.#lifetime.signal;
   }
 
+  /** The package's connection. Each reconnect replaces it, and its subscriptions end with it. */
+  get connection(): NatsConnection {
+    return this.#reconnector.connection.nats;
+  }
+
   get connected(): boolean {
-    return this.#client.connected;
+    return this.#reconnector.connection.isOpen;
+  }
+
+  get isBacklogged(): boolean {
+    return this.#reconnector.connection.isBacklogged;
+  }
+
+  get pace(): ReconnectPace {
+    return this.#reconnector.pace;
+  }
+
+  /** What the server last said about itself, also during an outage. */
+  get serverInfo(): ServerInfo | undefined {
+    return this.#reconnector.connection.info;
+  }
+
+  /** Whether the server sent a nonce at the login. */
+  get gotNonce(): boolean {
+    return this.#reconnector.connection.gotNonce;
   }
 
   /** Whether the server belongs to a cluster, where buckets have leaders and replicas. */
   get clustered(): boolean {
-    return Boolean(this.connection.info?.cluster);
+    return Boolean(this.serverInfo?.cluster);
   }
 
   get loginInClear(): boolean {
     const { auth } = this.options;
-    const { transport } = this.#client;
     // An nkey login sends only a signature, which cannot be replayed.
     const sendsSecret = auth.kind === "password" || auth.kind === "token" || auth.kind === "token-source";
-    return sendsSecret && this.connected && transport instanceof BusTransport && transport.inClear;
+    return sendsSecret && this.connected && this.#reconnector.connection.transport.inClear;
   }
 
   get isWebSocket(): boolean {
-    const { transport } = this.#client;
-    return transport instanceof BusTransport && transport.isWebSocket;
+    return isWebSocketUrl(this.#reconnector.connection.server.url);
   }
 
   setEndpoints(endpoints: Endpoints): void {
     const { authorities, caFile, servers } = endpoints;
-    this.#client.setServers(servers);
+    this.#reconnector.pool.configure(servers);
     const tlsRequired = this.options.tlsRequired || requiresTls(endpoints);
     this.options = { ...this.options, authorities, caFile, servers, tlsRequired };
   }
@@ -100,55 +109,35 @@ export class BusCore {
   }
 
   emit(status: BusStatus): void {
+    if (this.closing.aborted) return;
     for (const listener of this.#listeners) listener(status);
   }
 
-  async #followStatus(): Promise<void> {
-    let isUp = true;
-    for await (const status of this.connection.status()) {
-      if (status.type === "reconnect") {
-        // The package repeats this event once for each login that was refused before.
-        if (isUp) continue;
-        isUp = true;
-        this.pace.onConnected();
-      }
-      if (status.type === "disconnect") {
-        isUp = false;
-        const lost = new Error("the connection was lost");
-        for (const reject of this.#pending) reject(lost);
-        this.leaderReadsDenied.clear();
-      }
-      const known = busStatus(status);
-      if (known !== null && !this.closing.aborted) this.emit(known);
-    }
-    if (!this.closing.aborted) this.emit({ kind: "closed" });
+  /** The daemons start over when they see `closed`: the agent and the auth callout exit, and the others connect anew. */
+  async #giveUpIfStranded(): Promise<void> {
+    if (!await this.#reconnector.untilStranded(this.closing)) return;
+    this.emit({ kind: "closed" });
+    await this.close();
   }
 
   /** @throws {FleetError} `E_BUS_CLOSED`, `E_BUS_UNREACHABLE` */
   requireConnected(what: string): void {
-    if (this.closing.aborted || this.connection.isClosed()) {
-      throw busError("E_BUS_CLOSED", `Cannot ${what}: the connection is closed`);
-    }
+    if (this.closing.aborted) throw busError("E_BUS_CLOSED", `Cannot ${what}: the connection is closed`);
     if (!this.connected) throw busError("E_BUS_UNREACHABLE", `Cannot ${what}: not connected to NATS`);
   }
 
   /**
    * Makes a call of the NATS packages. Nothing is sent while disconnected, so the outcome is known. A lost connection
-   * fails the call at once, where the packages would wait for the timeout.
+   * fails the call at once.
    *
    * @throws {FleetError} one of the codes listed in `port.ts`
    */
   async call<T>(what: string, send: () => Promise<T>, isWrite = false): Promise<T> {
     this.requireConnected(what);
-    const { promise, resolve, reject } = Promise.withResolvers<T>();
-    this.#pending.add(reject);
     try {
-      send().then(resolve, reject);
-      return await promise;
+      return await this.#reconnector.connection.call(send);
     } catch (error) {
       throw this.#failure(error, what, isWrite);
-    } finally {
-      this.#pending.delete(reject);
     }
   }
 
@@ -158,27 +147,23 @@ export class BusCore {
     const viewer = readOnlyUser(this.options.auth);
     if (viewer !== undefined && isRefusedSilently(subject)) throw new ReadOnlyError(what, viewer);
     this.requireConnected(what);
-    const { promise, resolve, reject } = Promise.withResolvers<Msg>();
-    const onTimeout = () => reject(new errors.TimeoutError());
-    let forget: (() => void) | undefined;
-    this.#pending.add(reject);
-    this.#timeouts.set(onTimeout, timeoutMs);
-    this.keepalive?.expectAnswer();
+    this.#reconnector.keepalive.expectAnswer();
     try {
-      forget = this.#client.request(request, (error, message) => {
-        // At once: a denial names only a subject, and must find the next request that has it.
-        forget?.();
-        if (error === null) resolve(message);
-        else reject(error);
-      });
-      return await promise;
+      return await this.#reconnector.connection.request(request, timeoutMs);
     } catch (error) {
-      forget?.();
       throw this.#failure(error, what, isWrite);
-    } finally {
-      this.#timeouts.clear(onTimeout);
-      this.#pending.delete(reject);
     }
+  }
+
+  /** Sends a ping without waiting for the reply, which shows the keepalive that the link is alive. */
+  ping(): void {
+    this.#reconnector.keepalive.expectAnswer();
+    void this.#reconnector.connection.ping();
+  }
+
+  /** For a reader that has waited `timeoutMs` in vain: what it misses may be queued behind other messages. */
+  untilBacklogArrived(timeoutMs: number): Promise<void> {
+    return this.#reconnector.connection.untilBacklogArrived(timeoutMs);
   }
 
   #failure(error: unknown, what: string, isWrite: boolean): FleetError {
@@ -239,7 +224,7 @@ export class BusCore {
     if (this.closing.aborted) return;
     if (this.connected) await this.flush(this.options.bounds.requestTimeoutMs).catch(() => {});
     this.#lifetime.abort(busError("E_BUS_CLOSED", "The connection to NATS is closed"));
-    await this.connection.close();
+    await this.connection.closed();
   }
 }
 
@@ -263,25 +248,6 @@ export function jsonAnswer(message: Msg, what: string): ApiAnswer {
   throw busError("E_BUS_REJECTED", `Cannot ${what}: the server's answer is not a JSON object`);
 }
 
-function busStatus(status: Status): BusStatus | null {
-  switch (status.type) {
-    case "reconnect":
-      return { kind: "connected", server: status.server };
-    case "disconnect":
-      return { kind: "disconnected" };
-    case "reconnecting":
-      return { kind: "reconnecting" };
-    case "error":
-      return { kind: isLoginRefusal(status.error) ? "auth-error" : "error", message: errorText(status.error) };
-    default:
-      return null;
-  }
-}
-
-export function isLoginRefusal(error: unknown): boolean {
-  return error instanceof errors.AuthorizationError || error instanceof errors.UserAuthenticationExpiredError;
-}
-
 function isCausedBy(error: unknown, kind: new (...args: never[]) => Error): boolean {
   return error instanceof kind || (error instanceof Error && isCausedBy(error.cause, kind));
 }
@@ -297,9 +263,6 @@ function requestError(error: unknown, what: string, isWrite: boolean): FleetErro
   // The package checks the size before it sends anything.
   if (isCausedBy(error, errors.InvalidArgumentError)) {
     return busError("E_BUS_TOO_LARGE", `Cannot ${what}: the message exceeds the server's max_payload`, error);
-  }
-  if (isCausedBy(error, errors.ClosedConnectionError) || isCausedBy(error, errors.DrainingConnectionError)) {
-    return busError("E_BUS_CLOSED", `Cannot ${what}: the connection is closed`, error);
   }
   if (isWrite) return busError("E_BUS_UNKNOWN_OUTCOME", `Cannot ${what}: no answer, so the outcome is unknown`, error);
   if (isCausedBy(error, errors.TimeoutError)) return busError("E_BUS_TIMEOUT", `Cannot ${what}: no answer`, error);

@@ -3,25 +3,15 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
-import { NATS_SERVER_VERSION_MIN } from "../../contracts/limits.ts";
-import { isWebSocketUrl } from "../../contracts/server_url.ts";
-import { onAbort } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
+import { attemptConnection, causeOfFailure } from "./attempt.ts";
 import { createAuthenticator } from "./authenticator.ts";
-import { BusCore, isLoginRefusal } from "./bus_core.ts";
-import { BusConnectError, CONNECT_STEPS, type ConnectStep } from "./bus_error.ts";
-import { hostOf } from "./dial.ts";
-import { Keepalive } from "./keepalive.ts";
+import { BusCore } from "./bus_core.ts";
+import { BusConnectError, CONNECT_STEPS } from "./bus_error.ts";
 import { NatsBus } from "./nats_bus.ts";
-import { errors, isOlderVersion, NatsClient } from "./nats_core.ts";
-import { type BusBounds, type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
-import { type EndCause, ReconnectPace } from "./reconnect_pace.ts";
-import { ServerOrder } from "./server_order.ts";
-import { type BusConnectionOptions, BusTransport } from "./transport.ts";
-
-/** The longest delay of a timer, in ms. The package cannot turn its pings off. */
-const NEVER_MS = 2 ** 31 - 1;
+import { type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
+import { ReconnectPace } from "./reconnect_pace.ts";
+import { ServerPool } from "./server_pool.ts";
 
 /** A failed attempt, for STATUS and the log. */
 export interface FailedAttempt {
@@ -79,7 +69,7 @@ export async function connectBusWithin(options: BusOptions, window: ConnectWindo
         onAttempt?.({ error: reported, attempt, retryInMs: null });
         throw reported;
       }
-      const cause = endCause(error.cause, error.step, clock.monotonicMs() - startedMs, resolved.bounds);
+      const cause = causeOfFailure(error, clock.monotonicMs() - startedMs, resolved.bounds.connectTimeoutMs);
       const retryInMs = Math.min(pace.retryMs(cause), leftMs);
       isLast = retryInMs === leftMs;
       onAttempt?.({ error: reported, attempt, retryInMs });
@@ -95,16 +85,19 @@ async function connectToAny(
   endMs: number,
   clock: Clock,
 ): Promise<NatsBus> {
+  signal?.throwIfAborted();
   const progress = (error: BusConnectError) => CONNECT_STEPS.indexOf(error.step);
+  const authenticate = createAuthenticator(options.auth);
+  const pool = new ServerPool(options.servers, options.lastRoute, options.backoff.random);
   let furthest: BusConnectError | undefined;
-  const servers = new ServerOrder(options.lastRoute).shuffled(options.servers, options.backoff.random);
-  for (const [index, server] of servers.entries()) {
+  for (let left = pool.size; left > 0; left--) {
     // When time is short, each server gets a share, so an unresponsive one cannot use it all up.
-    const shareMs = Math.ceil((endMs - clock.monotonicMs()) / (options.servers.length - index));
-    const timeoutMs = Math.min(options.bounds.connectTimeoutMs, shareMs);
-    if (furthest !== undefined && timeoutMs <= 0) break;
+    const shareMs = Math.ceil((endMs - clock.monotonicMs()) / left);
+    if (furthest !== undefined && shareMs <= 0) break;
+    const timeoutMs = Math.max(1, Math.min(options.bounds.connectTimeoutMs, shareMs));
     try {
-      return await connectTo(server, options, Math.max(1, timeoutMs), signal);
+      const connection = await attemptConnection(pool.next(), { options, authenticate, timeoutMs, signal });
+      return new NatsBus(new BusCore({ connection, pool, authenticate }, options));
     } catch (error) {
       signal?.throwIfAborted();
       if (!(error instanceof BusConnectError)) throw error;
@@ -112,137 +105,4 @@ async function connectToAny(
     }
   }
   throw furthest;
-}
-
-/** Dials a single server, so that a failure can name its step. Reconnects then use all of them. */
-async function connectTo(
-  server: string,
-  options: ResolvedBusOptions,
-  timeoutMs: number,
-  signal: AbortSignal | undefined,
-): Promise<NatsBus> {
-  signal?.throwIfAborted();
-  const { bounds } = options;
-  const order = new ServerOrder(options.lastRoute);
-  const lifetime = new AbortController();
-  using _ = onAbort(signal, () => lifetime.abort(signal?.reason));
-  const tokens = "source" in options.auth ? options.auth.source : undefined;
-  let step: ConnectStep = "nats";
-  let dialed = server;
-  let dialedMs = 0;
-  let core: BusCore | undefined;
-  let gotNonce = false;
-  try {
-    const authenticate = createAuthenticator(options.auth);
-    const connectionOptions: BusConnectionOptions = {
-      servers: [server],
-      name: options.name,
-      authenticator: (nonce) => {
-        gotNonce = Boolean(nonce);
-        return authenticate(nonce);
-      },
-      inboxPrefix: options.inboxPrefix,
-      timeout: timeoutMs,
-      pingInterval: options.deviceId === undefined ? bounds.pingIntervalMs : NEVER_MS,
-      maxPingOut: bounds.maxPingsOut,
-      // By default the package gives up after two refused logins in a row.
-      ignoreAuthErrorAbort: true,
-      maxReconnectAttempts: -1,
-      // Only `reconnectToServer` can also delay the first attempt, which keeps a fleet from reconnecting all at once.
-      reconnectDelayHandler: () => 0,
-      reconnectToServer: (servers) => {
-        const next = order.next(servers);
-        if (next === undefined) throw new Error("Cannot reconnect: no server is left");
-        dialed = next.src;
-        const cause = endCause(client.takeServerError(), step, systemClock.monotonicMs() - dialedMs, bounds);
-        if (cause === "refused") tokens?.onRefusal();
-        return { server: next, delay: core?.pace.reconnectMs(cause, servers.length) ?? 0 };
-      },
-      noAsyncTraces: true,
-      // The transport resolves names.
-      resolve: false,
-      dialContext: () => {
-        const { authorities, caFile, servers, tlsRequired } = core?.options ?? options;
-        const configured = [server, ...servers].find((url) => servers.includes(url) && !isWebSocketUrl(url));
-        const onStep = (next: ConnectStep) => step = next;
-        return {
-          signal: lifetime.signal,
-          authorities,
-          caFile,
-          tlsRequired,
-          onStep,
-          configuredHost: hostOf(configured ?? server),
-        };
-      },
-      beforeDial: async () => {
-        dialedMs = systemClock.monotonicMs();
-        await tokens?.beforeLogin();
-      },
-      onDialFailure: (error) => core?.emit({ kind: "error", message: errorText(error) }),
-      onHangUp: () => client.abortLogin(),
-    };
-    const client = new NatsClient(connectionOptions, newTransport);
-    await client.dial();
-    await refuseOldServer(client);
-    client.configureReconnect(options.servers, bounds.connectTimeoutMs);
-    core = new BusCore(client, options, lifetime);
-    order.onConnected(server);
-    core.onStatus(({ kind }) => kind === "connected" && order.onConnected(dialed));
-    core.gotNonce = gotNonce;
-    if (options.deviceId !== undefined) keepDeviceAlive(client, core);
-    return new NatsBus(core);
-  } catch (error) {
-    lifetime.abort();
-    if (isLoginRefusal(error)) tokens?.onRefusal();
-    throw connectError(error, step, timeoutMs);
-  }
-}
-
-function keepDeviceAlive(client: NatsClient, core: BusCore): void {
-  const closed = new AbortController();
-  void client.connection.closed().then(() => closed.abort());
-  // While the package reconnects, its transport is that of the next attempt.
-  let transport = client.transport as BusTransport;
-  const link = {
-    isConnected: () => client.connected && client.transport === transport,
-    heardAtMs: () => transport.heardAtMs,
-    isMetered: () => core.options.isMetered,
-    ping: () => void client.connection.flush().catch(() => {}),
-    drop: () => transport.disconnect(),
-  };
-  const keepalive = core.keepalive = new Keepalive(link, core.options.bounds, systemClock);
-  core.onStatus(({ kind }) => {
-    if (kind === "connected") transport = client.transport as BusTransport;
-    if (kind === "disconnected") keepalive.onDisconnected();
-  });
-  void keepalive.run(closed.signal);
-}
-
-function endCause(error: unknown, step: ConnectStep, tookMs: number, bounds: BusBounds): EndCause {
-  if (error instanceof errors.UserAuthenticationExpiredError) return "expired";
-  if (isLoginRefusal(error)) return "refused";
-  // Half, because the server's own timeouts end such an attempt before ours does.
-  return ["tls", "websocket", "nats"].includes(step) && tookMs > bounds.connectTimeoutMs / 2 ? "stalled" : "other";
-}
-
-function newTransport(): BusTransport {
-  return new BusTransport();
-}
-
-async function refuseOldServer({ connection }: NatsClient): Promise<void> {
-  const version = connection.info?.version ?? "0.0.0";
-  if (!isOlderVersion(version, NATS_SERVER_VERSION_MIN)) return;
-  await connection.close();
-  const message = `Cannot use NATS server ${version}: ${NATS_SERVER_VERSION_MIN} or newer is required`;
-  throw new BusConnectError("nats", message, { code: "E_BUS_SERVER_TOO_OLD" });
-}
-
-function connectError(cause: unknown, step: ConnectStep, timeoutMs: number): BusConnectError {
-  if (cause instanceof BusConnectError) return cause;
-  if (isLoginRefusal(cause)) {
-    return new BusConnectError("nats", `Cannot log in to NATS: ${errorText(cause)}`, { code: "E_BUS_AUTH", cause });
-  }
-  const hop = step === "proxy" ? " from the proxy" : step === "websocket" ? " to the WebSocket upgrade" : "";
-  const why = cause instanceof errors.TimeoutError ? `no answer${hop} within ${timeoutMs} ms` : errorText(cause);
-  return new BusConnectError(step, `Cannot connect to NATS: ${why}`, { cause });
 }

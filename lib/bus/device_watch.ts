@@ -5,15 +5,17 @@
  * @module
  */
 import type { Msg } from "@nats-io/nats-core";
-import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { keySubject, noticeSubject } from "../../contracts/subjects.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
 import { backoffMs, systemClock } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";
 import { checkKey, matchesFilter } from "./key.ts";
-import { NoticeFollower } from "./notice_follower.ts";
+import { LastingSubscription } from "./lasting_subscription.ts";
+import { NoticeFollower, type ReadKeys } from "./notice_follower.ts";
 import type { BusEntry, WatchEvent } from "./port.ts";
+import type { KeyRange } from "./push_reader.ts";
 import { republishes } from "./republish.ts";
 import { untilConnected, watchKeys } from "./watch.ts";
 
@@ -23,11 +25,8 @@ import { untilConnected, watchKeys } from "./watch.ts";
  */
 const REREAD_HEARTBEATS = { first: 10, atRest: 120, metered: 720 };
 
-interface DeviceWatchSource {
-  readonly bucket: BucketName;
-  readonly filter: string;
-  /** Reads the newest value or deletion under a key or the filter. */
-  readonly read: (keys: string) => Promise<BusEntry | null>;
+interface DeviceWatchSource extends KeyRange {
+  readonly read: ReadKeys;
 }
 
 /** Implements `KvBucket.watch` for a filter that `hasNotices` accepts. */
@@ -55,10 +54,12 @@ export class DeviceWatch {
   async *events(signal: AbortSignal, onLoss?: () => void): AsyncGenerator<WatchEvent, void, undefined> {
     const core = this.#core;
     const ended = AbortSignal.any([signal, core.closing]);
-    if (ended.aborted || core.connection.isClosed()) return;
-    // Before the listing, so that no write falls between the two. The client resubscribes after a reconnect.
-    const subscription = core.connection.subscribe(noticeSubject(this.#source.bucket, this.#source.filter), {
-      callback: (error, message) => error === null ? this.#onNotice(message) : this.#onDenied(),
+    if (ended.aborted) return;
+    // Before the listing, so that no write falls between the two.
+    using _notices = new LastingSubscription(core, {
+      subject: noticeSubject(this.#source.bucket, this.#source.filter),
+      onMessage: (message) => this.#onNotice(message),
+      onDenied: () => this.#onDenied(),
     });
     const unlisten = core.onStatus(({ kind }) => {
       if (kind === "disconnected") this.#round.abort();
@@ -83,7 +84,6 @@ export class DeviceWatch {
       }
     } finally {
       unlisten();
-      subscription.unsubscribe();
     }
   }
 
@@ -98,7 +98,7 @@ export class DeviceWatch {
       yield { kind: "current" };
     }
     // A server without JetStream of its own passes requests on, perhaps to a cluster.
-    const mayLag = this.#core.clustered || this.#core.connection.info?.jetstream !== true;
+    const mayLag = this.#core.clustered || this.#core.serverInfo?.jetstream !== true;
     for await (const entry of this.#follower.changes(round.signal, mayLag)) yield { kind: "entry", entry };
   }
 
@@ -122,10 +122,9 @@ export class DeviceWatch {
 
   /** An ordinary watch, until the round ends or notices can take over. */
   async *#consume(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
-    const { bucket, filter } = this.#source;
     const consuming = new AbortController();
     using _ = onAbort(round.signal, () => consuming.abort());
-    const events = watchKeys(this.#core, bucket, filter, consuming.signal, () => round.abort());
+    const events = watchKeys(this.#core, this.#source, consuming.signal, () => round.abort());
     // Frees the consumer even if the caller is not waiting for an event.
     using _release = onAbort(consuming.signal, () => void events.return());
     this.#republishes = false;
@@ -171,8 +170,10 @@ export class DeviceWatch {
     try {
       const key = message.headers?.last("Nats-Subject").slice(keySubject(bucket, "").length) ?? "";
       const revision = Number(message.headers?.last("Nats-Sequence"));
+      const receivedAtMs = Date.parse(message.headers?.last("Nats-Time-Stamp") ?? "");
       checkKey(key);
-      if (matchesFilter(filter, key) && Number.isSafeInteger(revision)) this.#follower.notice(key, revision);
+      if (!matchesFilter(filter, key) || !Number.isSafeInteger(revision)) return;
+      this.#follower.notice(key, { revision, receivedAtMs });
     } catch {
       // The bucket sends neither malformed headers nor invalid keys.
     }

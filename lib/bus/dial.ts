@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { errorText } from "../../contracts/errors.ts";
@@ -16,6 +17,9 @@ import { type ByteStream, HttpRefusal, openTunnel, openWebSocket } from "./webso
 
 /** First line of a NATS server that is read, in bytes: a large cluster's greeting lists its servers. */
 export const NATS_INFO_MAX_BYTES = 64 * 1_024;
+/** Most greetings fit into one read of this size. */
+const GREETING_READ_BYTES = 1_024;
+export const NATS_DEFAULT_PORT = 4222;
 
 interface DialTarget {
   readonly hostname: string;
@@ -31,9 +35,9 @@ export interface DialContext extends Omit<Endpoints, "servers"> {
   readonly onStep: (step: ConnectStep) => void;
 }
 
-interface Dialed {
+export interface Dialed {
   readonly conn: ByteStream;
-  /** Except by WebSocket, it is received before TLS, so anyone on the path could have forged it. */
+  /** Except by WebSocket, it is received before TLS. If TLS is required, the servers that it announces are left out. */
   readonly greeting: Uint8Array;
   readonly encrypted: boolean;
   /** Whether traffic leaves the machine unencrypted. */
@@ -43,7 +47,7 @@ interface Dialed {
 interface Greeting {
   /** The `INFO` line and any bytes that arrived with it. */
   readonly bytes: Uint8Array;
-  readonly lineBytes: number;
+  readonly info: Readonly<Record<string, unknown>>;
   readonly offersTls: boolean;
 }
 
@@ -73,8 +77,11 @@ export async function dial(target: DialTarget, context: DialContext): Promise<Di
     }
     const caCerts = authorities ?? readAuthorities(context);
     const tlsConn = await openTls(conn, target, caCerts, context.signal);
-    // Drop any plaintext after the greeting: it would be mistaken for data received over TLS.
-    return { conn: tlsConn, greeting: greeting.bytes.subarray(0, greeting.lineBytes), encrypted: true, inClear: false };
+    // Anyone on the path could have forged the greeting, so a host that it announces must never get the login. Any
+    // plaintext after the greeting is dropped too: it would be mistaken for data received over TLS.
+    const info = context.tlsRequired ? { ...greeting.info, connect_urls: undefined } : greeting.info;
+    const line = new TextEncoder().encode(`INFO ${JSON.stringify(info)}\r\n`);
+    return { conn: tlsConn, greeting: line, encrypted: true, inClear: false };
   } catch (error) {
     closeQuietly(conn);
     throw error;
@@ -182,6 +189,11 @@ async function connectDirectly(target: DialTarget, { onStep, signal }: DialConte
   return await openTcp(target, signal);
 }
 
+/** The host and port of a `nats://` or `tls://` URL. */
+export function targetOf(url: string): DialTarget {
+  return { hostname: hostOf(url), port: Number(new URL(url).port || NATS_DEFAULT_PORT), tlsName: "" };
+}
+
 /** Without the brackets of an IPv6 address. */
 export function hostOf(url: string): string {
   return new URL(url).hostname.replace(/^\[|\]$/g, "");
@@ -218,23 +230,23 @@ async function openTcp({ hostname, port }: DialTarget, signal: AbortSignal): Pro
 
 /** Reads the server's `INFO` line. */
 async function readGreeting(conn: ByteStream): Promise<Greeting> {
-  const buffer = new Uint8Array(NATS_INFO_MAX_BYTES);
-  let length = 0;
-  while (!buffer.subarray(0, length).includes(0x0a)) {
-    if (length === buffer.length) {
+  const buffer = new Uint8Array(GREETING_READ_BYTES);
+  let bytes = Buffer.alloc(0);
+  while (!bytes.includes(0x0a)) {
+    const leftBytes = NATS_INFO_MAX_BYTES - bytes.length;
+    if (leftBytes === 0) {
       throw new BusConnectError("nats", `Cannot connect to NATS: greeting is over ${NATS_INFO_MAX_BYTES} bytes`);
     }
-    const count = await readOrFail(conn, buffer.subarray(length));
+    const count = await readOrFail(conn, buffer.subarray(0, leftBytes));
     if (count === null) throw new BusConnectError("nats", "Cannot connect to NATS: the server hung up before greeting");
-    length += count;
+    bytes = Buffer.concat([bytes, buffer.subarray(0, count)]);
   }
-  const bytes = buffer.slice(0, length);
   const text = new TextDecoder().decode(bytes);
   const json = /^INFO\s+(\{.*\})\s*\r?\n/i.exec(text)?.[1];
   try {
-    const info: { tls_required?: unknown; tls_available?: unknown } = JSON.parse(json ?? "");
+    const info: Record<string, unknown> = JSON.parse(json ?? "");
     const offersTls = info.tls_required === true || info.tls_available === true;
-    return { bytes, lineBytes: bytes.indexOf(0x0a) + 1, offersTls };
+    return { bytes, info, offersTls };
   } catch (cause) {
     throw new BusConnectError("nats", "Cannot connect to NATS: the peer is not a NATS server", { cause });
   }

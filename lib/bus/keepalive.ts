@@ -1,7 +1,7 @@
 /**
- * Finds a device's dead connection. The NATS client pings at a fixed rate, even right after other traffic. Here anything
- * from the server counts as a sign of life, so this sends no ping while heartbeats are answered. The answer is their
- * acknowledgement, or else the reply to the ping that `NatsBus.sendHeartbeat` puts in the same packet.
+ * Finds a dead connection. Any byte from the server counts as a sign of life, so a link stays up while a large message is
+ * arriving, and a device sends no ping while its heartbeats are answered. The answer is their acknowledgement, or else
+ * the reply to the ping that `NatsBus.sendHeartbeat` puts in the same packet.
  *
  * @module
  */
@@ -50,10 +50,14 @@ export class Keepalive {
     this.#wakeUp = new WakeUp(clock);
   }
 
-  /** Drops a link after as long a silence as the client would: 60 s. On an idle metered link it is 175 s. */
+  /** The silence after which a link is dropped at the latest, whether it is metered or not. */
+  get longestSilenceMs(): number {
+    return METERED_QUIET_INTERVALS * this.#bounds.pingIntervalMs + this.#answerMs();
+  }
+
+  /** Drops a link after 60 s of silence. On an idle metered link it is 175 s. */
   async run(signal: AbortSignal): Promise<void> {
     const [link, clock] = [this.#link, this.#clock];
-    const answerMs = (this.#bounds.maxPingsOut + 1 - QUIET_INTERVALS) * this.#bounds.pingIntervalMs;
     while (!signal.aborted) {
       const heardAtMs = link.heardAtMs();
       const leftMs = link.isConnected() ? this.#pingAtMs(heardAtMs) - clock.monotonicMs() : this.#quietMs();
@@ -62,7 +66,7 @@ export class Keepalive {
         continue;
       }
       link.ping();
-      await pause(clock, Math.min(answerMs, this.#quietMs()), signal);
+      await pause(clock, Math.min(this.#answerMs(), this.#quietMs()), signal);
       if (!signal.aborted && link.isConnected() && link.heardAtMs() === heardAtMs) link.drop();
     }
   }
@@ -89,6 +93,10 @@ export class Keepalive {
   #pingAtMs(heardAtMs: number): number {
     const askedAtMs = this.#askedAtMs > heardAtMs ? this.#askedAtMs : Infinity;
     return Math.min(heardAtMs + this.#quietMs(), askedAtMs + ASKED_INTERVALS * this.#bounds.pingIntervalMs);
+  }
+
+  #answerMs(): number {
+    return (this.#bounds.maxPingsOut + 1 - QUIET_INTERVALS) * this.#bounds.pingIntervalMs;
   }
 
   #quietMs(): number {

@@ -1,6 +1,6 @@
 /**
  * A bucket over direct gets and plain publishes, which `devicePermissions` grants. It stands in for `@nats-io/kv`,
- * which would add 93 kB to the agent (docs/decisions/0009-bus-over-nats.md).
+ * whose deletions and reads do not fit our rules and permissions (docs/decisions/0009-bus-over-nats.md).
  *
  * @module
  */
@@ -14,7 +14,9 @@ import { DeviceWatch } from "./device_watch.ts";
 import { checkFilter, checkKey } from "./key.ts";
 import { headers } from "./nats_core.ts";
 import { OPERATION_HEADER, readNewest } from "./newest.ts";
-import type { BusEntry, KvBucket, WatchEvent, WriteResult } from "./port.ts";
+import type { BusEntry, KvBucket, ReadAnnounced, WatchEvent, WriteResult } from "./port.ts";
+import type { Position } from "./position.ts";
+import type { KeyRange } from "./push_reader.ts";
 import { hasNotices } from "./republish.ts";
 import { readSnapshot, type SnapshotResult } from "./snapshot.ts";
 import { watchKeys } from "./watch.ts";
@@ -22,12 +24,20 @@ import { watchKeys } from "./watch.ts";
 const EXPECTED_HEADER = "Nats-Expected-Last-Subject-Sequence";
 const EMPTY = new Uint8Array(0);
 
+/** How a bucket lists and watches: see `KvBucket.withoutValues`. */
+interface Reading {
+  readonly omitsValues: boolean;
+  readonly readAnnounced?: ReadAnnounced | undefined;
+}
+
 export class NatsBucket implements KvBucket {
   readonly name: BucketName;
   readonly #core: BusCore;
   readonly #valueMaxBytes: number;
+  readonly #reading: Reading;
 
-  constructor(core: BusCore, name: BucketName) {
+  constructor(core: BusCore, name: BucketName, reading: Reading = { omitsValues: false }) {
+    this.#reading = reading;
     this.#core = core;
     this.name = name;
     this.#valueMaxBytes = documentMaxBytes(name);
@@ -74,16 +84,25 @@ export class NatsBucket implements KvBucket {
 
   async snapshot(filter: string, onEntry: (entry: BusEntry) => void, from = 0): Promise<SnapshotResult> {
     checkFilter(filter);
-    return await readSnapshot(this.#core, this.name, { filter, from }, onEntry);
+    return await readSnapshot(this.#core, { ...this.#keys(filter), from }, onEntry);
   }
 
   watch(filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent> {
     checkFilter(filter);
-    if (hasNotices(this.name, filter, this.#core.options.deviceId)) {
-      const source = { bucket: this.name, filter, read: (keys: string) => this.#newest(keys) };
-      return new DeviceWatch(this.#core, source).events(signal, onLoss);
-    }
-    return watchKeys(this.#core, this.name, filter, signal, onLoss);
+    const keys = this.#keys(filter);
+    if (!hasNotices(this.name, filter, this.#core.options.deviceId)) return watchKeys(this.#core, keys, signal, onLoss);
+    const { readAnnounced } = this.#reading;
+    const read = (key: string, announced?: Position) =>
+      announced && readAnnounced ? readAnnounced(key, announced) : this.#newest(key);
+    return new DeviceWatch(this.#core, { ...keys, read }).events(signal, onLoss);
+  }
+
+  withoutValues(readAnnounced?: ReadAnnounced): KvBucket {
+    return new NatsBucket(this.#core, this.name, { omitsValues: true, readAnnounced });
+  }
+
+  #keys(filter: string): KeyRange {
+    return { bucket: this.name, filter, omitsValues: this.#reading.omitsValues };
   }
 
   /** The newest value or deletion of a key. For a filter, the newest of all its keys, with the filter as its key. */

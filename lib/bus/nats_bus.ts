@@ -61,6 +61,10 @@ export class NatsBus implements Bus {
     return this.core.connected;
   }
 
+  get isBacklogged(): boolean {
+    return this.core.isBacklogged;
+  }
+
   get loginInClear(): boolean {
     return this.core.loginInClear;
   }
@@ -74,14 +78,12 @@ export class NatsBus implements Bus {
   }
 
   sendHeartbeat(key: string, value: Uint8Array): void {
-    const { connected, connection, keepalive, pace } = this.core;
-    // Otherwise the client would queue it, and send it late on the next connection.
+    const { connected, connection, pace } = this.core;
     if (!connected) return;
     connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
     pace.onUnacknowledged();
     // Nothing else answers it. A ping in the same packet costs far less than the one that the keepalive would send later.
-    void connection.flush().catch(() => {});
-    keepalive?.expectAnswer();
+    this.core.ping();
   }
 
   async flush(timeoutMs: number): Promise<void> {

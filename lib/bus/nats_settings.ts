@@ -33,9 +33,9 @@ import { readOnlyUser } from "./read_only.ts";
 export const NATS_RECONNECT_MIN_MS = 500;
 /** Longest backoff between connection attempts, in ms: an outage of hours must not become a stampede when it ends. */
 export const NATS_RECONNECT_MAX_MS = 30_000;
-/** Timeout for one JetStream API request, in ms. */
+/** The server's time to answer one request, in ms. Time that the answer spends in a queue is added: see `backlog.ts`. */
 export const NATS_REQUEST_TIMEOUT_MS = 5_000;
-/** Client ping interval, in ms: a half-dead link is noticed within three of them. Devices differ: see `keepalive.ts`. */
+/** The unit of the times in `keepalive.ts`, in ms: a half-dead link is noticed within three of them. */
 export const NATS_PING_INTERVAL_MS = 20_000;
 /** Unanswered pings after which a connection counts as dead. */
 export const NATS_MAX_PINGS_OUT = 2;

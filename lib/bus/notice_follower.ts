@@ -21,10 +21,16 @@ export const NOTICE_READS_MAX = 10;
 /** Keys that a device's watch remembers, and reads one by one; for more, a consumer needs fewer round trips. */
 export const NOTICE_KEYS_MAX = 16;
 
+/**
+ * Reads the newest value or deletion under a key or the filter, possibly from a replica that lags.
+ *
+ * @param announced The write of a single key that a notice has named. A reader that has it need not ask the server.
+ */
+export type ReadKeys = (keys: string, announced?: Position) => Promise<BusEntry | null>;
+
 interface NoticeFollowerOptions {
   readonly filter: string;
-  /** Reads the newest value or deletion under a key or the filter, possibly from a replica that lags. */
-  readonly read: (keys: string) => Promise<BusEntry | null>;
+  readonly read: ReadKeys;
   /** Whether every change ends with the write of a key that stays, so that no key can vanish unnoticed. */
   readonly hasGeneration: boolean;
   /** Returns the time until the next reread, given how many have passed since the last change. */
@@ -32,9 +38,9 @@ interface NoticeFollowerOptions {
   readonly clock: Clock;
 }
 
-/** An announced revision that no read has shown yet. */
+/** An announced write that no read has shown yet. */
 interface Awaited {
-  readonly revision: number;
+  readonly announced: Position;
   reads: number;
   dueMs: number;
 }
@@ -92,11 +98,12 @@ export class NoticeFollower {
     return isSameWrite(await read(filter) ?? START, entries.at(-1) ?? START) ? entries : null;
   }
 
-  notice(key: string, revision: number): void {
+  notice(key: string, write: Position): void {
     const keys = this.#awaited.has(key) || this.#awaited.size < NOTICE_KEYS_MAX ? key : this.#options.filter;
     // A forged low revision must not end the wait for a real one.
-    const highest = Math.max(revision, this.#awaited.get(keys)?.revision ?? 0);
-    this.#awaited.set(keys, { revision: highest, reads: 0, dueMs: -Infinity });
+    const earlier = this.#awaited.get(keys)?.announced ?? START;
+    const announced = earlier.revision > write.revision ? earlier : write;
+    this.#awaited.set(keys, { announced, reads: 0, dueMs: -Infinity });
     this.#wakeUp.wake();
   }
 
@@ -121,7 +128,7 @@ export class NoticeFollower {
         const awaited = this.#awaited.get(keys);
         let entry: BusEntry | null = null;
         try {
-          entry = await read(keys);
+          entry = await read(keys, keys === filter ? undefined : awaited?.announced);
         } catch (error) {
           if (!isFleetError(error)) throw error;
           if (signal.aborted || error.code === "E_BUS_NO_BUCKET") return;
@@ -155,7 +162,7 @@ export class NoticeFollower {
   #countRead(keys: string, awaited: Awaited, revision: number): void {
     // A notice that arrived during the read needs a read of its own.
     if (this.#awaited.get(keys) !== awaited) return;
-    if (revision >= awaited.revision || ++awaited.reads >= NOTICE_READS_MAX) this.#awaited.delete(keys);
+    if (revision >= awaited.announced.revision || ++awaited.reads >= NOTICE_READS_MAX) this.#awaited.delete(keys);
     else awaited.dueMs = this.#options.clock.monotonicMs() + NOTICE_READ_GAP_MS * 2 ** awaited.reads;
   }
 

@@ -38,7 +38,7 @@ class Fixture {
   }
 
   async notice(key: string, revision: number): Promise<void> {
-    this.follower.notice(key, revision);
+    this.follower.notice(key, { revision, receivedAtMs: 0 });
     await this.clock.advance(1_000);
   }
 
@@ -94,7 +94,9 @@ followerTest("gives up on a made-up revision", async (fixture) => {
 
 followerTest("bounds its reads in a flood, and still finds a real write", async (fixture) => {
   for (let step = 0; step < 100; step++) {
-    for (let index = 0; index < 100; index++) fixture.follower.notice(`a.${step}-${index}`, 99);
+    for (let index = 0; index < 100; index++) {
+      fixture.follower.notice(`a.${step}-${index}`, { revision: 99, receivedAtMs: 0 });
+    }
     await fixture.clock.advance(NOTICE_READ_GAP_MS);
   }
   assertLessOrEqual(fixture.reads, 100 + NOTICE_KEYS_MAX + 1);

@@ -50,7 +50,8 @@ export interface KvBucket {
    */
   get(key: string): Promise<BusEntry | null>;
   /**
-   * The last write or deletion, from the same server as {@link get}; null if there is none. Devices may not ask.
+   * The last write or deletion, from the same server as {@link get}; null if there is none. A device may ask only
+   * about its own keys.
    *
    * @param filter Makes the server search its keys, which takes milliseconds. Default the whole bucket
    */
@@ -89,7 +90,21 @@ export interface KvBucket {
    *   follows once both are back.
    */
   watch(filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent>;
+  /**
+   * The same bucket for a reader that downloads only the values that it lacks. Its snapshots and watches name each write,
+   * but may leave the value empty. Absent if no real server is behind the bus.
+   *
+   * @param readAnnounced A device's watch verifies each notice by reading the key. It does that through this function, so
+   *   the reader gets to keep the value.
+   */
+  withoutValues?(readAnnounced?: ReadAnnounced): KvBucket;
 }
+
+/** Returns the announced write of a key, or else its newest value or deletion; null if there is none. */
+export type ReadAnnounced = (
+  key: string,
+  announced: Pick<BusEntry, "revision" | "receivedAtMs">,
+) => Promise<BusEntry | null>;
 
 /** State of the connection, for logs, STATUS and vitals. */
 export type BusStatus =
@@ -98,7 +113,7 @@ export type BusStatus =
   | { readonly kind: "reconnecting" }
   | { readonly kind: "auth-error"; readonly message: string }
   | { readonly kind: "error"; readonly message: string }
-  /** The client closed the connection for good, which an outage never causes. The program must start over. */
+  /** The bus has stopped reconnecting, which only a defect causes and never an outage. The program must start over. */
   | { readonly kind: "closed" };
 
 export interface IncomingRequest {
@@ -127,6 +142,8 @@ export interface Bus {
   /** Subscribes to status changes. @returns a function that unsubscribes */
   onStatus(listener: (status: BusStatus) => void): () => void;
   readonly connected: boolean;
+  /** Whether an answer is overdue, but may still be queued behind others. Absent if no real server is behind the bus. */
+  readonly isBacklogged?: boolean;
   /** Whether the current connection sent a password or token over the network unencrypted. */
   readonly loginInClear: boolean;
   /** For later reconnects, which forget announced servers. The open connection stays, and TLS stays required if it was. */

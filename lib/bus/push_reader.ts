@@ -50,9 +50,15 @@ interface PushHandlers {
   readonly onLoss: (error: FleetError) => void;
 }
 
-interface PushSource {
+/** The keys that a snapshot or a watch reads. */
+export interface KeyRange {
   readonly bucket: BucketName;
   readonly filter: string;
+  /** The server then sends each entry with an empty value. */
+  readonly omitsValues: boolean;
+}
+
+interface PushSource extends KeyRange {
   /** The first revision to read. Default: the newest value of every key. */
   readonly from?: number;
   /** Interval of the server's idle heartbeats; at least 100 ms. */
@@ -122,7 +128,7 @@ export class PushReader {
   };
 
   async #create(timeoutMs: number): Promise<void> {
-    const { bucket, filter, from = 0, heartbeatMs } = this.#source;
+    const { bucket, filter, from = 0, heartbeatMs, omitsValues } = this.#source;
     const stream = streamName(bucket);
     const subject = keySubject(bucket, filter);
     const what = `read ${bucket}/${filter}`;
@@ -142,6 +148,7 @@ export class PushReader {
         ? { deliver_policy: "by_start_sequence", opt_start_seq: from }
         : { deliver_policy: isWhole ? "all" : "last_per_subject" }),
       ...!isWhole && { filter_subject: subject },
+      ...omitsValues && { headers_only: true },
       ack_policy: "none",
       max_deliver: 1,
       mem_storage: true,
@@ -165,7 +172,7 @@ export class PushReader {
     // An empty bucket delivers nothing that would trigger the check.
     if (answer?.num_pending === 0 && this.#consumerSequence === 0) this.#caughtUp.idle();
     this.#sawMessage = true;
-    this.#heartbeatTimer = setInterval(() => this.#checkSilence(), heartbeatMs);
+    this.#heartbeatTimer = setInterval(() => void this.#checkSilence(), heartbeatMs);
   }
 
   #onMessage(error: Error | null, message: Msg): void {
@@ -212,10 +219,14 @@ export class PushReader {
     if (!this.#done && this.#core.connected) this.#core.connection.publish(subject);
   }
 
-  #checkSilence(): void {
+  async #checkSilence(): Promise<void> {
+    const { heartbeatMs, silentIntervalsMax } = this.#source;
     this.#silentIntervals = this.#sawMessage ? 0 : this.#silentIntervals + 1;
     this.#sawMessage = false;
-    if (this.#silentIntervals >= this.#source.silentIntervalsMax) this.#lose("the server stopped sending heartbeats");
+    if (this.#silentIntervals !== silentIntervalsMax) return;
+    await this.#core.untilBacklogArrived(heartbeatMs);
+    const isStillSilent = !this.#sawMessage && this.#silentIntervals >= silentIntervalsMax;
+    if (isStillSilent && !this.#done) this.#lose("the server stopped sending heartbeats");
   }
 
   #lose(why: string, cause?: unknown): void {

@@ -40,6 +40,11 @@ export class ReconnectPace {
     this.#options = options;
   }
 
+  /** No pause is longer, as long as the estimate of the fleet's size stays the same. */
+  get longestPauseMs(): number {
+    return Math.max(this.#options.backoff.maxMs, this.#spreadMs()) * 2 ** STALLED_DOUBLINGS_MAX;
+  }
+
   onHeartbeat(revision: number): void {
     const writes = revision - (this.#revision ?? revision);
     this.#devices = Math.max(this.#devices * ESTIMATE_DECAY, writes / (this.#unacknowledged + 1));

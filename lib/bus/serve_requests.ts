@@ -8,6 +8,7 @@ import { aborted } from "../async.ts";
 import { withDeadline } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
+import { LastingSubscription } from "./lasting_subscription.ts";
 import type { Service } from "./port.ts";
 
 /**
@@ -18,24 +19,24 @@ import type { Service } from "./port.ts";
 export async function serveRequests(core: BusCore, service: Service, signal: AbortSignal): Promise<void> {
   const { onRequest, onSubscribed, queue, subject } = service;
   const { requestTimeoutMs } = core.options.bounds;
-  const subscription = core.connection.subscribe(subject, {
-    ...queue && { queue },
-    callback(error, message) {
-      if (error !== null) return;
-      onRequest({
-        data: message.data,
-        reply: message.reply ?? "",
-        header: (name) => message.headers?.get(name) ?? "",
-        respond: (data) => void (core.connected && message.respond(data)),
-      });
+  const denied = Promise.withResolvers<Error>();
+  using subscription = new LastingSubscription(core, {
+    subject,
+    queue,
+    onDenied: denied.resolve,
+    onMessage({ data, headers, reply = "" }) {
+      const respond = (answer: Uint8Array) => {
+        if (core.connected && reply !== "") core.connection.publish(reply, answer);
+      };
+      onRequest({ data, reply, header: (name) => headers?.get(name) ?? "", respond });
     },
   });
   // If the connection is lost, the next one subscribes again.
   await core.flush(requestTimeoutMs).catch(() => {});
-  if (!subscription.isClosed()) onSubscribed?.();
-  const cause = await Promise.race([aborted(signal), subscription.closed]);
+  if (!subscription.isDenied && !core.closing.aborted) onSubscribed?.();
+  const cause = await Promise.race([aborted(AbortSignal.any([signal, core.closing])), denied.promise]);
   if (!signal.aborted) {
     throw busError("E_BUS_CLOSED", `Cannot subscribe to ${subject}: ${errorText(cause ?? "the connection is closed")}`);
   }
-  if (core.connected) await withDeadline(requestTimeoutMs, "unsubscribe", () => subscription.drain()).catch(() => {});
+  await withDeadline(requestTimeoutMs, "unsubscribe", () => subscription.drain()).catch(() => {});
 }

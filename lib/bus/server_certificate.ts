@@ -11,9 +11,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { isWebSocketUrl } from "../../contracts/server_url.ts";
 import { environment, proxyFor } from "../http/proxy.ts";
 import { busError } from "./bus_error.ts";
-import { hostOf, NATS_INFO_MAX_BYTES } from "./dial.ts";
-
-const DEFAULT_PORT = 4222;
+import { hostOf, NATS_DEFAULT_PORT, NATS_INFO_MAX_BYTES } from "./dial.ts";
 
 /**
  * The earliest end in the chain that a server presents, in ms since the epoch. The chain is not verified, so that an
@@ -27,7 +25,7 @@ export async function certificateExpiryMs(serverUrl: string, signal: AbortSignal
   const isWebSocket = isWebSocketUrl(serverUrl);
   if (isWebSocket && proxyFor(serverUrl, environment) !== undefined) return undefined;
   const host = hostOf(serverUrl);
-  const socket = connectTcp(Number(new URL(serverUrl).port || (isWebSocket ? 443 : DEFAULT_PORT)), host);
+  const socket = connectTcp(Number(new URL(serverUrl).port || (isWebSocket ? 443 : NATS_DEFAULT_PORT)), host);
   // The runtime may emit an error even after `destroy`, which ends the process unless someone listens.
   const sockets = [socket.on("error", () => {})];
   try {

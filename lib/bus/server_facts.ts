@@ -46,7 +46,7 @@ export class NatsServerFacts implements ServerFacts {
   }
 
   async certificates(signal: AbortSignal): Promise<Map<string, number>> {
-    const { connection: { info }, isWebSocket, options: { bounds, servers } } = this.#core;
+    const { isWebSocket, options: { bounds, servers }, serverInfo: info } = this.#core;
     const found = new Map<string, number>();
     if (!isWebSocket && !info?.tls_required && !info?.tls_available) return found;
     // Devices also fail over to the servers that a cluster announces.

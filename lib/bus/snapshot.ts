@@ -3,18 +3,19 @@
  *
  * @module
  */
-import type { BucketName } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
 import type { BusEntry } from "./port.ts";
-import { PushReader } from "./push_reader.ts";
+import { type KeyRange, PushReader } from "./push_reader.ts";
 
 /**
  * Interval between the server's heartbeats on an idle snapshot, in ms. The first one ends a snapshot whose count of
  * pending messages never reaches zero.
  */
 export const SNAPSHOT_HEARTBEAT_MS = 250;
+/** The same for a device, in ms. Four heartbeats a second would take a fifth of a slow link. */
+const DEVICE_SNAPSHOT_HEARTBEAT_MS = 2_000;
 
 export interface SnapshotResult {
   readonly entries: number;
@@ -29,11 +30,12 @@ export interface SnapshotResult {
  */
 export async function readSnapshot(
   core: BusCore,
-  bucket: BucketName,
-  { filter, from }: { readonly filter: string; readonly from: number },
+  keys: KeyRange & { readonly from: number },
   onEntry: (entry: BusEntry) => void,
 ): Promise<SnapshotResult> {
-  const { snapshotStallMs } = core.options.bounds;
+  const { bucket, filter, from } = keys;
+  const { bounds: { snapshotStallMs }, deviceId } = core.options;
+  const heartbeatMs = deviceId === undefined ? SNAPSHOT_HEARTBEAT_MS : DEVICE_SNAPSHOT_HEARTBEAT_MS;
   const what = `snapshot ${bucket}/${filter}`;
   const done = Promise.withResolvers<void>();
   // It may reject before it is awaited.
@@ -58,20 +60,20 @@ export async function readSnapshot(
   let reader: PushReader | undefined;
   let receivedBefore = 0;
   let stall: ReturnType<typeof setInterval> | undefined;
-  const checkProgress = () => {
-    if (received === receivedBefore) {
-      const message = `Cannot ${what}: no progress within ${snapshotStallMs} ms after ${received} entries`;
-      done.reject(busError("E_BUS_SNAPSHOT_INCOMPLETE", message));
-    }
-    receivedBefore = received;
+  const checkProgress = async () => {
+    const isStalled = received === receivedBefore;
+    const receivedSoFar = receivedBefore = received;
+    if (!isStalled) return;
+    await core.untilBacklogArrived(snapshotStallMs);
+    if (received > receivedSoFar) return;
+    const message = `Cannot ${what}: no progress within ${snapshotStallMs} ms after ${received} entries`;
+    done.reject(busError("E_BUS_SNAPSHOT_INCOMPLETE", message));
   };
 
   try {
     reader = await PushReader.open(core, {
-      bucket,
-      filter,
-      from,
-      heartbeatMs: Math.min(SNAPSHOT_HEARTBEAT_MS, snapshotStallMs),
+      ...keys,
+      heartbeatMs: Math.min(heartbeatMs, snapshotStallMs),
       // The stall timer covers silence.
       silentIntervalsMax: Number.POSITIVE_INFINITY,
     }, {

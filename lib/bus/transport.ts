@@ -3,131 +3,89 @@
  *
  * `@nats-io/transport-node` goes through `node:net`, where a refused login can crash the process: the runtime emits
  * `error` on a socket that has no listeners left. It also verifies the certificate of an IP address against the name
- * `localhost`. This transport does neither, reports which step failed, and can be aborted.
+ * `localhost`. This transport and `dial.ts` do neither, report which step failed, and can be aborted.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
 import { nextTick } from "node:process";
-import type { ConnectionOptions, Server } from "@nats-io/nats-core";
-import { isWebSocketUrl } from "../../contracts/server_url.ts";
-import { untilAborted } from "../async.ts";
+import { errorText } from "../../contracts/errors.ts";
 import { writeAll } from "../byte_io.ts";
 import { systemClock } from "../deadline.ts";
-import { closeQuietly, dial, dialAnnounced, type DialContext, dialWebSocket } from "./dial.ts";
-import type { Transport } from "./nats_core.ts";
-import type { ByteStream } from "./websocket.ts";
+import { closeQuietly, type Dialed } from "./dial.ts";
+import type { ProtocolStream } from "./nats_core.ts";
 
-/** The package passes these extra options through to {@link BusTransport}. */
-export interface BusConnectionOptions extends ConnectionOptions {
-  /** Called for each attempt. `configuredHost` is the one whose certificate an announced server may show. */
-  readonly dialContext: () => DialContext & { readonly configuredHost: string };
-  readonly beforeDial: () => Promise<void>;
-  readonly onDialFailure: (error: unknown) => void;
-  /** Called when the peer closes the connection. */
-  readonly onHangUp: () => void;
-}
+/** The read buffer doubles whenever a read fills it. A device at rest never needs more than the first size. */
+const READ_BUFFER_BYTES = { first: 2_048, max: 65_536 };
+/** The slowest link that is supported, in bytes per ms: 32 kbit/s. */
+const SLOWEST_LINK_BYTES_PER_MS = 4;
+/** A smaller frame leaves even that link within a few seconds, which every timeout allows for. In bytes. */
+const LARGE_FRAME_BYTES = 16 * 1_024;
 
-const READ_BUFFER_BYTES = 65_536;
-
-/** One connection to one server. The package creates a new transport for each attempt. */
-export class BusTransport implements Transport {
-  readonly lang = "harmony-fleet";
-  readonly version = "1";
-  closeError?: Error;
+/** The bytes of one connection to one server. */
+export class BusTransport implements ProtocolStream {
   /** When the server last sent anything, by the monotonic clock. */
-  heardAtMs = 0;
-  #conn: ByteStream | undefined;
-  #encrypted = false;
-  #inClear = false;
-  #isWebSocket = false;
-  #greeting: Uint8Array | undefined;
-  #options: { ignoreClusterUpdates?: boolean } = {};
-  #tlsRequired = false;
-  #done = false;
-  #onHangUp = () => {};
+  heardAtMs = systemClock.monotonicMs();
+  /**
+   * When the last large frame will have left on the slowest link, by the same clock. The kernel takes a frame at once and
+   * does not tell how much of it has left, and the server has nothing to say until all of it has arrived.
+   */
+  uploadsUntilMs = 0;
+  readonly #dialed: Dialed;
+  readonly #ended = Promise.withResolvers<string>();
+  #isOpen = true;
   #outbound: Uint8Array[] = [];
   #writing = false;
-  readonly #dialing = new AbortController();
-  readonly #closed = Promise.withResolvers<void | Error>();
 
-  async connect(server: Server, options: ConnectionOptions): Promise<void> {
-    const { beforeDial, dialContext: currentContext, onDialFailure, onHangUp } = options as BusConnectionOptions;
-    const { configuredHost, ...dialContext } = currentContext();
-    this.#onHangUp = onHangUp;
-    const signal = AbortSignal.any([this.#dialing.signal, dialContext.signal]);
-    try {
-      await untilAborted(beforeDial(), signal);
-      const context = { ...dialContext, signal };
-      this.#isWebSocket = isWebSocketUrl(server.src);
-      const { conn, encrypted, greeting, inClear } = this.#isWebSocket
-        ? await dialWebSocket(server.src, context)
-        : await (server.gossiped ? dialAnnounced(server, configuredHost, context) : dial(server, context));
-      if (this.#done || signal.aborted) {
-        conn.close();
-        throw signal.reason;
-      }
-      dialContext.onStep("nats");
-      this.#conn = conn;
-      this.#greeting = greeting;
-      this.#encrypted = encrypted;
-      this.#inClear = inClear;
-      this.#options = options;
-      this.#tlsRequired = dialContext.tlsRequired;
-    } catch (error) {
-      onDialFailure(error);
-      throw error;
-    }
+  constructor(dialed: Dialed) {
+    this.#dialed = dialed;
   }
 
-  get isClosed(): boolean {
-    return this.#done;
+  /** Resolves with the reason. */
+  get ended(): Promise<string> {
+    return this.#ended.promise;
   }
 
-  isEncrypted(): boolean {
-    return this.#encrypted;
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  get isEncrypted(): boolean {
+    return this.#dialed.encrypted;
   }
 
   /** Whether traffic leaves the machine unencrypted. */
   get inClear(): boolean {
-    return this.#inClear;
-  }
-
-  get isWebSocket(): boolean {
-    return this.#isWebSocket;
+    return this.#dialed.inClear;
   }
 
   async *[Symbol.asyncIterator](): AsyncIterableIterator<Uint8Array> {
-    const conn = this.#conn;
-    if (conn === undefined) return;
-    let problem: Error | undefined = new Error("the server violated the protocol");
+    let reason = "the server violated the protocol";
     try {
-      if (this.#greeting !== undefined) {
-        // If TLS is required, never send a login to a host that was announced before the handshake.
-        // By WebSocket, a cluster announces the ports behind its reverse proxy, without scheme or path.
-        this.#options.ignoreClusterUpdates = this.#tlsRequired || this.#isWebSocket;
-        yield this.#greeting;
-        this.#options.ignoreClusterUpdates = this.#isWebSocket;
-      }
-      const buffer = new Uint8Array(READ_BUFFER_BYTES);
-      while (!this.#done) {
-        const count = await conn.read(buffer);
+      yield this.#dialed.greeting;
+      let buffer = new Uint8Array(READ_BUFFER_BYTES.first);
+      while (this.#isOpen) {
+        const count = await this.#dialed.conn.read(buffer);
         if (count === null) break;
         this.heardAtMs = systemClock.monotonicMs();
         // Callers keep views of these bytes; an exact-size copy avoids pinning the whole buffer.
         yield buffer.slice(0, count);
+        if (count === buffer.length && count < READ_BUFFER_BYTES.max) buffer = new Uint8Array(2 * count);
       }
-      problem = undefined;
+      reason = "the server closed the connection";
     } catch (error) {
-      problem = error instanceof Error ? error : new Error(String(error));
+      reason = errorText(error);
     } finally {
-      if (!this.#done) this.#onHangUp();
-      this.#end(problem);
+      this.end(reason);
     }
   }
 
   send(frame: Uint8Array): void {
-    if (this.#done) return;
+    if (!this.#isOpen) return;
+    if (frame.length >= LARGE_FRAME_BYTES) {
+      const leftAtMs = systemClock.monotonicMs() + frame.length / SLOWEST_LINK_BYTES_PER_MS;
+      this.uploadsUntilMs = Math.max(this.uploadsUntilMs, leftAtMs);
+    }
     this.#outbound.push(frame);
     if (!this.#writing) void this.#write();
   }
@@ -135,10 +93,10 @@ export class BusTransport implements Transport {
   async #write(): Promise<void> {
     this.#writing = true;
     try {
-      while (this.#outbound.length > 0 && this.#conn !== undefined && !this.#done) {
+      while (this.#outbound.length > 0) {
         const frames = this.#outbound;
         this.#outbound = [];
-        await writeAll(this.#conn, Buffer.concat(frames));
+        await writeAll(this.#dialed.conn, Buffer.concat(frames));
         // One read answers many requests. Let all their callers run, so that their next requests share a system call.
         await new Promise((resolve) => nextTick(resolve));
       }
@@ -149,38 +107,12 @@ export class BusTransport implements Transport {
     }
   }
 
-  close(error?: Error): Promise<void> {
-    // The package expects `closed()` to resolve only for a connection that was open.
-    if (this.#conn === undefined) this.discard();
-    else this.#end(error);
-    return Promise.resolve();
-  }
-
-  disconnect(): void {
-    this.#end(undefined);
-  }
-
-  closed(): Promise<void | Error> {
-    return this.#closed.promise;
-  }
-
-  discard(): void {
-    this.#done = true;
-    this.#dialing.abort();
-    this.#closeConn();
-  }
-
-  #end(error: Error | undefined): void {
-    if (this.#done) return this.#closeConn();
-    this.#done = true;
-    if (error !== undefined) this.closeError = error;
-    this.#closeConn();
-    this.#closed.resolve(error);
-  }
-
-  #closeConn(): void {
-    closeQuietly(this.#conn);
-    this.#conn = undefined;
+  /** Only the first call has an effect. */
+  end(reason = "the connection was closed"): void {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
     this.#outbound = [];
+    closeQuietly(this.#dialed.conn);
+    this.#ended.resolve(reason);
   }
 }

@@ -3,13 +3,12 @@
  *
  * @module
  */
-import type { BucketName } from "../../contracts/buckets.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { Backoff, onAbort } from "../async.ts";
 import { systemClock } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";
 import type { WatchEvent } from "./port.ts";
-import { PushReader } from "./push_reader.ts";
+import { type KeyRange, PushReader } from "./push_reader.ts";
 
 /**
  * The same interval for the operator and `fleetctl` in a cluster, in ms. A consumer can die with another server while
@@ -29,8 +28,7 @@ type Item = WatchEvent | { readonly kind: "flow-control"; readonly answer: () =>
  */
 export async function* watchKeys(
   core: BusCore,
-  bucket: BucketName,
-  filter: string,
+  keys: KeyRange,
   signal: AbortSignal,
   onLoss?: () => void,
 ): AsyncGenerator<WatchEvent, void, undefined> {
@@ -38,7 +36,7 @@ export async function* watchKeys(
   // The server's flow control bounds it.
   const queue = new AbortableQueue<Item>(ended);
   for (let isFirst = true;; isFirst = false) {
-    const reader = await openWithRetry(core, bucket, filter, queue, ended);
+    const reader = await openWithRetry(core, keys, queue, ended);
     if (reader === null) return;
     try {
       if (!isFirst) yield { kind: "restarted" };
@@ -58,8 +56,7 @@ export async function* watchKeys(
 /** @returns null if the watch ends first */
 async function openWithRetry(
   core: BusCore,
-  bucket: BucketName,
-  filter: string,
+  keys: KeyRange,
   queue: AbortableQueue<Item>,
   ended: AbortSignal,
 ): Promise<PushReader | null> {
@@ -68,8 +65,7 @@ async function openWithRetry(
     try {
       await untilConnected(core, ended);
       return await PushReader.open(core, {
-        bucket,
-        filter,
+        ...keys,
         heartbeatMs: heartbeatMs(core),
         silentIntervalsMax: WATCH_HEARTBEATS_MISSED_MAX,
       }, {

@@ -31,7 +31,12 @@ Deno.test("an agent with a deployment and a finished upgrade reconnects", (t) =>
     await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
     const options = { auth: login(DEVICE_ID, DEVICE_PASSWORD), deviceId: DEVICE_ID };
     const bus = await connectBus(testBusOptions(server, { ...options, bounds: { watchHeartbeatMs: 30_000 } }));
-    const { connection } = bus.core;
+    /** On the present connection. */
+    const sentMessages = () => bus.core.connection.stats().outMsgs;
+    const reconnect = async () => {
+      await bus.core.connection.reconnect();
+      await waitUntil("the next connection", () => bus.connected);
+    };
     const stored = async (bucket: BucketName) => [...(await snapshotMap(await operator.bucket(bucket), ">")).values()];
     const untilStored = (bucket: BucketName, text: string) =>
       waitUntil(text, async () =>
@@ -56,30 +61,30 @@ Deno.test("an agent with a deployment and a finished upgrade reconnects", (t) =>
     await intend(1);
     await untilStored(BUCKETS.upgradeStatus, "complete");
 
-    /** The messages that the agent sends up to a heartbeat that is requested now. */
-    const sentUntilHeartbeat = async (sentBefore = 0) => {
+    /** The messages that the agent sends on this connection up to a heartbeat that is requested now. */
+    const sentUntilHeartbeat = async () => {
       const sinceMs = clock.monotonicMs();
       session.heartbeats.wake();
       await waitUntil("a heartbeat", () => session.heartbeats.acknowledgedSince(sinceMs));
-      return connection.stats().outMsgs - sentBefore;
+      return sentMessages();
     };
 
     await t.step("with 5 requests", async () => {
       await sentUntilHeartbeat();
       skippedMs += 6 * MINUTE_MS;
-      const [sinceMs, sent] = [clock.monotonicMs(), connection.stats().outMsgs];
-      await connection.reconnect();
+      const sinceMs = clock.monotonicMs();
+      await reconnect();
       await waitUntil("a heartbeat", () => session.heartbeats.acknowledgedSince(sinceMs));
-      await waitUntil("the reads", () => connection.stats().outMsgs - sent >= 5);
-      assertEquals(await sentUntilHeartbeat(sent), 5 + 1);
+      await waitUntil("the reads", () => sentMessages() >= 5);
+      assertEquals(await sentUntilHeartbeat(), 5 + 1);
     });
 
     await t.step("and reads its two statuses and looks for leftover ones within ten minutes", async () => {
-      const sent = connection.stats().outMsgs;
+      const sent = sentMessages();
       skippedMs += 6 * MINUTE_MS;
       session.upgrades.wake();
       session.statuses.scheduleRelist();
-      await waitUntil("the rereads", () => connection.stats().outMsgs - sent >= 3);
+      await waitUntil("the rereads", () => sentMessages() - sent >= 3);
     });
 
     await t.step("and replaces a status from a backup at once, although its info is the same", async () => {
@@ -88,7 +93,7 @@ Deno.test("an agent with a deployment and a finished upgrade reconnects", (t) =>
       // A restore leaves the buckets that devices follow empty.
       for (const name of [BUCKETS.desiredState, BUCKETS.upgradeIntent]) await operator.deleteBucket(name);
       await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
-      await connection.reconnect();
+      await reconnect();
       await untilStored(BUCKETS.upgradeStatus, "complete");
     });
 
@@ -97,7 +102,7 @@ Deno.test("an agent with a deployment and a finished upgrade reconnects", (t) =>
       await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
       await operator.stopRepublishing(BUCKETS.systemUpgradeIntent);
       await new DesiredStateWriter(operator).write([DEPLOYMENT]);
-      await connection.reconnect();
+      await reconnect();
       await untilStored(BUCKETS.deviceInfo, "ready");
       await untilStored(BUCKETS.upgradeStatus, "complete");
       await untilStored(BUCKETS.deploymentStatus, "PodmanDisabled");

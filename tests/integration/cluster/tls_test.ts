@@ -51,6 +51,8 @@ Deno.test("an account's own max_payload makes even nats-server 2.10 announce its
   );
   const bus = await connect();
   await bus.flush(RECOVERY_TIMEOUT_MS);
+  let server = "";
+  bus.onStatus((status) => status.kind === "connected" && (server = status.server));
   await first.server.kill9();
-  await waitUntil("the move", () => bus.connected && bus.core.connection.getServer() === address, RECOVERY_TIMEOUT_MS);
+  await waitUntil("the move", () => server === address, RECOVERY_TIMEOUT_MS);
 });

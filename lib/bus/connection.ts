@@ -1,0 +1,154 @@
+/**
+ * One connection to one server, from its login to its end. It never reconnects: `bus_core.ts` opens the next one.
+ *
+ * @module
+ */
+import type { Msg, NatsConnection, ServerInfo } from "@nats-io/nats-core";
+import { systemClock } from "../deadline.ts";
+import { Backlog, type Patience } from "./backlog.ts";
+import { errors } from "./nats_core.ts";
+import type { ResolvedBusOptions } from "./nats_settings.ts";
+import { type OutgoingRequest, RequestInbox } from "./request_inbox.ts";
+import type { PoolServer } from "./server_pool.ts";
+import { Timeouts } from "./timeouts.ts";
+import type { BusTransport } from "./transport.ts";
+
+/**
+ * How many timeouts a device waits in complete silence before a request fails. Its link may stall for many seconds and
+ * recover, and a second request could not overtake the first.
+ */
+const DEVICE_SILENCE_TIMEOUTS = 5;
+
+export interface LoggedIn {
+  readonly server: PoolServer;
+  readonly transport: BusTransport;
+  readonly nats: NatsConnection;
+  /** Whether the server sent a nonce. Its later updates of `info` have none. */
+  readonly gotNonce: boolean;
+}
+
+export class Connection implements LoggedIn {
+  readonly server: PoolServer;
+  readonly transport: BusTransport;
+  readonly nats: NatsConnection;
+  readonly gotNonce: boolean;
+  /** Resolves when the connection has ended, and every call in flight has failed. */
+  readonly ended: Promise<void>;
+  /** Receives the errors that the server reports. */
+  onServerError: (error: Error) => void = () => {};
+  readonly #isDevice: boolean;
+  readonly #inbox: RequestInbox;
+  readonly #backlog: Backlog;
+  readonly #timeouts = new Timeouts();
+  /** The `reject` function of each call in flight. */
+  readonly #pending = new Set<(error: Error) => void>();
+  #info: ServerInfo | undefined;
+  #overdueRequests = 0;
+
+  constructor({ gotNonce, nats, server, transport }: LoggedIn, options: ResolvedBusOptions) {
+    this.server = server;
+    this.transport = transport;
+    this.nats = nats;
+    this.gotNonce = gotNonce;
+    this.#isDevice = options.deviceId !== undefined;
+    this.#inbox = new RequestInbox(nats, options.inboxPrefix);
+    this.#backlog = new Backlog(this, systemClock);
+    this.#info = nats.info;
+    this.ended = transport.ended.then(() => this.#onEnd());
+    void this.#followErrors();
+  }
+
+  get isOpen(): boolean {
+    return this.transport.isOpen;
+  }
+
+  get isBacklogged(): boolean {
+    return this.#overdueRequests > 0;
+  }
+
+  /** What the server last said about itself. The package forgets it when the connection ends. */
+  get info(): ServerInfo | undefined {
+    return this.nats.info ?? this.#info;
+  }
+
+  /** When the server last sent anything. While a device may still be sending a large message, it is when that ends. */
+  heardAtMs(): number {
+    const { heardAtMs, uploadsUntilMs } = this.transport;
+    return this.#isDevice ? Math.max(heardAtMs, uploadsUntilMs) : heardAtMs;
+  }
+
+  /** Resolves at the server's reply, or when the connection ends. */
+  async ping(): Promise<void> {
+    await this.call(() => this.nats.flush()).catch(() => {});
+  }
+
+  /** Makes a call of the NATS packages. A lost connection fails it at once, where they would wait for their timeout. */
+  async call<T>(send: () => Promise<T>): Promise<T> {
+    if (!this.isOpen) throw lost();
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    this.#pending.add(reject);
+    try {
+      send().then(resolve, reject);
+      return await promise;
+    } finally {
+      this.#pending.delete(reject);
+    }
+  }
+
+  /** Fails when the connection ends, or when the timeout has passed and the answer is not merely late: see `backlog.ts`. */
+  async request(request: OutgoingRequest, timeoutMs: number): Promise<Msg> {
+    if (!this.isOpen) throw lost();
+    const outcome = Promise.withResolvers<Msg>();
+    const forget = this.#inbox.send(request, outcome);
+    let overdue: AbortController | undefined;
+    // Half of the timeout passes before the first ping, and half between the two.
+    const halfMs = timeoutMs / 2;
+    const onOverdue = async () => {
+      overdue = new AbortController();
+      this.#overdueRequests++;
+      await this.#backlog.untilLost(halfMs, this.#patience(timeoutMs, halfMs), overdue.signal);
+      this.#overdueRequests--;
+      outcome.reject(new errors.TimeoutError());
+    };
+    this.#pending.add(outcome.reject);
+    this.#timeouts.set(onOverdue, halfMs);
+    try {
+      return await outcome.promise;
+    } finally {
+      overdue?.abort("the request has ended");
+      forget();
+      this.#timeouts.clear(onOverdue);
+      this.#pending.delete(outcome.reject);
+    }
+  }
+
+  /** Waits until what the server has sent so far has arrived, or it has been silent for longer than `timeoutMs` allows. */
+  async untilBacklogArrived(timeoutMs: number): Promise<void> {
+    await this.#backlog.untilArrived(this.#patience(timeoutMs, timeoutMs));
+  }
+
+  #patience(timeoutMs: number, waitedMs: number): Patience {
+    const silenceMs = this.#isDevice ? timeoutMs * DEVICE_SILENCE_TIMEOUTS : timeoutMs;
+    return { sinceMs: systemClock.monotonicMs() - waitedMs, silenceMs };
+  }
+
+  async #followErrors(): Promise<void> {
+    for await (const status of this.nats.status()) {
+      if (status.type !== "error") continue;
+      const { error } = status;
+      const isDenial = error instanceof errors.PermissionViolationError && error.operation === "publish";
+      if (isDenial) this.#inbox.onPublishDenied(error.subject, error);
+      this.onServerError(error);
+    }
+  }
+
+  #onEnd(): void {
+    this.#info = this.info;
+    const error = lost();
+    for (const reject of this.#pending) reject(error);
+  }
+}
+
+function lost(): Error {
+  return new Error("the connection was lost");
+}
