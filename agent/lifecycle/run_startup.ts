@@ -7,6 +7,7 @@ import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import type { TransactionView, UpdaterState } from "../../contracts/updater_protocol.ts";
+import { untilAborted } from "../../lib/async.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { withDeadline } from "../../lib/deadline.ts";
@@ -59,7 +60,8 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   await reporter.enter("version", `this agent is ${facts.version}`);
   requireVersion(options, state);
   await reporter.enter("snapshot", "loading the desired state");
-  await window.retry("snapshot", () => session.desired.take(), signal);
+  // On a slow link this can take minutes, and a stop must not wait for it.
+  await window.retry("snapshot", () => untilAborted(session.desired.take(), signal), signal);
   await reporter.enter("status", "publishing the transaction's status");
   await window.retry("status", () => publishActive(session, state), signal);
   return session;

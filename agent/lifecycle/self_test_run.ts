@@ -136,7 +136,10 @@ const SNAPSHOT_RETRY_CODES = [
  * and only replacing them frees one. READY still requires a snapshot.
  */
 async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<Result> {
-  const take = () => snapshotMap(need(context.buckets).desiredState, desiredStateFilter(need(context.config).deviceId));
+  const { desiredState } = need(context.buckets);
+  // The values would only load the link: the `keys` check has shown that the device may read them.
+  const keys = desiredState.withoutValues?.() ?? desiredState;
+  const take = () => snapshotMap(keys, desiredStateFilter(need(context.config).deviceId));
   try {
     await need(context.window).retry("snapshot", take, signal, SNAPSHOT_RETRY_CODES);
     return undefined;

@@ -87,7 +87,7 @@ interface SessionOptions {
 }
 
 function givenUp(): FleetError {
-  return new FleetError("Cannot continue: the NATS client closed the connection permanently", {
+  return new FleetError("Cannot continue: the NATS client has stopped reconnecting", {
     code: "E_BUS_CLOSED",
     retry: "transient",
     failureClass: "environment",
@@ -137,7 +137,7 @@ export class Session {
     const common = { deviceId, bus, blockers: this.#blockers, clock, log, metering, rereads };
     this.#options = options;
     this.bus = bus;
-    this.progress = new LoopProgress(clock, bounds.loopStallMs);
+    this.progress = new LoopProgress(clock, bounds.loopStallMs, () => bus.isBacklogged === true);
     this.#closed.promise.catch(() => {});
     this.#outage = new OutageReporter(log, (text) => {
       if (this.gate.isOpen) void ports.notifier.notify({ status: text });
@@ -160,6 +160,7 @@ export class Session {
     this.desired = new DesiredStateFollower({
       ...common,
       bucket: buckets.desiredState,
+      folder: { fileSystem: ports.fileSystem, directory: `${paths.agentStateDirectory}/desired-state` },
       onProgress: () => this.progress.record("desired-state"),
       onChange: () => {
         this.#onNewOrders();
@@ -254,7 +255,7 @@ export class Session {
     }
   }
 
-  /** Rejects when the NATS client closes the connection permanently. */
+  /** Rejects if the NATS client stops reconnecting. */
   get closed(): Promise<never> {
     return this.#closed.promise;
   }

@@ -12,12 +12,18 @@ import type { Notifier } from "../../lib/systemd/notify.ts";
 export class LoopProgress {
   readonly #clock: Clock;
   readonly #stallMs: number;
+  readonly #isBacklogged: () => boolean;
   readonly #lastProgressMs = new Map<string, number>();
 
-  /** @param stallMs Time without progress after which a loop counts as stalled */
-  constructor(clock: Clock, stallMs: number) {
+  /**
+   * @param stallMs Time without progress after which a loop counts as stalled
+   * @param isBacklogged Whether answers from NATS are queued on a slow link. Any loop may be waiting for one, and a restart
+   *   would only throw away what has arrived.
+   */
+  constructor(clock: Clock, stallMs: number, isBacklogged: () => boolean = () => false) {
     this.#clock = clock;
     this.#stallMs = stallMs;
+    this.#isBacklogged = isBacklogged;
   }
 
   record(loop: string): void {
@@ -25,6 +31,7 @@ export class LoopProgress {
   }
 
   stalled(): string[] {
+    if (this.#isBacklogged()) this.#lastProgressMs.forEach((_atMs, loop) => this.record(loop));
     const nowMs = this.#clock.monotonicMs();
     return [...this.#lastProgressMs].filter(([, atMs]) => nowMs - atMs > this.#stallMs).map(([loop]) => loop);
   }

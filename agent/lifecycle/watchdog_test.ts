@@ -28,6 +28,18 @@ for (const extra of [-1, 0, 1]) {
   });
 }
 
+Deno.test("LoopProgress does not count the time in which answers are queued on a slow link", async () => {
+  const clock = new FakeClock();
+  let isBacklogged = true;
+  const progress = new LoopProgress(clock, STALL_MS, () => isBacklogged);
+  progress.record("a");
+  await clock.advance(10 * STALL_MS);
+  assertEquals(progress.stalled(), []);
+  isBacklogged = false;
+  await clock.advance(STALL_MS + 1);
+  assertEquals(progress.stalled(), ["a"]);
+});
+
 Deno.test("feedWatchdog() feeds while every loop makes progress, stops when one hangs, and resumes when it recovers", async () => {
   const clock = new FakeClock();
   const notifier = new FakeNotifier();

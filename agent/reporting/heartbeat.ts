@@ -13,7 +13,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
 import type { FirstHeartbeat } from "../../contracts/system_upgrade.ts";
-import { pause, WakeUp } from "../../lib/async.ts";
+import { onAbort, pause, WakeUp } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -62,6 +62,7 @@ export class HeartbeatLoop {
   readonly #startedMs: number;
   #bucket: KvBucket | null = null;
   #sequence = 0;
+  #lastVitals: Vitals | undefined;
   #acknowledged: { readonly beat: FirstHeartbeat; readonly sentMs: number } | null = null;
   #changedAtMs: number;
   /** When the next heartbeat is due, if the last one announced a long interval. */
@@ -101,12 +102,33 @@ export class HeartbeatLoop {
     let failures = 0;
     while (!signal.aborted) {
       onProgress();
-      failures = await this.#report() ? 0 : failures + 1;
+      const isDone = await this.#beatWhile(this.#report(), signal);
+      failures = isDone ? 0 : failures + 1;
       // Jitter only delays: an early heartbeat would cost traffic, and every operator allows for a late one.
       const usualMs = intervalMs + Math.min(HEARTBEAT_JITTER_MS, intervalMs / 10) * random();
       const retryMs = failures === 0 ? Infinity : RETRY_FIRST_MS * 2 ** (failures - 1) * (1 - random() / 2);
       const quietMs = (this.#quietUntilMs ?? Infinity) - clock.monotonicMs();
       await this.#pause(Math.min(usualMs, retryMs, quietMs), gapMs, signal);
+    }
+  }
+
+  /**
+   * A report waits for answers, which on a slow link can be queued behind a large download. The way to the server is free
+   * meanwhile, so heartbeats that need no answer keep the device from turning `Stale`.
+   */
+  async #beatWhile<T>(report: Promise<T>, signal: AbortSignal): Promise<T> {
+    const { bus, clock, deviceId, intervalMs } = this.#options;
+    const reported = new AbortController();
+    const end = () => reported.abort("the report has ended");
+    using _ = onAbort(signal, end);
+    report.then(end, end);
+    while (true) {
+      await pause(clock, intervalMs, reported.signal);
+      if (reported.signal.aborted) return await report;
+      if (this.#lastVitals === undefined) continue;
+      // This heartbeat announces no long interval, so the next one is due at the usual time.
+      this.#quietUntilMs = null;
+      bus.sendHeartbeat?.(deviceKey(deviceId), encode(this.#next(this.#lastVitals)));
     }
   }
 
@@ -147,24 +169,14 @@ export class HeartbeatLoop {
   }
 
   async #send(): Promise<void> {
-    const { bind, blocked, bus, clock, deferred, deviceId, facts, intervalMs, vitals } = this.#options;
+    const { bind, bus, clock, deviceId, intervalMs, vitals } = this.#options;
     const wasUrgent = this.#isUrgent;
     this.#isUrgent = false;
     this.#bucket ??= await bind();
-    const beat: Heartbeat = {
-      schema: DEVICE_SCHEMA,
-      deviceId,
-      agentVersion: facts.version,
-      bootId: facts.bootId,
-      sequence: ++this.#sequence,
-      at: new Date(clock.nowMs()).toISOString(),
-      uptimeMs: Math.round(clock.monotonicMs() - this.#startedMs),
-      vitals: await vitals(),
-      ...defined({ deferred: deferred(), blocked: blocked() }),
-      ...this.#mayBeQuiet() && { intervalMs: METERED_INTERVALS * intervalMs },
-    };
+    this.#lastVitals = await vitals();
+    const beat = this.#next(this.#lastVitals, this.#mayBeQuiet() ? METERED_INTERVALS * intervalMs : undefined);
     const { at, bootId, intervalMs: announcedMs, sequence } = beat;
-    const [key, bytes] = [deviceKey(deviceId), new TextEncoder().encode(canonicalJson(beat))];
+    const [key, bytes] = [deviceKey(deviceId), encode(beat)];
     const isSampled = sequence <= ACKNOWLEDGED_FIRST || sequence % ACKNOWLEDGED_ONE_IN === 0;
     const isRoutine = !wasUrgent && !isSampled && announcedMs === undefined;
     if (isRoutine && bus.sendHeartbeat !== undefined) return bus.sendHeartbeat(key, bytes);
@@ -174,6 +186,26 @@ export class HeartbeatLoop {
     await this.#bucket.put(key, bytes);
     this.#acknowledged = { beat: { sequence, bootId, at }, sentMs };
   }
+
+  /** @param announcedMs The time until the next heartbeat, if it is longer than usual */
+  #next(vitals: Vitals, announcedMs?: number): Heartbeat {
+    const { blocked, clock, deferred, deviceId, facts } = this.#options;
+    return {
+      schema: DEVICE_SCHEMA,
+      deviceId,
+      agentVersion: facts.version,
+      bootId: facts.bootId,
+      sequence: ++this.#sequence,
+      at: new Date(clock.nowMs()).toISOString(),
+      uptimeMs: Math.round(clock.monotonicMs() - this.#startedMs),
+      vitals,
+      ...defined({ deferred: deferred(), blocked: blocked(), intervalMs: announcedMs }),
+    };
+  }
+}
+
+function encode(beat: Heartbeat): Uint8Array {
+  return new TextEncoder().encode(canonicalJson(beat));
 }
 
 /** What is blocking the agent, as shown in heartbeats and device info: one message per cause until it clears. */

@@ -31,7 +31,7 @@ async function beating(
     set: (deferred: DeferredIntent | undefined, blocked: string | undefined) => void;
     infos: () => number;
     lines: readonly string[];
-    link: { isOn: boolean; isChanging: boolean; unacknowledged: number; progress: number };
+    link: { isOn: boolean; isChanging: boolean; unacknowledged: number; progress: number; answerMs: number };
   }) => Promise<void>,
   random = 0,
 ): Promise<void> {
@@ -43,7 +43,7 @@ async function beating(
   let blocked: string | undefined;
   let infos = 0;
   const lines: string[] = [];
-  const link = { isOn: false, isChanging: false, unacknowledged: 0, progress: 0 };
+  const link = { isOn: false, isChanging: false, unacknowledged: 0, progress: 0, answerMs: 0 };
   const loop = new HeartbeatLoop({
     deviceId: DEVICE_ID,
     facts: FACTS,
@@ -68,7 +68,7 @@ async function beating(
     blocked: () => blocked,
     publishInfo: () => {
       infos++;
-      return Promise.resolve();
+      return link.answerMs === 0 ? Promise.resolve() : clock.sleep(link.answerMs);
     },
     onProgress: () => link.progress++,
   });
@@ -104,6 +104,15 @@ Deno.test("HeartbeatLoop beats at once, then at its interval", () =>
     await clock.advance(1);
     const second = await last();
     assertEquals([second?.sequence, second?.uptimeMs], [2, HEARTBEAT_INTERVAL_MS]);
+  }));
+
+Deno.test("HeartbeatLoop keeps beating while an answer is queued behind a large download", () =>
+  beating(async ({ clock, last, link }) => {
+    link.answerMs = 3.5 * HEARTBEAT_INTERVAL_MS;
+    await clock.advance(4 * HEARTBEAT_INTERVAL_MS);
+    assertEquals([(await last())?.sequence, link.unacknowledged], [4, 3]);
+    await clock.advance(HEARTBEAT_INTERVAL_MS / 2);
+    assertEquals([(await last())?.sequence, link.unacknowledged], [5, 3]);
   }));
 
 for (const [random, offsetMs] of [[0, 0], [1, HEARTBEAT_JITTER_MS]] as const) {

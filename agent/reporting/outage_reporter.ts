@@ -36,7 +36,7 @@ export class OutageReporter {
       case "reconnecting":
         return this.#begin();
       case "closed":
-        return this.#log.error("the NATS client closed the connection permanently, restarting the agent");
+        return this.#log.error("the NATS client has stopped reconnecting, restarting the agent");
       case "auth-error":
       case "error":
         return this.#error(status.kind, status.message);

@@ -1,6 +1,6 @@
 /**
  * Follows the device's desired state. The informer only signals that something changed; the state itself always comes
- * from a complete snapshot.
+ * from a complete snapshot. Both list the keys without their values, which come from the {@link EntryCache}.
  *
  * @module
  */
@@ -9,8 +9,10 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import { busError } from "../../lib/bus/bus_error.ts";
 import { NOTICE_READS_MAX } from "../../lib/bus/notice_follower.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import { isSameWrite } from "../../lib/bus/position.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -24,10 +26,16 @@ import {
   NOTHING_HELD,
   readSnapshot,
 } from "./desired_state.ts";
+import { EntryCache, type EntryFolder } from "./entry_cache.ts";
+
+/** Downloads of an entry that must fail in a row before the device reports it. One or two are a matter of bad luck. */
+const FAILED_DOWNLOADS_REPORTED = 3;
 
 interface DesiredStateOptions {
   readonly deviceId: string;
   readonly bucket: KvBucket;
+  /** Where downloaded entries are kept. */
+  readonly folder: EntryFolder;
   readonly blockers: Blockers;
   readonly clock: Clock;
   readonly log: Logger;
@@ -51,11 +59,18 @@ export class DesiredStateFollower {
   /** The highest revision from the informer that no snapshot has reached yet; 0 for none. */
   #awaitedRevision = 0;
   #informer: Informer<BusEntry> | undefined;
+  #failedDownloads = 0;
   readonly #wakeUp: WakeUp;
+  readonly #cache: EntryCache;
+  /** The bucket as snapshots and the informer read it. */
+  readonly #keys: KvBucket;
 
   constructor(options: DesiredStateOptions) {
     this.#options = options;
     this.#wakeUp = new WakeUp(options.clock);
+    const { bucket, folder, log } = options;
+    this.#cache = new EntryCache({ ...folder, log, download: (key) => this.#download(key) });
+    this.#keys = bucket.withoutValues?.((key, announced) => this.#cache.read(key, announced)) ?? bucket;
   }
 
   get held(): HeldState {
@@ -94,27 +109,64 @@ export class DesiredStateFollower {
 
   /** Keeps at most one entry more than a device may have, so that a broken bucket cannot exhaust memory. */
   async #snapshot(): Promise<BusEntry[]> {
-    const { bucket, deviceId, onProgress } = this.#options;
-    const entries = new Map<string, BusEntry>();
-    const { lastRevision } = await bucket.snapshot(desiredStateFilter(deviceId), (entry) => {
+    const { deviceId, onProgress } = this.#options;
+    const listed = new Map<string, BusEntry>();
+    const { lastRevision } = await this.#keys.snapshot(desiredStateFilter(deviceId), (entry) => {
       // A slow snapshot over a bad link still counts as progress.
       onProgress();
-      if (entry.deleted) entries.delete(entry.key);
-      else if (entries.has(entry.key) || entries.size < DESIRED_ENTRIES_MAX + 2) entries.set(entry.key, entry);
+      if (entry.deleted) listed.delete(entry.key);
+      else if (listed.has(entry.key) || listed.size < DESIRED_ENTRIES_MAX + 2) listed.set(entry.key, entry);
     });
-    this.#taken = { lastRevision, stamps: new Map([...entries].map(([key, entry]) => [key, stampOf(entry)])) };
-    return [...entries.values()];
+    const entries: BusEntry[] = [];
+    for (const write of listed.values()) {
+      const entry = write.value.length > 0 ? write : await this.#withValue(write);
+      if (!entry.deleted) entries.push(entry);
+      onProgress();
+    }
+    await this.#cache.keepOnly(new Set(listed.keys()), lastRevision);
+    this.#taken = { lastRevision, stamps: new Map(entries.map((entry) => [entry.key, stampOf(entry)])) };
+    return entries;
+  }
+
+  /**
+   * The key may have been written again since the listing. The newer entry will do: the generation then no longer proves
+   * the set complete, so nothing is removed, and the informer causes another snapshot.
+   */
+  async #withValue(listed: BusEntry): Promise<BusEntry> {
+    const entry = await this.#cache.read(listed.key, listed);
+    if (entry !== null && (isSameWrite(entry, listed) || entry.revision > listed.revision)) return entry;
+    const problem = "a server that lags has answered, or the bucket was replaced";
+    throw busError("E_BUS_SNAPSHOT_INCOMPLETE", `Cannot read the listed revision of ${listed.key}: ${problem}`);
+  }
+
+  async #download(key: string): Promise<BusEntry | null> {
+    const { blockers, bucket } = this.#options;
+    try {
+      const entry = await (bucket.last?.(key) ?? bucket.get(key));
+      this.#failedDownloads = 0;
+      return entry;
+    } catch (error) {
+      if (++this.#failedDownloads >= FAILED_DOWNLOADS_REPORTED) {
+        blockers.set("desired-state", `the link keeps failing before an entry has arrived: ${errorText(error)}`);
+        // Only a complete snapshot takes the report back.
+        this.#takeAgain();
+      }
+      throw error;
+    }
+  }
+
+  #takeAgain(): void {
+    this.#dirty = true;
+    this.#wakeUp.wake();
   }
 
   async run(signal: AbortSignal): Promise<void> {
     const { bucket, clock, deviceId, log } = this.#options;
     // Each snapshot costs the server a consumer, so a listing that repeats the last one causes none.
     const changedIf = (differs: boolean) => {
-      if (!differs && !this.#isTaking) return;
-      this.#dirty = true;
-      this.#wakeUp.wake();
+      if (differs || this.#isTaking) this.#takeAgain();
     };
-    const source = bucketSource(bucket.name, () => bucket, desiredStateFilter(deviceId));
+    const source = bucketSource(bucket.name, () => this.#keys, desiredStateFilter(deviceId));
     const informer = this.#informer = new Informer(source, {
       cachedKeys: () => new Set(this.#taken?.stamps.keys()),
       onPut: (entry) => {

@@ -5,6 +5,7 @@ import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { Blockers } from "../reporting/heartbeat.ts";
@@ -35,6 +36,7 @@ class Fixture {
     return new DesiredStateFollower({
       deviceId: DEVICE_ID,
       bucket,
+      folder: { fileSystem: new MemoryFileSystem(), directory: "/desired-state" },
       blockers: this.blockers,
       clock: this.clock,
       log: silentLogger,

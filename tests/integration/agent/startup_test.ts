@@ -285,7 +285,7 @@ Deno.test("an agent whose NATS client closes permanently drains and exits, to be
     const life = fixture.start();
     const session = await fixture.ready(life);
     life.bus()?.emit({ kind: "closed" });
-    const error = await assertRejects(() => life.ended, FleetError, "closed the connection permanently");
+    const error = await assertRejects(() => life.ended, FleetError, "has stopped reconnecting");
     assertEquals([exitCodeOf(error), session.gate.isOpen], [75, false]);
     assertEquals(life.notifier.said.at(-1)?.stopping, true);
   }));
