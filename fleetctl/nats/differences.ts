@@ -12,6 +12,8 @@ import type { ServerConfig } from "./server_config.ts";
 export interface ReportedSettings {
   readonly max_connections?: number;
   readonly max_control_line?: number;
+  /** In ns. */
+  readonly write_deadline?: number;
   readonly auth_timeout?: number;
   readonly tls_timeout?: number;
   readonly tls_required?: boolean;
@@ -80,6 +82,7 @@ export function settingDifferences(have: ReportedSettings, want: ServerConfig): 
     ...atLeast("authorization.timeout", have.auth_timeout, want.authorization.timeout),
     ...atLeast("max_connections", have.max_connections, want.max_connections),
     ...atLeast("max_control_line", have.max_control_line, want.max_control_line),
+    ...atLeast("write_deadline in seconds", (have.write_deadline ?? 0) / 1e9, parseInt(want.write_deadline)),
     ...have.jetstream?.config === undefined ? equal("jetstream", "disabled", "enabled") : [
       ...atLeast("jetstream.max_file_store", store.max_storage, want.jetstream.max_file_store),
       ...atLeast("jetstream.max_memory_store", store.max_memory, want.jetstream.max_memory_store),

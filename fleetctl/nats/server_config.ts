@@ -28,6 +28,11 @@ const SERVER_CONNECTIONS_MIN = 65_536;
 const SERVER_STORAGE_FACTOR = 2;
 /** Time between disk syncs in a cluster, in s. It bounds what is lost if all servers lose power together. */
 const CLUSTER_SYNC_INTERVAL_S = 10;
+/**
+ * How long the server waits for a client to take what it sends, in s. After the default of 10 s it hangs up on a device that
+ * is still downloading a large deployment. The largest takes 35 s at 32 kbit/s, and longer beside an image pull.
+ */
+const WRITE_DEADLINE_S = 300;
 
 export interface ServerSecrets {
   readonly passwords: Readonly<Record<keyof typeof USERS, string>>;
@@ -60,6 +65,7 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
     // A device opens a second connection for an upgrade's self-test.
     max_connections: Math.max(SERVER_CONNECTIONS_MIN, 2 * plan.fleetSize),
     max_control_line: NATS_CONTROL_LINE_BYTES,
+    write_deadline: `${WRITE_DEADLINE_S}s`,
     tls,
     // Also behind a reverse proxy it has TLS, so that no login crosses a network in clear.
     ...(plan.websocketPort !== undefined &&

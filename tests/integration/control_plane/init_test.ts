@@ -118,6 +118,7 @@ Deno.test("nats check reports each difference of a running server", async () => 
     plane,
     ['"always"', '"2m"', "jetstream.sync_interval is 120s, expected always"],
     ["max_control_line: 16384", "", "max_control_line is 4096, expected at least 16384"],
+    ['write_deadline: "300s"', "", "write_deadline in seconds is 10, expected at least 300"],
     ["max_connections: 65536", "max_connections: 50", "max_connections is 50"],
     [/"max_file_store": \d+/, '"max_file_store": 9000000', "jetstream.max_file_store is 9000000"],
     ["admin@admins", "other", "admin@admins cannot log in"],
