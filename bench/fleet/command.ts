@@ -16,12 +16,13 @@ import { measureLogins } from "./logins.ts";
 import { type Readings, renderColumns, renderSizes } from "./report.ts";
 import type { FleetRun } from "./processes.ts";
 import { measureScripted } from "./scripted_fleet.ts";
+import { measureSlowDeployment } from "./slow_deployment.ts";
 import { measureTraffic } from "./traffic.ts";
 import { measureWatched } from "./watched_fleet.ts";
 
 const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;
 
-/** The benchmarks that take a list of fleet sizes, by option, in the order in which they run. */
+/** The benchmarks that take a list of fleet sizes or link speeds, by option, in the order in which they run. */
 const SERIES = {
   agents: measureAgents,
   restart: measureAgentsRestart,
@@ -30,6 +31,7 @@ const SERIES = {
   logins: measureLogins,
   joins: measureJoins,
   apply: measureApply,
+  link: measureSlowDeployment,
 };
 type Series = keyof typeof SERIES;
 const SERIES_NAMES = Object.keys(SERIES) as Series[];
@@ -52,6 +54,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --joins N,...      fleets that join with one token at once, then log in by key and by token
   --apply N,...      fleetctl apply of up to 10000 Devices over a link of 50 ms: new, unchanged, all changed
+  --link KBIT,...    one agent gets the largest deployment over a link of that speed, with a round trip of 600 ms
   --traffic S        watch a default and a metered device at rest for S seconds, on a fast clock; 440 cover every read
   --real-time        do that on the true clock; a metered device first takes 15 minutes to settle
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
