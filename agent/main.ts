@@ -36,6 +36,7 @@ import { deviceLogs } from "./logs/device_logs.ts";
 import type { LastWords } from "./logs/last_words.ts";
 import { AddressBook } from "./moving/address_book.ts";
 import { PodmanEngine } from "./podman/podman_engine.ts";
+import { podmanUserFiles } from "./podman/podman_user_files.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
@@ -121,9 +122,13 @@ function podmanSocket({ podman }: AgentConfig): string | null {
   return podman && (podman.socket ?? `/run/user/${Deno.uid()}/podman/podman.sock`);
 }
 
-function engineOf(config: AgentConfig, lastWords?: LastWords): ContainerEngine | null {
+function engineOf(config: AgentConfig, log: Logger, lastWords?: LastWords): ContainerEngine | null {
   const socket = podmanSocket(config);
-  return socket === null ? null : new PodmanEngine(socket, { ...config.podman, lastWords });
+  if (socket === null) return null;
+  const folder = `${config.paths.agentStateDirectory}/downloads`;
+  const userFiles = podmanUserFiles(config.root, Deno.env.get("HOME"), Deno.uid());
+  const downloads = { folder, userFiles, clock: systemClock, log };
+  return new PodmanEngine(socket, { ...config.podman, lastWords, downloads });
 }
 
 function startsFrom(text: string | undefined): number | undefined {
@@ -160,7 +165,7 @@ async function runSelfTest(
       return connector(config, "fleet-agent self-test", auth, { lastRoute });
     },
     updater: (config) => updaterOf(config),
-    engine: engineOf,
+    engine: (config) => engineOf(config, startLog),
   }, signal);
   await print(printableJsonLine(report));
   return report.passed ? EXIT_CODES.ok : EXIT_CODES.failed;
@@ -232,7 +237,7 @@ async function runWithId(
         connectBus(busOptions(config, "fleet-agent trying a move", login ?? auth, endpoints), signal),
     },
     tokens,
-    engine: engineOf(config, logs.lastWords),
+    engine: engineOf(config, log, logs.lastWords),
     logs: logs.service,
     random: Math.random,
     restarts: startsFrom(Deno.env.get("FLEET_AGENT_STARTS")),

@@ -250,8 +250,8 @@ export const DEPLOYMENT_REASONS = [
 export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
 
 /**
- * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions only,
- * and deletes it once the deployment and its containers are gone.
+ * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions and
+ * while a pull progresses, and deletes it once the deployment and its containers are gone.
  */
 export const deploymentStatus: Decoder<DeploymentStatus> = object({
   schema: integer(1),
@@ -269,6 +269,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
       state: oneOf(CONTAINER_STATES),
       reason: optional(reason),
       restarts: optional(integer(0)),
+      pull: optional(object({ receivedBytes: integer(0), totalBytes: optional(integer(0)) })),
     }),
     DEPLOYMENT_CONTAINERS_MAX,
   ),
@@ -299,6 +300,12 @@ export type DeploymentStatus = {
     readonly reason?: string;
     /** How often it has restarted in total. */
     readonly restarts?: number;
+    /** While its image is pulled: how much has arrived of the layers that the device lacked. */
+    readonly pull?: {
+      readonly receivedBytes: number;
+      /** Absent if Podman downloads them, which cannot resume. */
+      readonly totalBytes?: number;
+    };
   }[];
   /** When the deployment entered this phase. */
   readonly since: string;

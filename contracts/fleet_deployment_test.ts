@@ -104,7 +104,9 @@ pure("a desired deployment validates every field, and is also a valid entry", ()
 });
 
 pure("a deployment status validates every field", () => {
-  assertStrictDecoder(deploymentStatus, { ...deploymentFailed, values: "0123456789ab" });
+  const pull = { receivedBytes: 1, totalBytes: 2 };
+  const containers = [{ name: "app", state: "failed", reason: "ImageUnavailable", restarts: 1, pull }];
+  assertStrictDecoder(deploymentStatus, { ...deploymentFailed, values: "0123456789ab", containers });
   for (const phase of DEPLOYMENT_PHASES) deploymentStatus({ ...deploymentFailed, phase }, "");
   for (const reason of DEPLOYMENT_REASONS) deploymentStatus({ ...deploymentFailed, reason }, "");
   for (const state of CONTAINER_STATES) {
@@ -118,6 +120,7 @@ pure("the largest deployment status fits its bucket, with room for newer fields"
     name: "c".repeat(CONTAINER_NAME_MAX_CHARS),
     state: "restarting",
     reason: longest,
+    pull: { receivedBytes: Number.MAX_SAFE_INTEGER, totalBytes: Number.MAX_SAFE_INTEGER },
   });
   const largest = deploymentStatus({
     ...deploymentFailed,

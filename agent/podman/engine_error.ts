@@ -31,15 +31,31 @@ const ENVIRONMENT: ReadonlySet<EngineErrorCode> = new Set([
 
 export function engineError(code: EngineErrorCode, message: string, cause?: unknown): FleetError {
   const failureClass = ENVIRONMENT.has(code) ? "environment" : code === "E_ENGINE_ANSWER" ? "internal" : "policy";
-  // Truncate before matching: a response can be megabytes long.
-  const shown = message.slice(0, 4 * DETAIL_MAX_CHARS).replaceAll(/\s+/g, " ").trim();
-  return new FleetError(bounded(shown), { code, retry: "transient", failureClass, cause });
+  return new FleetError(shown(message), { code, retry: "transient", failureClass, cause });
 }
 
-/** Classifies a failed pull. Podman names a full disk at the very end of a long message, which would be cut off. */
-export function pullFailure(image: string, text: string): FleetError {
+function shown(message: string): string {
+  // Truncate before matching: a response can be megabytes long.
+  return bounded(message.slice(0, 4 * DETAIL_MAX_CHARS).replaceAll(/\s+/g, " ").trim());
+}
+
+/** A pull that failed after it had downloaded bytes that the next one must download again. */
+export class LostDownloadError extends FleetError {
+  constructor(message: string, cause?: unknown) {
+    super(shown(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment", cause });
+  }
+}
+
+/**
+ * Classifies a failed pull. Podman names a full disk at the very end of a long message, which would be cut off.
+ *
+ * @param wasDownloading Whether Podman had begun to download layers. It keeps none that is unfinished
+ */
+export function pullFailure(image: string, text: string, wasDownloading = false): FleetError {
   const full = /no space left on device|disk quota exceeded/i.exec(text)?.[0];
-  return engineError(full ? "E_ENGINE_DISK_FULL" : "E_ENGINE_PULL", `Cannot pull ${image}: ${full ?? text}`);
+  if (full !== undefined) return engineError("E_ENGINE_DISK_FULL", `Cannot pull ${image}: ${full}`);
+  const message = `Cannot pull ${image}: ${text}`;
+  return wasDownloading ? new LostDownloadError(message) : engineError("E_ENGINE_PULL", message);
 }
 
 /** Whether `first` occurs before `then`. Linear in time, because Podman's messages quote arbitrary input. */

@@ -55,6 +55,12 @@ export const inspectedImage = object({
 });
 export const listedVolumes = list(object({ Name: anyString, Anonymous: optional(flag) }), Number.MAX_SAFE_INTEGER);
 export const info = object({ store: object({ graphRoot: anyString, graphDriverName: anyString }) });
+export const pullSettings = object({
+  host: object({ arch: anyString }),
+  store: object({ graphRoot: anyString }),
+  /** The tables of `registries.conf` by prefix, and the list `search`. */
+  registries: optional(nullable(map(anyString, (value) => value, 4_096))),
+});
 
 const PHASES: Readonly<Record<string, ContainerPhase>> = {
   configured: "created",
@@ -114,17 +120,31 @@ export function refusalText(body: string): string {
   }
 }
 
-export type PullEnd = { readonly id: string } | { readonly error: string };
+/** What one line of a pull's stream says. */
+export interface PullLine {
+  readonly error?: string | undefined;
+  /** Of the image that was pulled, or in Docker's format of a layer. */
+  readonly id?: string | undefined;
+  /** Podman's own output. */
+  readonly stream?: string | undefined;
+  /** In Docker's format: what is happening to the layer, and how much of it has arrived. */
+  readonly status?: string | undefined;
+  readonly receivedBytes?: number | undefined;
+}
 
-/** The result of a pull, if this line of the stream contains it. */
-export function pullEnds(line: string): PullEnd[] {
+export function pullLine(line: string): PullLine {
+  const said = (value: unknown) => typeof value === "string" && value !== "" ? value : undefined;
   try {
-    const parsed = JSON.parse(line) as { error?: unknown; id?: unknown; message?: unknown; cause?: unknown };
-    if (typeof parsed.error === "string" && parsed.error !== "") return [{ error: parsed.error }];
-    if (typeof parsed.id === "string" && parsed.id !== "") return [{ id: parsed.id }];
-    // An error response instead of a stream.
-    return typeof parsed.message === "string" ? [{ error: parsed.message }] : [];
+    const { error, id, message, progressDetail, status, stream } = JSON.parse(line);
+    return {
+      // An error response instead of a stream has only a message.
+      error: said(error) ?? said(message),
+      id: said(id),
+      stream: said(stream),
+      status: said(status),
+      receivedBytes: Number.isSafeInteger(progressDetail?.current) ? progressDetail.current : undefined,
+    };
   } catch {
-    return [];
+    return {};
   }
 }

@@ -3,16 +3,14 @@
  *
  * @module
  */
-import { statfs } from "node:fs/promises";
 import { type Decoded, integer, list, object } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
 import { withDeadline } from "../../lib/deadline.ts";
-import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { ContainerFiles } from "./container_files.ts";
-import { engineError, pullFailure } from "./engine_error.ts";
+import { engineError } from "./engine_error.ts";
 import {
   anyString,
   containerOf,
@@ -23,12 +21,11 @@ import {
   keepsRunning,
   listed,
   listedVolumes,
-  type PullEnd,
-  pullEnds,
 } from "./podman_answers.ts";
 import { containerPath, decoded, PodmanApi } from "./podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "./podman_http.ts";
 import { PodmanNetworking } from "./podman_networking.ts";
+import { pullImage } from "./podman_pull.ts";
 import { PodmanSecrets } from "./podman_secrets.ts";
 import {
   hasStrayDamagedLayer,
@@ -37,14 +34,21 @@ import {
   type StorageLocation,
   syncStorage,
 } from "./podman_storage.ts";
-import type { AnonymousVolume, ContainerDetails, ContainerEngine, ContainerSpec, EngineContainer } from "./port.ts";
-import { loginHeaders, storedLogin } from "./registry_login.ts";
+import type {
+  AnonymousVolume,
+  ContainerDetails,
+  ContainerEngine,
+  ContainerSpec,
+  EngineContainer,
+  PullOptions,
+} from "./port.ts";
+import { freeBytesAt } from "./pull_space.ts";
+import { storedLogin } from "./registry_login.ts";
+import { type DownloadSettings, ResumingPull } from "./resuming_pull.ts";
 import { engineReference, type LogSettings, specGenerator } from "./spec_generator.ts";
 
-/** Timeout for an image pull, in ms: 500 MB at 1 Mbit/s takes over an hour, and Podman restarts interrupted layers. */
+/** Timeout for a step of a pull that downloads no layer, in ms: a slow card takes long to unpack and write gigabytes. */
 const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
-/** Maximum size of one line of the progress of a pull, in bytes. */
-const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
 
 /** How long the files of one image are checked, in ms. Other workloads wait meanwhile. */
 const IMAGE_CHECK_MS = 20_000;
@@ -58,6 +62,8 @@ interface PodmanEngineOptions {
   readonly logMaxBytes?: number;
   /** Registry logins, as written by `podman login --authfile`. */
   readonly registryAuthFile?: string | undefined;
+  /** Without them Podman downloads every image itself, within a fixed time. */
+  readonly downloads?: DownloadSettings | undefined;
   /** Told of a container before its removal. If set, new containers log to a file, which a system user can read. */
   readonly lastWords?: { save(id: string): Promise<void> } | undefined;
   /** Where this process sees the root of Podman's machine, for tests. */
@@ -73,6 +79,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly #api: PodmanApi;
   readonly #files: ContainerFiles;
   readonly #pullTimeoutMs: number;
+  readonly #resuming: ResumingPull | undefined;
   readonly #logSettings: LogSettings;
   readonly #registryAuthFile: string | undefined;
   readonly #machineRoot: string;
@@ -95,6 +102,14 @@ export class PodmanEngine implements ContainerEngine {
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot);
     // One sync follows the whole creation.
     this.#files = new ContainerFiles(new PodmanSecrets(this.#api, () => Promise.resolve()));
+    this.#resuming = options.downloads && new ResumingPull(options.downloads, {
+      api: this.#api,
+      unpackTimeoutMs: this.#pullTimeoutMs,
+      machineRoot: this.#machineRoot,
+      isIntact: async (id, signal) => await this.imageId(id, signal) !== null,
+      sync: (image, signal) => this.#syncImage(image, signal),
+      removeImage: (id) => this.removeImage(id),
+    });
   }
 
   async version(signal?: AbortSignal): Promise<string> {
@@ -232,34 +247,28 @@ export class PodmanEngine implements ContainerEngine {
     await this.#sync(CONTAINER_SYNC_MS).catch(() => {});
   }
 
-  async pull(image: string, signal: AbortSignal, login?: RegistryLogin): Promise<string> {
-    const what = `pull ${image}`;
+  async pull(image: string, signal: AbortSignal, options: PullOptions = {}): Promise<string> {
     await this.#removeStrayLayers(signal);
-    // Podman returns 200 right away and reports the result at the end of the stream.
-    const noResult: PullEnd = { error: "Podman's response ended without a result" };
-    const ends: PullEnd[] = [];
-    const query = { reference: engineReference(image), policy: "always" };
-    const request = {
-      what,
-      method: "POST",
-      path: "/libpod/images/pull",
-      query,
-      headers: loginHeaders(login ?? await storedLogin(this.#registryAuthFile, image)),
-      timeoutMs: this.#pullTimeoutMs,
-      signal,
-    } as const;
-    const onLine = (line: string) => void ends.push(...pullEnds(line));
-    const status = await this.#api.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES);
-    const end = ends.at(-1) ?? noResult;
-    if ("error" in end) throw pullFailure(image, end.error);
-    if (status !== 200) throw engineError("E_ENGINE_PULL", `Cannot ${what}: Podman returned ${status}`);
+    const login = options.login ?? await storedLogin(this.#registryAuthFile, image);
+    await this.#resuming?.fetchLayers(image, signal, { ...options, login });
+    const id = await pullImage(this.#api, { image, login, signal }, this.#pullTimeoutMs);
+    await this.#syncImage(image, signal);
+    // The image is there even if this fails, and the rest goes when it is no longer wanted.
+    await this.#resuming?.discard((record) => record.image === image).catch(() => {});
+    return id;
+  }
+
+  async discardDownloads(isWanted: (image: string) => boolean): Promise<void> {
+    await this.#resuming?.discard(({ image }) => !isWanted(image));
+  }
+
+  async #syncImage(image: string, signal: AbortSignal): Promise<void> {
     try {
       await this.#sync(this.#pullTimeoutMs, signal);
     } catch (error) {
       signal.throwIfAborted();
       throw engineError("E_ENGINE_PULL", `Cannot write ${image} to the disk: ${errorText(error)}`, error);
     }
-    return end.id;
   }
 
   /**
@@ -278,7 +287,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async freeBytes(): Promise<number | null> {
     const storage = await this.#locateStorage();
-    return storage === undefined ? null : await statfs(storage.root).then((fs) => fs.bavail * fs.bsize, () => null);
+    return storage === undefined ? null : await freeBytesAt(storage.root);
   }
 
   async removeImage(id: string): Promise<boolean> {

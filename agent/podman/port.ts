@@ -11,7 +11,7 @@
  * | `E_ENGINE_TIMEOUT` | environment | no response in time |
  * | `E_ENGINE_NO_IMAGE` | policy | the image is not on the device |
  * | `E_ENGINE_PULL` | environment | the pull failed, with the engine's message |
- * | `E_ENGINE_DISK_FULL` | environment | the pull ran out of disk space |
+ * | `E_ENGINE_DISK_FULL` | environment | the image does not fit on the disk |
  * | `E_ENGINE_NAME_TAKEN` | policy | another container has the name |
  * | `E_ENGINE_NO_SECRET` | policy | a required secret is not on the device |
  * | `E_ENGINE_NO_HARDWARE` | policy | a required device node is not there |
@@ -26,6 +26,7 @@
  */
 
 import type { ContainerContent } from "../../contracts/container_content.ts";
+import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 
 /** Any further engine state, such as paused or stopping, is `other`; such a container is left alone. */
@@ -102,6 +103,19 @@ export interface Networking {
   lacksNameServers(id: string): Promise<boolean>;
 }
 
+export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["pull"]>;
+
+export interface PullOptions {
+  /** Used instead of the device's own login to the image's registry. */
+  readonly login?: RegistryLogin | undefined;
+  /** Called whenever more has arrived. */
+  readonly onProgress?: (progress: PullProgress) => void;
+  /** Whether to keep what has arrived of another image. Default true. */
+  readonly isWanted?: (image: string) => boolean;
+  /** Removes images that nothing needs. Called when space is tight. */
+  readonly makeRoom?: () => Promise<unknown>;
+}
+
 export interface ContainerEngine {
   readonly networking: Networking;
   readonly secretStore: SecretStore;
@@ -116,12 +130,13 @@ export interface ContainerEngine {
   /** The IDs of the images that must go, in this order, before a pull repairs a damaged one. Includes that one. */
   imagesSharingDamage(id: string): Promise<string[]>;
   /**
-   * Pulls an image, writes it to the disk and returns its ID. The engine keeps what it can of an aborted pull. It reuses
-   * the layers that it has, even damaged ones, until the last image with them is removed.
-   *
-   * @param login Used instead of the device's own login to that registry
+   * Pulls an image, writes it to the disk and returns its ID. The next pull continues one that was aborted or has failed,
+   * unless its error is a `LostDownloadError`. The engine reuses the layers that it has, even damaged ones, until the last
+   * image with them is removed. Only one pull may run at a time.
    */
-  pull(image: string, signal: AbortSignal, login?: RegistryLogin): Promise<string>;
+  pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string>;
+  /** Removes what unfinished pulls have left of the images that are not wanted. No pull may be running. */
+  discardDownloads(isWanted: (image: string) => boolean): Promise<void>;
   /** The space left for images, in bytes; null if unknown. */
   freeBytes(): Promise<number | null>;
   /** Removes only this image, unless it is in use or has several names and is intact. @returns whether it is gone */

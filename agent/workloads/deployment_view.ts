@@ -8,7 +8,7 @@ import { defined } from "../../contracts/defined.ts";
 import type { ContainerState, DeploymentPhase, DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { bounded, uuid } from "../../contracts/formats.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
-import type { EngineContainer } from "../podman/port.ts";
+import type { EngineContainer, PullProgress } from "../podman/port.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
 import type { ContainerPlan, Problem } from "./plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan } from "./plan_slots.ts";
@@ -27,6 +27,7 @@ export interface DeploymentView {
     readonly state: ContainerState;
     readonly reason?: DeploymentReason;
     readonly restarts?: number;
+    readonly pull?: PullProgress;
   }[];
 }
 
@@ -38,6 +39,8 @@ export interface SlotFacts {
   allRestartsOf(slot: SlotPlan): number;
   tried(slot: SlotPlan): boolean;
   pulling(slot: SlotPlan): boolean;
+  /** How much has arrived of its image, until the pull has succeeded. */
+  pullOf(slot: SlotPlan): PullProgress | undefined;
 }
 
 interface SlotView {
@@ -95,7 +98,13 @@ function summarize(
   const seen = slots.map((slot) => ({ slot, view: slotView(slot, facts) }));
   const containers = seen.filter(({ slot }) => slot.wanted !== undefined)
     .map(({ slot, view: { reason, state } }) =>
-      defined({ name: slot.owner.container, state, reason, restarts: facts.allRestartsOf(slot) || undefined })
+      defined({
+        name: slot.owner.container,
+        state,
+        reason,
+        restarts: facts.allRestartsOf(slot) || undefined,
+        pull: slot.state.kind === "present" ? undefined : facts.pullOf(slot),
+      })
     );
   const bad = seen.find(({ view }) => view.error !== undefined);
   if (bad !== undefined) {

@@ -8,18 +8,27 @@ import { onAbort } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { FETCHED_IMAGES_MAX } from "../config.ts";
-import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
+import { LostDownloadError } from "../podman/engine_error.ts";
+import type { ContainerEngine, EngineContainer, PullOptions } from "../podman/port.ts";
 import type { KeptImages } from "./deployment_record.ts";
 import type { FetchedImage } from "./kept_workloads.ts";
+import type { PullReports } from "./pull_reports.ts";
 
 /** The first wait before an image that did not fit is downloaded again, in ms. It doubles each time. */
 const FULL_RETRY_MIN_MS = 60 * 60_000;
-/** The longest such wait, in ms. */
-const FULL_RETRY_MAX_MS = 24 * 60 * 60_000;
+/** The first wait after a download that broke and cannot be resumed, in ms. It grows by {@link LOST_RETRY_FACTOR}. */
+const LOST_RETRY_MIN_MS = 60_000;
+/** At this rate a download that always breaks is tried seven times on the first day. */
+const LOST_RETRY_FACTOR = 4;
+/** The longest wait of either kind, in ms. */
+const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
 /** Freed space that ends the wait, in bytes: more than a rotated log gives back. */
 const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
 
-type ImageEngine = Pick<ContainerEngine, "freeBytes" | "imageId" | "imagesSharingDamage" | "pull" | "removeImage">;
+type ImageEngine = Pick<
+  ContainerEngine,
+  "discardDownloads" | "freeBytes" | "imageId" | "imagesSharingDamage" | "pull" | "removeImage"
+>;
 
 type LoginFor = (image: string) => Promise<RegistryLogin | undefined>;
 
@@ -27,13 +36,16 @@ type LoginFor = (image: string) => Promise<RegistryLogin | undefined>;
 interface Reserved {
   /** The references of the desired containers, each with its deployment's generation. */
   readonly wanted: ReadonlyMap<string, number>;
+  /** Whether `wanted` is complete. */
+  readonly isAllKnown: boolean;
   readonly kept: KeptImages;
 }
 
-/** A pull that ran out of space with nothing left to remove. */
-interface FullDisk {
+/** A failed pull that is costly to repeat: it lost its download, or ran out of space with nothing left to remove. */
+interface Setback {
   readonly error: unknown;
   readonly generation: number | undefined;
+  /** Null unless the disk was full. */
   readonly freeBytes: number | null;
   readonly waitMs: number;
   readonly untilMs: number;
@@ -45,18 +57,24 @@ export class FetchedImages {
   readonly #keep: number;
   readonly #clock: Clock;
   readonly #loginFor: LoginFor;
+  readonly #reports: PullReports;
   /** By image reference. */
-  readonly #fullDisks = new Map<string, FullDisk>();
-  #reserved: Reserved = { wanted: new Map(), kept: { needed: new Set(), spare: new Set() } };
+  readonly #setbacks = new Map<string, Setback>();
+  /** The images whose pull has begun and has not succeeded. */
+  readonly #unfinished = new Set<string>();
+  /** Whether the engine may hold downloads that nothing wants. */
+  #mustDiscard = true;
+  #reserved: Reserved = { wanted: new Map(), isAllKnown: false, kept: { needed: new Set(), spare: new Set() } };
   /** Most recently used last. */
   #images: readonly FetchedImage[] = [];
 
   /** @param keep How many unused images to keep */
-  constructor(engine: ImageEngine, keep: number, clock: Clock, loginFor: LoginFor) {
+  constructor(engine: ImageEngine, keep: number, clock: Clock, loginFor: LoginFor, reports: PullReports) {
     this.#engine = engine;
     this.#keep = keep;
     this.#clock = clock;
     this.#loginFor = loginFor;
+    this.#reports = reports;
   }
 
   /** Restores the list that the previous agent process saved. */
@@ -70,10 +88,29 @@ export class FetchedImages {
 
   /** Notes what must not be removed. A deployment that has changed, as by `retry`, may pull again at once. */
   reserve(reserved: Reserved): void {
+    this.#mustDiscard ||= [...this.#reserved.wanted.keys()].some((image) => !reserved.wanted.has(image));
     this.#reserved = reserved;
-    for (const [image, { generation }] of this.#fullDisks) {
-      if (reserved.wanted.get(image) !== generation) this.#fullDisks.delete(image);
+    for (const [image, { generation }] of this.#setbacks) {
+      if (reserved.wanted.get(image) !== generation) this.#setbacks.delete(image);
     }
+    for (const image of this.#unfinished) if (!reserved.wanted.has(image)) this.#unfinished.delete(image);
+    this.#reports.keep((image) => this.#unfinished.has(image));
+  }
+
+  #isWanted(image: string): boolean {
+    return !this.#reserved.isAllKnown || this.#reserved.wanted.has(image);
+  }
+
+  /**
+   * Removes what has arrived of images that are no longer wanted. An unfinished pull may share layers with those, and
+   * removes the rest itself. No pull may be running.
+   *
+   * @throws `E_ENGINE_*`, `E_FS_*`
+   */
+  async discardDownloads(): Promise<void> {
+    if (!this.#mustDiscard || this.#unfinished.size > 0) return;
+    await this.#engine.discardDownloads((image) => this.#isWanted(image));
+    this.#mustDiscard = false;
   }
 
   /**
@@ -83,6 +120,17 @@ export class FetchedImages {
    * @throws `E_ENGINE_*`
    */
   async pull(image: string, signal: AbortSignal): Promise<void> {
+    this.#unfinished.add(image);
+    try {
+      await this.#pullIntact(image, signal);
+      this.#unfinished.delete(image);
+    } catch (error) {
+      this.#reports.failed(image);
+      throw error;
+    }
+  }
+
+  async #pullIntact(image: string, signal: AbortSignal): Promise<void> {
     const before = await this.#engine.imageId(image, signal);
     const id = await this.#download(image, signal);
     if (id === before) return;
@@ -95,47 +143,61 @@ export class FetchedImages {
     if (this.#images.every((one) => one.id !== id)) this.#track(await this.#download(image, signal), image);
   }
 
-  /** Podman throws away what it has of a layer that does not fit, so every try costs the download. */
   async #download(image: string, signal: AbortSignal): Promise<string> {
-    const last = this.#fullDisks.get(image);
-    if (last !== undefined && !await this.#makeRoom() && await this.#isStillFull(last)) throw last.error;
+    const last = this.#setbacks.get(image);
+    if (last !== undefined && await this.#mustWait(last)) throw last.error;
+    const options: PullOptions = {
+      login: await this.#loginFor(image),
+      onProgress: (progress) => this.#reports.progressed(image, progress),
+      isWanted: (other) => this.#isWanted(other),
+      makeRoom: () => this.#removeUnneeded(false),
+    };
     while (true) {
       try {
-        const id = await this.#engine.pull(image, signal, await this.#loginFor(image));
-        this.#fullDisks.delete(image);
+        const id = await this.#engine.pull(image, signal, options);
+        this.#setbacks.delete(image);
         return id;
       } catch (error) {
-        if (!isFleetError(error, "E_ENGINE_DISK_FULL")) throw error;
-        if (await this.#makeRoom()) continue;
-        const waitMs = last === undefined ? FULL_RETRY_MIN_MS : Math.min(FULL_RETRY_MAX_MS, 2 * last.waitMs);
-        const untilMs = this.#clock.monotonicMs() + waitMs;
-        const freeBytes = await this.#engine.freeBytes();
-        this.#fullDisks.set(image, { error, generation: this.#reserved.wanted.get(image), freeBytes, waitMs, untilMs });
+        const isFull = isFleetError(error, "E_ENGINE_DISK_FULL");
+        if (isFull && await this.#makeRoom()) continue;
+        if (isFull || error instanceof LostDownloadError) await this.#setBack(image, error, isFull);
         throw error;
       }
     }
   }
 
-  async #isStillFull({ freeBytes, untilMs }: FullDisk): Promise<boolean> {
+  async #setBack(image: string, error: unknown, isFull: boolean): Promise<void> {
+    const [minMs, factor] = isFull ? [FULL_RETRY_MIN_MS, 2] : [LOST_RETRY_MIN_MS, LOST_RETRY_FACTOR];
+    const lastMs = this.#setbacks.get(image)?.waitMs ?? 0;
+    const waitMs = Math.min(DOWNLOAD_RETRY_MAX_MS, Math.max(minMs, factor * lastMs));
+    const untilMs = this.#clock.monotonicMs() + waitMs;
+    const freeBytes = isFull ? await this.#engine.freeBytes() : null;
+    this.#setbacks.set(image, { error, generation: this.#reserved.wanted.get(image), freeBytes, waitMs, untilMs });
+  }
+
+  async #mustWait({ error, freeBytes, untilMs }: Setback): Promise<boolean> {
+    if (isFleetError(error, "E_ENGINE_DISK_FULL") && await this.#makeRoom()) return false;
     if (this.#clock.monotonicMs() >= untilMs) return false;
     return freeBytes === null || (await this.#engine.freeBytes() ?? 0) < freeBytes + FULL_RETRY_FREED_BYTES;
   }
 
   /** Removes every unused image, or if there is none, the spare ones. @returns whether any has gone */
   async #makeRoom(): Promise<boolean> {
-    for (const isSpare of [false, true]) {
-      const before = this.#images.length;
-      for (const { id, image } of this.#images) {
-        // Read for each image, since the workload loop goes on meanwhile.
-        const { kept, wanted } = this.#reserved;
-        if (wanted.has(image) || kept.needed.has(id) || kept.spare.has(id) !== isSpare) continue;
-        await this.#remove(id).catch((error) => {
-          if (!isFleetError(error)) throw error;
-        });
-      }
-      if (this.#images.length < before) return true;
+    return await this.#removeUnneeded(false) || await this.#removeUnneeded(true);
+  }
+
+  /** @returns whether any image has gone */
+  async #removeUnneeded(isSpare: boolean): Promise<boolean> {
+    const before = this.#images.length;
+    for (const { id, image } of this.#images) {
+      // Read for each image, since the workload loop goes on meanwhile.
+      const { kept, wanted } = this.#reserved;
+      if (wanted.has(image) || kept.needed.has(id) || kept.spare.has(id) !== isSpare) continue;
+      await this.#remove(id).catch((error) => {
+        if (!isFleetError(error)) throw error;
+      });
     }
-    return false;
+    return this.#images.length < before;
   }
 
   #track(id: string, image: string): void {
@@ -172,7 +234,7 @@ interface PullRequest {
 }
 
 /**
- * Pulls images one at a time, outside the workload loop: a pull can take an hour over a bad link, and must not delay
+ * Pulls images one at a time, outside the workload loop: a pull can take hours over a bad link, and must not delay
  * other workloads. It changes no container, so it is simply aborted by a drain, or once no slot waits for it.
  */
 export class ImagePuller {
@@ -204,6 +266,11 @@ export class ImagePuller {
   forget(key: string): void {
     this.#requests.delete(key);
     this.#abortUnwanted();
+  }
+
+  /** Whether no pull is running or waiting for its turn. */
+  get isIdle(): boolean {
+    return this.#running === null && [...this.#requests.values()].every(({ state }) => state.kind !== "pulling");
   }
 
   /** Forgets all other slots. */

@@ -153,6 +153,16 @@ export class SlotHistory {
     }
   }
 
+  /** A pull that has got further is no longer a failure, and its next break gets the shortest pause. */
+  pullsProgressed(slots: readonly SlotPlan[], images: ReadonlySet<string>): void {
+    for (const slot of slots.filter(({ wanted }) => wanted !== undefined && images.has(wanted.image))) {
+      const history = this.#of(slot);
+      if (history.failure?.reason !== "ImageUnavailable") continue;
+      history.failure = null;
+      history.tries = history.notBeforeMs = 0;
+    }
+  }
+
   failed(slot: SlotPlan, failure: Problem, nowMs: number): void {
     const history = this.#of(slot);
     history.failure = failure;

@@ -37,6 +37,7 @@ import type { MutationGate } from "./mutation_gate.ts";
 import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
 import { type ContainerPlan, planContainers } from "./plan_containers.ts";
 import type { SlotPlan } from "./plan_slots.ts";
+import { PullReports } from "./pull_reports.ts";
 import { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
@@ -70,6 +71,7 @@ export class WorkloadLoop {
   readonly #lateDns: LateDns;
   readonly #images: FetchedImages;
   readonly #puller: ImagePuller;
+  readonly #pullReports: PullReports;
   readonly #secrets: DeliveredSecrets;
   readonly #survey: ContainerSurvey;
   readonly #wakeUp: WakeUp;
@@ -92,7 +94,9 @@ export class WorkloadLoop {
     this.#restarts = new Restarts(options);
     this.#lateDns = new LateDns(options, this.#restarts);
     const secrets = this.#secrets = new DeliveredSecrets(options);
-    this.#images = new FetchedImages(options.engine, options.unusedImages, options.clock, (of) => secrets.loginFor(of));
+    const { clock, engine, unusedImages } = options;
+    this.#pullReports = new PullReports(clock, () => this.wake());
+    this.#images = new FetchedImages(engine, unusedImages, clock, (of) => secrets.loginFor(of), this.#pullReports);
     this.#puller = new ImagePuller(this.#images, () => this.wake());
     this.#survey = new ContainerSurvey(options.engine, options.deviceId);
     this.#changes = new DeploymentChanges({
@@ -192,13 +196,17 @@ export class WorkloadLoop {
     const changes = changesOf(plan, trials);
     const incoming = changes.flatMap((change) => change.incoming);
     this.#puller.keep(new Set([...slots.map(({ key }) => key), ...incoming.map(pullKeyOf)]));
+    const arriving = this.#pullReports.takeNews();
+    this.#history.pullsProgressed(slots, arriving);
+    this.#changes.attempts.pullsProgressed(incoming, arriving);
+    const isAllKnown = desired.whole && plan.leftAlone.size === 0;
     this.#images.reserve({
+      isAllKnown,
       wanted: new Map(
         [...slots, ...incoming].flatMap(({ owner, wanted }) => wanted ? [[wanted.image, owner.generation]] : []),
       ),
       kept: keptImages([...this.#changes.records.values()]),
     });
-    const isAllKnown = desired.whole && plan.leftAlone.size === 0;
     if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
     this.#show(desired, plan, trials);
     if (await this.#restarts.tend(slots) || await this.#lateDns.tend(containers, this.#changes.records)) return true;
@@ -212,9 +220,7 @@ export class WorkloadLoop {
     this.#show(desired, plan, new Map([...trials, ...this.#changes.trials]));
     await this.#secrets.prune(desired, this.#changes.records.values(), containers);
     // An image is only known to be unused when both the desired and the actual state are fully known.
-    if (this.#mustPrune && isAllKnown && trials.size + this.#changes.trials.size === 0) {
-      await this.#prune(containers);
-    }
+    if (isAllKnown && trials.size + this.#changes.trials.size === 0) await this.#prune(containers);
     return false;
   }
 
@@ -303,8 +309,10 @@ export class WorkloadLoop {
   }
 
   async #prune(containers: readonly EngineContainer[]): Promise<void> {
-    this.#mustPrune = false;
     try {
+      if (this.#puller.isIdle) await this.#images.discardDownloads();
+      if (!this.#mustPrune) return;
+      this.#mustPrune = false;
       await this.#images.prune(containers);
       // A workload that comes back gets its network anew.
       await this.#options.engine.networking.prune({ [LABELS.device]: this.#options.deviceId });
@@ -381,6 +389,7 @@ export class WorkloadLoop {
       tried: (slot) => this.#history.tried(slot),
       pulling: (slot) =>
         slot.wanted !== undefined && this.#puller.state(slot.key, slot.wanted.image)?.kind === "pulling",
+      pullOf: ({ wanted }) => wanted && this.#pullReports.of(wanted.image),
     });
     this.#options.statuses.show(views, desired.whole);
   }

@@ -30,7 +30,7 @@ import {
   tableBlock,
   toned,
 } from "../display/blocks.ts";
-import { ageOf, counted, joined } from "../display/format.ts";
+import { ageOf, byteSize, counted, joined, withDetail } from "../display/format.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
 import { workloadText } from "../history/content.ts";
 import { offersUndo } from "../history/way_back.ts";
@@ -299,7 +299,7 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
         return isOfOtherSpec ? toned(`${phase} (other spec)`, "faint") : deploymentPhaseCell(phase);
       },
     },
-    { title: "REASON", cell: ({ status }) => reportedValue(status)?.reason },
+    { title: "REASON", cell: ({ status }) => status.kind === "value" ? reasonText(status.value) : undefined },
     { title: "SINCE", cell: ({ status }) => ageOf(reportedValue(status)?.since, nowMs) },
     { title: "OK", align: "right", cell: ({ status }) => status.kind === "value" ? okText(status.value) : undefined },
     {
@@ -308,6 +308,16 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
       cell: ({ status }) => status.kind === "unreadable" ? status.problem : reportedValue(status)?.error,
     },
   ];
+}
+
+/** With how much has arrived of the images that are being pulled: `Pulling (12.0 MiB of 100.0 MiB)`. */
+function reasonText({ containers, reason }: DeploymentStatus): string | undefined {
+  const pulls = containers.flatMap(({ pull }) => pull ?? [])
+    .map(({ receivedBytes, totalBytes }) =>
+      totalBytes === undefined ? byteSize(receivedBytes) : `${byteSize(receivedBytes)} of ${byteSize(totalBytes)}`
+    );
+  // Containers with the same image report the same figures.
+  return reason && withDetail(reason, joined([...new Set(pulls)]));
 }
 
 function okText({ containers }: DeploymentStatus): string {

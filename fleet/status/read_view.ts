@@ -167,14 +167,17 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
     const device = view.devices.get(deviceId);
     tally.add(deviceId, { device, outcome });
     const isWaiting = outcome === undefined && desired.kind === "value" && device !== undefined;
-    if (isWaiting && isStuck(device, desired.receivedAtMs, fleet.nowMs())) tally.stuck.push(deviceId);
+    if (!isWaiting) continue;
+    // A device reports the figures of a pull only when more has arrived.
+    const pulledAtMs = report?.containers.some(({ pull }) => pull !== undefined) ? report.receivedAtMs : 0;
+    if (isStuck(device, Math.max(desired.receivedAtMs, pulledAtMs), fleet.nowMs())) tally.stuck.push(deviceId);
   }
   view.deploymentTallies.set(deploymentId, tally);
   return problem;
 }
 
-function isStuck(device: Device, toldAtMs: number, nowMs: number): boolean {
-  const sinceMs = Math.max(toldAtMs, Date.parse(device.status?.livenessSince ?? ""));
+function isStuck(device: Device, activeAtMs: number, nowMs: number): boolean {
+  const sinceMs = Math.max(activeAtMs, Date.parse(device.status?.livenessSince ?? ""));
   return nowMs - sinceMs >= DEPLOYMENT_STUCK_AFTER_MS && device.spec.retired === undefined && !isHeld(device) &&
     !deviceProblems(device).some(({ code }) => isSymptom(code));
 }

@@ -30,7 +30,7 @@ export const DEPLOYMENT_FAILING_PERCENT = 10;
 /** How long a deployment must be failing before it is urgent, in ms: devices retry by themselves. */
 export const DEPLOYMENT_FAILING_AFTER_MS = 15 * 60_000;
 
-/** How long a healthy device may take to get a deployment ready, in ms: longer than a slow pull. */
+/** How long a healthy device may take to get a deployment ready, in ms, not counting a pull that progresses. */
 export const DEPLOYMENT_STUCK_AFTER_MS = 3_600_000;
 
 export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {

@@ -78,7 +78,13 @@ async function tell(fleet: MemoryFleet, id: string, uid: string, generation: num
   await fleet.reportAt(BUCKETS.desiredState, generationKey(id), counted, 3_600_000);
 }
 
-async function say(fleet: MemoryFleet, id: string, uid: string, changes: Partial<DeploymentStatus>): Promise<void> {
+async function say(
+  fleet: MemoryFleet,
+  id: string,
+  uid: string,
+  changes: Partial<DeploymentStatus>,
+  ageMs = 300_000,
+): Promise<void> {
   const document: DeploymentStatus = {
     schema: 1,
     deviceId: id,
@@ -91,7 +97,7 @@ async function say(fleet: MemoryFleet, id: string, uid: string, changes: Partial
     updatedAt: ago(3_500_000),
     ...changes,
   };
-  await fleet.reportAt(BUCKETS.deploymentStatus, deploymentStatusKey(id, uid), document, 300_000);
+  await fleet.reportAt(BUCKETS.deploymentStatus, deploymentStatusKey(id, uid), document, ageMs);
 }
 
 async function devices(
@@ -197,6 +203,23 @@ Deno.test("status does not read a deployment's reports if it waits only for offl
     return (await readFleetView(fleet.access)).view.deploymentTallies.has(uid);
   };
   assertEquals([await tallied([]), await tallied(["on"])], [false, true]);
+});
+
+Deno.test("a pull shows how much has arrived, and is stuck only when it has reported nothing for an hour", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.deployment("web", {}, status({ failed: 0, pending: 2, conditions: [] }));
+  const uid = await fleet.uidOf("web");
+  const containers = [
+    { name: "app", state: "pulling" as const, pull: { receivedBytes: 12 << 20, totalBytes: 100 << 20 } },
+    { name: "metrics", state: "pulling" as const },
+  ];
+  for (const [id, ageMs] of [["moving", 3_599_000], ["silent", 3_600_000]] as const) {
+    await fleet.device(id, ["edge"], sampleDeviceStatus({ livenessSince: ago(7_200_000) }));
+    await tell(fleet, id, uid, 1);
+    await say(fleet, id, uid, { phase: "progressing", reason: "Pulling", containers }, ageMs);
+  }
+  assertStringIncludes((await runLine(fleet, "describe device moving")).out, "Pulling (12.0 MiB of 100.0 MiB)");
+  assertStringIncludes((await runLine(fleet, "status")).out, "Still not ready on 1 online device: silent");
 });
 
 Deno.test("deployment devices lists a device that waits for its first workload as pending", async () => {

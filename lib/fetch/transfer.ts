@@ -38,6 +38,10 @@ export interface TransferSource {
   readonly offsetBytes: number;
   /** Whether only the bytes up to `maxBytes` are wanted, so that the whole artifact is no substitute. */
   readonly isSlice?: boolean;
+  /** Maximum size of the chunks. Setting it also rules out reading them whole, so a break loses none of their bytes. */
+  readonly chunkBytes?: number;
+  /** Bytes that a connection must deliver to count as progress. Default {@link FETCH_PROGRESS_MIN_BYTES}. */
+  readonly progressMinBytes?: number;
   /** Sends the request with these extra headers. Aborting `connection` closes it. */
   send(headers: Readonly<Record<string, string>>, connection: AbortController): Promise<Response>;
   /** Whether the bytes so far are the artifact. Without it, any complete response is accepted. */
@@ -59,7 +63,7 @@ interface Transfer extends FetchSubject {
  * @throws {FleetError} `E_FETCH_*`; `E_FETCH_RANGE` when the parts do not add up and the download must start over
  */
 export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Array, void, void> {
-  const { run, offsetBytes, isWhole } = source;
+  const { run, offsetBytes, isWhole, progressMinBytes = FETCH_PROGRESS_MIN_BYTES } = source;
   const { shownUrl, action = "fetch" } = run;
   const state: Transfer = { source, shownUrl, action, offsetBytes, isPieced: offsetBytes > 0 };
   for (let fruitless = 0;;) {
@@ -69,7 +73,7 @@ export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Arr
       encoding = yield* transferOnce(state);
     } catch (error) {
       if (state.offsetBytes > before && isWhole?.() === true) return;
-      fruitless = state.offsetBytes - before >= FETCH_PROGRESS_MIN_BYTES ? 0 : fruitless + 1;
+      fruitless = state.offsetBytes - before >= progressMinBytes ? 0 : fruitless + 1;
       await pauseBeforeRetry(run, error, fruitless);
       continue;
     }
@@ -92,7 +96,8 @@ export async function* transferSlice(
 ): AsyncGenerator<Uint8Array, void, void> {
   let position = start;
   const isWhole = () => position === end;
-  for await (const chunk of transfer({ ...source, isSlice: true, offsetBytes: start, maxBytes: end, isWhole })) {
+  const slice = { isSlice: true, chunkBytes: DELTA_CHUNK_BYTES, offsetBytes: start, maxBytes: end, isWhole };
+  for await (const chunk of transfer({ ...source, ...slice })) {
     position += chunk.byteLength;
     yield chunk;
   }
@@ -208,8 +213,8 @@ async function* readChunks(
   plan: BodyPlan,
   body: WatchedBody,
 ): AsyncGenerator<Uint8Array, number, void> {
-  const { source: { maxBytes, run, isSlice } } = transfer;
-  let chunk = new Uint8Array(Math.min(maxBytes + 1, isSlice ? DELTA_CHUNK_BYTES : DIGEST_CHUNK_BYTES));
+  const { source: { maxBytes, run, chunkBytes } } = transfer;
+  let chunk = new Uint8Array(Math.min(maxBytes + 1, chunkBytes ?? DIGEST_CHUNK_BYTES));
   let filledBytes = 0;
   let skipBytes = plan.skipBytes;
   let positionBytes = transfer.offsetBytes - skipBytes;
@@ -242,7 +247,7 @@ async function* readChunks(
     filledBytes += fresh.byteLength;
     if (filledBytes < chunk.byteLength) continue;
     transfer.offsetBytes += filledBytes;
-    isFast = !isSlice && run.clock.monotonicMs() - chunkStartMs < FAST_CHUNK_MS;
+    isFast = chunkBytes === undefined && run.clock.monotonicMs() - chunkStartMs < FAST_CHUNK_MS;
     yield chunk;
     chunkStartMs = run.clock.monotonicMs();
     filledBytes = 0;

@@ -124,6 +124,11 @@ const CONNECTION_PROBLEMS: readonly (readonly [pattern: RegExp, code: string, pr
   [/tunnel|proxy/i, "E_FETCH_CONNECT", "the proxy did not open a connection"],
 ];
 
+/** Whether a server speaks TLS, but with a certificate that was refused. */
+export function isCertificateError(error: FleetError): boolean {
+  return error.code === "E_FETCH_TLS" && /certificate/.test(foreignText(error.cause));
+}
+
 /** Classifies what the runtime threw for a request that got no response. */
 export function requestError(subject: FetchSubject, error: unknown): FleetError {
   if (error instanceof FleetError) return error;

@@ -34,7 +34,17 @@ export interface FetchBounds {
   readonly resumeMaxMs?: number;
 }
 
+/** PEM texts for one server. */
+export interface ClientTls {
+  /** Trusted in addition to the system's CAs. */
+  readonly caCerts: readonly string[];
+  /** The client's certificate and its key. */
+  readonly cert?: string;
+  readonly key?: string;
+}
+
 export interface FetchOptions {
+  readonly tls?: ClientTls;
   /** PEM file of CAs to trust in addition to the system's; read for each run. */
   readonly caFile?: string | undefined;
   readonly bounds?: FetchBounds;
@@ -74,6 +84,14 @@ function authoritiesOf(subject: FetchSubject, caFile: string | undefined): strin
   }
 }
 
+function clientOf(subject: FetchSubject, url: string, { caCerts, ...own }: ClientTls): Deno.HttpClient {
+  try {
+    return createClient(url, [...caCerts], own);
+  } catch (error) {
+    throw fetchError(subject, "E_FETCH_CA_FILE", "a certificate or key is invalid", "environment", error);
+  }
+}
+
 /**
  * Starts a run; disposing it closes its connections.
  *
@@ -90,7 +108,7 @@ export function openFetchRun(
   const { limitMs = HTTPS_REQUEST_TIMEOUT_MS } = options;
   const requestTimeoutMs = loweredBound(loweredBound(limitMs, bounds.requestTimeoutMs), timeoutMs);
   const stallTimeoutMs = loweredBound(FETCH_STALL_TIMEOUT_MS, bounds.stallTimeoutMs);
-  const caCerts = authoritiesOf(subject, options.caFile);
+  const tls = { ...options.tls, caCerts: [...options.tls?.caCerts ?? [], ...authoritiesOf(subject, options.caFile)] };
   const clients = new Map<string, Deno.HttpClient>();
   const budget = new AbortController();
   const done = new AbortController();
@@ -114,7 +132,7 @@ export function openFetchRun(
     signal: budget.signal,
     clientFor(url) {
       const { origin } = new URL(url);
-      const client = clients.get(origin) ?? createClient(url, caCerts);
+      const client = clients.get(origin) ?? clientOf(subject, url, tls);
       clients.set(origin, client);
       return client;
     },

@@ -95,11 +95,16 @@ export const environment: Environment = (name: string) => Deno.env.get(name);
 /**
  * Creates a client for a URL's host that trusts `caCerts` (PEM) in addition to the built-in CAs.
  *
+ * @param own The client's certificate and key (PEM)
  * @throws {Error} when a certificate is invalid
  */
-export function createClient(url: string, caCerts: string[]): Deno.HttpClient {
+export function createClient(
+  url: string,
+  caCerts: string[],
+  own: { cert?: string; key?: string } = {},
+): Deno.HttpClient {
   // HTTP/2's flow-control window would let megabytes arrive that an aborted fetch throws away.
-  const options = { caCerts, http2: false };
+  const options = { ...own, caCerts, http2: false };
   if (namedProxy(environment) === undefined) return Deno.createHttpClient(options);
   return createClientThrough(proxyFor(url, environment)?.url, options);
 }
@@ -122,21 +127,22 @@ export function createClientThrough(
 }
 
 /**
- * Opens and closes a test connection to the first hop: TCP to the proxy, or TLS to the server. The runtime does not
+ * Opens and closes a test connection to the first hop: TCP to the proxy, or TLS to an https server. The runtime does not
  * report when a request has connected.
  *
  * @throws whatever prevents the connection
  */
 export async function tryConnection(url: string, signal: AbortSignal): Promise<void> {
-  const { hostname, port } = new URL(url);
+  const { hostname, port, protocol } = new URL(url);
+  const isPlain = protocol === "http:";
   const proxy = proxyFor(url, environment);
   const host = hostname.replace(/^\[(.+)\]$/, "$1");
   const tcp = await Deno.connect({
     hostname: proxy?.hostname ?? host,
-    port: proxy?.port ?? Number(port || 443),
+    port: proxy?.port ?? Number(port || (isPlain ? 80 : 443)),
     signal,
   });
-  if (proxy !== undefined) return tcp.close();
+  if (proxy !== undefined || isPlain) return tcp.close();
   using conn = await Deno.startTls(tcp, { hostname: host });
   signal.throwIfAborted();
   using _ = onAbort(signal, () => conn[Symbol.dispose]());

@@ -75,15 +75,20 @@ export interface RegistryLogin {
 /** Other characters could inject parameters into the token request. */
 const SCOPE_REGEXP = /^[\w./:,* -]{1,1024}$/;
 
+export function isAllowedScheme({ protocol }: URL, allowsHttp: boolean): boolean {
+  return protocol === "https:" || allowsHttp && protocol === "http:";
+}
+
 /** The URL to request a token from. `scope` applies when the challenge has none. */
 export function tokenUrl(
   challenge: Extract<Challenge, { kind: "bearer" }>,
   scope: string,
+  allowsHttp = false,
 ): { readonly url: string } | { readonly problem: string } {
   if (!URL.canParse(challenge.realm)) return { problem: "its token URL is invalid" };
   const url = new URL(challenge.realm);
   // Plain HTTP would expose credentials and token.
-  if (url.protocol !== "https:") return { problem: "its token URL is not https" };
+  if (!isAllowedScheme(url, allowsHttp)) return { problem: "its token URL is not https" };
   if (url.username !== "" || url.password !== "") return { problem: "its token URL contains credentials" };
   const wanted = challenge.scope ?? scope;
   if (!SCOPE_REGEXP.test(wanted)) return { problem: "its scope is invalid" };

@@ -70,6 +70,11 @@ Deno.test("tokenUrl() refuses realms that are not https, or not a service", () =
   }
 });
 
+Deno.test("tokenUrl() accepts an http realm for an insecure registry", () => {
+  const asked = tokenUrl({ kind: "bearer", realm: "http://auth.example/token" }, "a", true);
+  assertEquals(asked, { url: "http://auth.example/token?scope=a" });
+});
+
 Deno.test("tokenOf() accepts a token that is valid in a header", () => {
   assertEquals(tokenOf({ token: "a.b-c_d~+/=" }), "a.b-c_d~+/=");
   assertEquals(tokenOf({ access_token: "x" }), "x");

@@ -1,7 +1,8 @@
 /**
  * A client for one repository (OCI Distribution Specification 1.1): authentication, manifests and blobs.
  *
- * Without a login it uses anonymous tokens. A login is sent only to the registry and its token service, over https.
+ * Without a login it uses anonymous tokens. A login is sent only to the registry and its token service, over https unless
+ * the registry is declared insecure.
  *
  * @module
  */
@@ -22,7 +23,14 @@ import type { OciReference } from "../../contracts/oci_reference.ts";
 import { BusyError, fetchError, isRetryable, statusError } from "../http/fetch_error.ts";
 import type { FetchRun } from "../http/fetch_run.ts";
 import { encodingOf, openResponse, requestWhole, type ServerRequest, type WholeResponse } from "../http/request.ts";
-import { type Challenge, parseChallenges, type RegistryLogin, tokenOf, tokenUrl } from "./registry_auth.ts";
+import {
+  type Challenge,
+  isAllowedScheme,
+  parseChallenges,
+  type RegistryLogin,
+  tokenOf,
+  tokenUrl,
+} from "./registry_auth.ts";
 
 /** Maximum number of redirects per blob: from the registry to its storage, and from there to a mirror. */
 export const OCI_REDIRECTS_MAX = 3;
@@ -36,6 +44,11 @@ interface RegistrySessionOptions {
   readonly followRedirects?: boolean | undefined;
   /** The token's scope. Default `pull`. */
   readonly actions?: "pull" | "pull,push";
+  /**
+   * Set for a registry that the device's owner has declared insecure: its token service and its storage may then use
+   * plain HTTP. Only for container images, never for an agent.
+   */
+  readonly insecure?: { readonly isPlainHttp: boolean } | undefined;
 }
 
 /** A manifest or index. */
@@ -70,7 +83,7 @@ export class RegistrySession {
     options: RegistrySessionOptions = {},
   ) {
     this.#run = run;
-    this.#base = `https://${reference.host}`;
+    this.#base = `${options.insecure?.isPlainHttp ? "http" : "https"}://${reference.host}`;
     this.#reference = reference;
     this.#options = options;
   }
@@ -80,6 +93,10 @@ export class RegistrySession {
     const session = new RegistrySession(run, this.#reference, this.#options);
     session.#authorization = this.#authorization;
     return session;
+  }
+
+  get #isInsecure(): boolean {
+    return this.#options.insecure !== undefined;
   }
 
   url(path: string): string {
@@ -105,6 +122,15 @@ export class RegistrySession {
    */
   async document(name: string, expected?: OciDescriptor): Promise<RegistryDocument> {
     return this.#decode(name, await this.#get(`manifests/${name}`), expected);
+  }
+
+  /**
+   * Like {@link document}, for a document of other media types, which the caller decodes.
+   *
+   * @throws {FleetError} `E_FETCH_*`
+   */
+  async json(name: string, mediaTypes: readonly string[]): Promise<unknown> {
+    return this.#parse(name, await this.#get(`manifests/${name}`, mediaTypes.join(", "))).value;
   }
 
   /**
@@ -134,31 +160,45 @@ export class RegistrySession {
     return tagged;
   }
 
-  #get(path: string): Promise<WholeResponse> {
-    return this.request({ url: this.url(path), headers: { accept: DOCUMENT_TYPES } }, OCI_MANIFEST_MAX_BYTES);
+  #get(path: string, accept = DOCUMENT_TYPES): Promise<WholeResponse> {
+    return this.request({ url: this.url(path), headers: { accept } }, OCI_MANIFEST_MAX_BYTES);
   }
 
-  #decode(name: string, { status, headers, bytes }: WholeResponse, expected?: OciDescriptor): RegistryDocument {
+  /** Verifies a document's bytes, and parses them. */
+  #parse(name: string, { status, headers, bytes }: WholeResponse, expected?: OciDescriptor) {
     if (status !== 200) throw this.#statusError(status, headers);
     const digest = `sha256:${sha256Hex(bytes)}`;
-    const encoding = encodingOf(headers);
-    const sent = encoding === undefined ? "" : `, and the registry sends it encoded (${encoding})`;
-    const wrong = (problem: string, cause?: unknown) =>
-      fetchError(this.#run, "E_FETCH_MANIFEST", `${problem}${sent}`, "policy", cause);
     const wanted = expected?.digest ?? (name.startsWith("sha256:") ? name : undefined);
-    if (wanted !== undefined && digest !== wanted) throw wrong(`the bytes under ${wanted} have the digest ${digest}`);
-    if (expected !== undefined && bytes.byteLength !== expected.size) {
-      throw wrong(`${digest} has ${bytes.byteLength} bytes, the index says ${expected.size}`);
+    if (wanted !== undefined && digest !== wanted) {
+      throw this.#wrongDocument(headers, `the bytes under ${wanted} have the digest ${digest}`);
     }
-    const contentType = headers.get("content-type") ?? undefined;
+    if (expected !== undefined && bytes.byteLength !== expected.size) {
+      throw this.#wrongDocument(headers, `${digest} has ${bytes.byteLength} bytes, the index says ${expected.size}`);
+    }
     try {
-      const document = ociDocument(JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes)), contentType);
+      return { digest, value: JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes)) as unknown };
+    } catch (error) {
+      throw this.#wrongDocument(headers, `its manifest ${name} is not JSON`, error);
+    }
+  }
+
+  #decode(name: string, response: WholeResponse, expected?: OciDescriptor): RegistryDocument {
+    const { bytes, headers } = response;
+    const { digest, value } = this.#parse(name, response, expected);
+    try {
+      const document = ociDocument(value, headers.get("content-type") ?? undefined);
       const mediaType = document.kind === "index" ? OCI_INDEX_TYPE : OCI_MANIFEST_TYPE;
       return { document, mediaType, digest, sizeBytes: bytes.byteLength };
     } catch (error) {
-      if (isFleetError(error, "E_DECODE")) throw wrong(`its manifest ${name}: ${error.message}`, error);
-      throw wrong(`its manifest ${name} is not JSON`, error);
+      if (!isFleetError(error, "E_DECODE")) throw error;
+      throw this.#wrongDocument(headers, `its manifest ${name}: ${error.message}`, error);
     }
+  }
+
+  #wrongDocument(headers: Headers, problem: string, cause?: unknown) {
+    const encoding = encodingOf(headers);
+    const sent = encoding === undefined ? "" : `, and the registry sends it encoded (${encoding})`;
+    return fetchError(this.#run, "E_FETCH_MANIFEST", `${problem}${sent}`, "policy", cause);
   }
 
   /**
@@ -193,7 +233,7 @@ export class RegistrySession {
     if (response.status === 401 || response.status === 403) throw this.#statusError(response.status, response.headers);
     if (this.#options.followRedirects === false) return response;
     for (let redirects = 1;; redirects++) {
-      const target = redirectTarget(url, response.status, response.headers.get("location"));
+      const target = redirectTarget(url, response.status, response.headers.get("location"), this.#isInsecure);
       if (target.kind === "none") return response;
       const problem = target.kind === "refused" ? target.problem : `more than ${OCI_REDIRECTS_MAX} times`;
       if (target.kind === "refused" || redirects > OCI_REDIRECTS_MAX) {
@@ -249,7 +289,7 @@ export class RegistrySession {
     const { actions = "pull" } = this.#options;
     const scope = `repository:${this.#reference.repository}:${actions}`;
     // The challenge covers only this request, and a pull token is refused for a repository that does not exist yet.
-    const asked = tokenUrl(actions === "pull" ? challenge : { ...challenge, scope }, scope);
+    const asked = tokenUrl(actions === "pull" ? challenge : { ...challenge, scope }, scope, this.#isInsecure);
     if ("problem" in asked) {
       throw fetchError(this.#run, "E_FETCH_LOGIN", `the registry's challenge is unusable: ${asked.problem}`, "policy");
     }
@@ -283,12 +323,19 @@ type RedirectTarget =
 /** Redirects that repeat the same request: 303 changes it, and 300 and 305 have no single target. */
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 307, 308]);
 
-/** Where a response redirects to. Only https URLs without credentials are allowed. */
-export function redirectTarget(from: string, status: number, location: string | null): RedirectTarget {
+/** Where a response redirects to. By default only https URLs are allowed, and never any with credentials. */
+export function redirectTarget(
+  from: string,
+  status: number,
+  location: string | null,
+  allowsHttp = false,
+): RedirectTarget {
   if (!REDIRECTS.has(status)) return { kind: "none" };
   if (location === null || !URL.canParse(location, from)) return { kind: "refused", problem: "to an invalid location" };
   const to = new URL(location, from);
-  if (to.protocol !== "https:") return { kind: "refused", problem: `to ${to.protocol.slice(0, -1)}, must be https` };
+  if (!isAllowedScheme(to, allowsHttp)) {
+    return { kind: "refused", problem: `to ${to.protocol.slice(0, -1)}, must be https` };
+  }
   if (to.username !== "" || to.password !== "") return { kind: "refused", problem: "to a URL with credentials" };
   to.hash = "";
   return { kind: "follow", url: to.href };

@@ -20,6 +20,11 @@ Deno.test("redirectTarget() follows https to https", () => {
   }
 });
 
+Deno.test("redirectTarget() follows to http for an insecure registry, and to no other scheme", () => {
+  const kindOf = (location: string) => redirectTarget(FROM, 307, location, true).kind;
+  assertEquals(["http://storage.example/", "file:///etc/passwd"].map(kindOf), ["follow", "refused"]);
+});
+
 Deno.test("redirectTarget() refuses everything else", () => {
   assertEquals(targetOf(307, null), "to an invalid location");
   assertEquals(targetOf(307, "https://"), "to an invalid location");

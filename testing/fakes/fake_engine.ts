@@ -10,6 +10,7 @@ import type {
   ContainerEngine,
   ContainerSpec,
   EngineContainer,
+  PullOptions,
   SecretStore,
 } from "../../agent/podman/port.ts";
 import { engineReference, mountedVolumes } from "../../agent/podman/spec_generator.ts";
@@ -22,8 +23,9 @@ interface Made {
   isDamaged?: boolean;
 }
 
-/** A registry's response to a pull: the image, an error, or nothing until released. */
-export type RegistryAnswer = "image" | { readonly error: string } | Promise<void>;
+/** A registry's response to a pull: the image, an error, nothing until released, or a download to play. */
+export type RegistryAnswer = "image" | { readonly error: string } | Promise<void> | Download;
+type Download = (options: PullOptions) => Promise<void>;
 
 /** Each reference names a separate image here. */
 function imageIdOf(image: string): string {
@@ -34,6 +36,8 @@ function imageIdOf(image: string): string {
 export class FakeEngine implements ContainerEngine {
   readonly images = new Set<string>();
   readonly registry = new Map<string, RegistryAnswer>();
+  /** The images of which a part has arrived. */
+  readonly downloads = new Set<string>();
   readonly secrets = new Set<string>();
   /** The value that each secret was last created with. */
   readonly secretValues = new Map<string, Uint8Array>();
@@ -110,19 +114,28 @@ export class FakeEngine implements ContainerEngine {
     return { volumes: this.volumesOf(id), isDamaged: this.#must(id, "inspect").isDamaged ?? false };
   }
 
-  async pull(image: string, signal: AbortSignal, login?: { readonly password: string }): Promise<string> {
+  async pull(image: string, signal: AbortSignal, options: PullOptions = {}): Promise<string> {
     signal.throwIfAborted();
     await this.#call(`pull ${image}`);
-    if (this.password !== undefined && login?.password !== this.password) throw pullFailure(image, "unauthorized");
-    const answer = this.registry.get(image) ?? { error: "manifest unknown" };
+    if (this.password !== undefined && options.login?.password !== this.password) {
+      throw pullFailure(image, "unauthorized");
+    }
+    const listed = this.registry.get(image) ?? { error: "manifest unknown" };
+    const answer = typeof listed === "function" ? listed(options) : listed;
     if (answer instanceof Promise) {
+      this.downloads.add(image);
       const aborted = new Promise<never>((_, reject) =>
         signal.addEventListener("abort", () => reject(signal.reason), { once: true })
       );
       await Promise.race([answer, aborted]);
     } else if (answer !== "image") throw pullFailure(image, answer.error);
+    this.downloads.delete(image);
     this.images.add(engineReference(image));
     return imageIdOf(image);
+  }
+
+  async discardDownloads(isWanted: (image: string) => boolean): Promise<void> {
+    for (const image of this.downloads) if (!isWanted(image)) this.downloads.delete(image);
   }
 
   freeBytes(): Promise<number> {

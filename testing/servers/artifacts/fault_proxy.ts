@@ -29,6 +29,8 @@ export interface FaultProxy extends AsyncDisposable {
   readonly active: number;
   /** Faults that have happened. */
   injected: number;
+  /** Bytes of the server that were handed on. */
+  sentBytes: number;
 }
 
 const CHUNK_BYTES = 16 * 1_024;
@@ -46,7 +48,7 @@ async function writeAll(conn: Deno.Conn, bytes: Uint8Array): Promise<void> {
 }
 
 /** Hands on what one side sends until it ends, or until the fault. @returns whether the fault has happened */
-async function pump(from: Deno.Conn, to: Deno.Conn, fault: Fault): Promise<boolean> {
+async function pump(from: Deno.Conn, to: Deno.Conn, fault: Fault, meter?: { sentBytes: number }): Promise<boolean> {
   const buffer = new Uint8Array(CHUNK_BYTES);
   let sentBytes = 0;
   for (let chunk = 1;; chunk++) {
@@ -58,6 +60,7 @@ async function pump(from: Deno.Conn, to: Deno.Conn, fault: Fault): Promise<boole
     const part = buffer.subarray(0, Math.min(count, leftBytes));
     await writeAll(to, part);
     sentBytes += part.length;
+    if (meter !== undefined) meter.sentBytes += part.length;
   }
 }
 
@@ -78,7 +81,7 @@ export function startFaultProxy(target: FaultTarget): FaultProxy {
     open.add(server);
     try {
       const upwards = pump(client, server, { kind: "none" }).catch(() => false);
-      const happened = await pump(server, client, fault).catch(() => false);
+      const happened = await pump(server, client, fault, proxy).catch(() => false);
       if (happened) proxy.injected++;
       // A stall ends with its client, or with the proxy.
       if (happened && fault.kind === "stall") await Promise.race([upwards, stalled.promise]);
@@ -105,6 +108,7 @@ export function startFaultProxy(target: FaultTarget): FaultProxy {
       return conversations.size;
     },
     injected: 0,
+    sentBytes: 0,
     async [Symbol.asyncDispose]() {
       listener.close();
       stalled.resolve();

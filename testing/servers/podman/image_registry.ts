@@ -22,6 +22,8 @@ export class ImageRegistry {
   hold: Promise<void> | null = null;
   /** When set, only this layer waits. */
   heldLayer: Uint8Array | null = null;
+  /** When set, a blob ends after so many bytes. This registry ignores ranges. */
+  cutAfterBytes: number | null = null;
   readonly #address: string;
 
   /** @param address Where Podman reaches this machine's `127.0.0.1` */
@@ -44,9 +46,10 @@ export class ImageRegistry {
    * @param name Its path, without registry and tag
    * @param content An uncompressed tar, or one for each layer
    * @param damaged Whether its content is lost
+   * @param claimedBytes The size that its manifest gives each layer, instead of the true one
    * @returns its reference with the tag `1`
    */
-  add(name: string, content: Uint8Array | readonly Uint8Array[], damaged = false): string {
+  add(name: string, content: Uint8Array | readonly Uint8Array[], damaged = false, claimedBytes?: number): string {
     const layers = [content].flat();
     const config = encode({
       architecture: Deno.build.arch === "aarch64" ? "arm64" : "amd64",
@@ -59,7 +62,7 @@ export class ImageRegistry {
       schemaVersion: 2,
       mediaType: MANIFEST_TYPE,
       config: descriptor("application/vnd.oci.image.config.v1+json", config),
-      layers: layers.map((layer) => descriptor("application/vnd.oci.image.layer.v1.tar", layer)),
+      layers: layers.map((layer) => descriptor("application/vnd.oci.image.layer.v1.tar", layer, claimedBytes)),
     });
     this.#blobs.set(`sha256:${sha256Hex(config)}`, config);
     if (!damaged) { for (const layer of layers) this.#blobs.set(`sha256:${sha256Hex(layer)}`, layer); }
@@ -98,6 +101,9 @@ export class ImageRegistry {
       "content-length": String(found.byteLength),
       "docker-content-digest": `sha256:${sha256Hex(found)}`,
     };
+    if (kind === "blobs" && this.cutAfterBytes !== null && found.byteLength > this.cutAfterBytes) {
+      return new Response(ReadableStream.from([found.slice(0, this.cutAfterBytes)]), { headers });
+    }
     return new Response(request.method === "HEAD" ? null : found.slice(), { headers });
   }
 }
@@ -106,6 +112,6 @@ function encode(document: unknown): Uint8Array {
   return new TextEncoder().encode(canonicalJson(document));
 }
 
-function descriptor(mediaType: string, bytes: Uint8Array): Record<string, unknown> {
-  return { mediaType, digest: `sha256:${sha256Hex(bytes)}`, size: bytes.byteLength };
+function descriptor(mediaType: string, bytes: Uint8Array, size = bytes.byteLength): Record<string, unknown> {
+  return { mediaType, digest: `sha256:${sha256Hex(bytes)}`, size };
 }

@@ -4,6 +4,11 @@
  *
  * @module
  */
+import { dirname } from "node:path";
+import { podmanUserFiles } from "../../../agent/podman/podman_user_files.ts";
+import type { DownloadSettings } from "../../../agent/podman/resuming_pull.ts";
+import { systemClock } from "../../../lib/deadline.ts";
+import { silentLogger } from "../../../lib/log.ts";
 import { waitUntil } from "../../wait_until.ts";
 import { ImageRegistry } from "./image_registry.ts";
 import { canRun, runProgram } from "../../run_program.ts";
@@ -106,6 +111,29 @@ export class PodmanService {
     return `${this.directory}/podman.sock`;
   }
 
+  /** The home folder of its user. */
+  get home(): string {
+    return `${this.directory}/home`;
+  }
+
+  /** For an engine that downloads images itself, and gives up on an outage at once. */
+  get downloads(): DownloadSettings {
+    return {
+      folder: `${this.directory}/downloads`,
+      userFiles: podmanUserFiles(this.directory, this.home, Deno.uid()),
+      clock: systemClock,
+      log: silentLogger,
+      bounds: { resumeMinMs: 1, resumeMaxMs: 5 },
+    };
+  }
+
+  /** Writes a file below its user's `.config/containers`. */
+  async writeUserFile(name: string, text: string): Promise<void> {
+    const path = `${this.home}/.config/containers/${name}`;
+    await Deno.mkdir(dirname(path), { recursive: true });
+    await Deno.writeTextFile(path, text, { mode: 0o600 });
+  }
+
   /** Runs podman's command line on the same storage. */
   async podman(...args: string[]): Promise<{ code: number; stdout: string; stderr: string }> {
     const { code, stderr, stdout } = await new Deno.Command("podman", {
@@ -183,6 +211,7 @@ export class PodmanService {
     return {
       CONTAINERS_CONF: `${this.directory}/containers.conf`,
       CONTAINERS_REGISTRIES_CONF: `${this.directory}/registries.conf`,
+      HOME: this.home,
       TMPDIR: `${this.directory}/tmp`,
       // For its version, Podman has dpkg search every installed package several times. Here it finds none, at once.
       DPKG_ADMINDIR: `${this.directory}/tmp`,
@@ -191,7 +220,7 @@ export class PodmanService {
 
   async #prepare(): Promise<void> {
     const { directory } = this;
-    await Deno.mkdir(`${directory}/tmp`);
+    for (const folder of [`${directory}/tmp`, this.home]) await Deno.mkdir(folder);
     await Deno.writeTextFile(`${directory}/containers.conf`, containersConf(directory, hasRunc()));
     await Deno.writeTextFile(
       `${directory}/registries.conf`,

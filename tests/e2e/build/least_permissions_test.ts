@@ -161,7 +161,7 @@ Deno.test("fleet-agent needs each of its permissions to become ready and report"
       [runWith({ identity, nats: { user: undefined, passwordFile: undefined } }, getsToken)],
       [runWith({ bounds }, reports), /statfs|uname/],
       [runWith({ nats: { servers: [tls.url] }, bounds }, trustsSystem)],
-      [runWith({ podman: { enabled: true } }, looksForPodman), /uid/],
+      [runWith({ podman: { enabled: true } }, looksForPodman), /uid|HOME/],
       [runWith({}, pullsImage), /sync/],
     ]);
     assert(remote.proxy.asked.length > 0);

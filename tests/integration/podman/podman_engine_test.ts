@@ -17,7 +17,7 @@ function realWorld(service: PodmanService): EngineWorld {
   const fragile = new Uint8Array(service.layer.length + 1_024);
   fragile.set(service.layer);
   return {
-    engine: new PodmanEngine(service.socket),
+    engine: new PodmanEngine(service.socket, { downloads: service.downloads }),
     image: service.image,
     remoteImage: registry.add("app", service.layer),
     unknownImage: `${registry.host}/none:1`,
@@ -49,7 +49,7 @@ Deno.test({
       const image = registry.add("private", service.layer);
       registry.login = "device-1:s3cr3t!?>~";
       const registryAuthFile = `${service.directory}/auth.json`;
-      const engine = new PodmanEngine(service.socket, { registryAuthFile });
+      const engine = new PodmanEngine(service.socket, { registryAuthFile, downloads: service.downloads });
       const pull = () => engine.pull(image, AbortSignal.timeout(60_000));
       const write = (login: string, mode: number) => {
         const auths = { [registry.host]: { auth: btoa(login) }, "other.example": {} };
@@ -141,7 +141,7 @@ Deno.test({
   fn: async () => {
     const service = await PodmanService.start();
     try {
-      const engine = new PodmanEngine(service.socket);
+      const engine = new PodmanEngine(service.socket, { downloads: service.downloads });
       const base = new Uint8Array(service.layer.length + 1_024);
       base.set(service.layer);
       const images = [service.registry.add("app", [base, service.layer]), service.registry.add("base", base)] as const;

@@ -25,6 +25,7 @@ import { POWER_CUTS } from "./power_cuts.ts";
 import { PRODUCTION_GUIDE } from "./production.ts";
 import { BEHIND_A_PROXY } from "./proxy.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
+import { RESUMED_PULLS } from "./resumed_pulls.ts";
 import { STACKS } from "./stacks.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
 import { TASK_RUNS } from "./task_runs.ts";
@@ -57,6 +58,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOADS,
   ...WORKLOAD_CHANGES,
   ...WORKLOAD_STORAGE,
+  RESUMED_PULLS,
   ...GRANTS,
   ...STACKS,
   COMPOSE_STACK,

@@ -9,11 +9,12 @@ import { fileURLToPath } from "node:url";
 import type { FleetDeploymentStatus } from "../../../contracts/fleet_deployment.ts";
 import { reportedDeployments, untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { runProgram } from "../../../testing/run_program.ts";
+import type { RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
 import { askPodman } from "../lab_podman.ts";
-import { type ProgramRegistry, startProgramRegistry } from "../program_images.ts";
+import { startProgramRegistry } from "../program_images.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -24,7 +25,7 @@ const LARGE_FILE = "A line of the meter's manual.\n".repeat(3_000);
 const WAIT_MS = 120_000;
 
 /** What root does once: the registry's CA, and the grants. The serial port reads like `/dev/zero`. */
-async function install(lab: LabFleet, { host, caCert }: ProgramRegistry): Promise<void> {
+async function install(lab: LabFleet, { host, caCert }: RealRegistry): Promise<void> {
   const { device } = lab;
   await device.write("/etc/tmpfiles.d/stand-in.conf", "c /dev/ttyUSB0 0660 root dialout - 1:5\n");
   await device.sh(`systemd-tmpfiles --create stand-in.conf; mkdir -p /etc/containers/certs.d/${host}`);

@@ -139,8 +139,12 @@ const cutInPull: Scenario = {
     const held = Promise.withResolvers<void>();
     registry.hold = held.promise;
     registry.heldLayer = top;
+    const image = registry.add("app", [base, top]);
+    // The agent hands over all layers at once, so only a pull of Podman's own can be held between two of them.
+    const pulling = askPodman(device, `POST /libpod/images/pull?reference=${encodeURIComponent(image)}`).catch(
+      () => {},
+    );
     try {
-      await deploy(lab, 1, { image: registry.add("app", [base, top]) });
       const layers = async () => (await device.exec(["cat", `${PODMAN_STORAGE}/overlay-layers/layers.json`])).stdout;
       await waitUntil("the first layer", async () => (await layers()).includes("diff-digest"), 60_000, 250);
       await cutPower(lab);
@@ -148,6 +152,8 @@ const cutInPull: Scenario = {
     } finally {
       held.resolve();
     }
+    await pulling;
+    await deploy(lab, 1, { image });
     await untilStatus(lab, "1 ready");
     assertEquals(await emptyPrograms(lab), "");
   },

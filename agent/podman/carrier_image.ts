@@ -1,0 +1,102 @@
+/**
+ * Hands downloaded layers to Podman. A carrier is an image with the layers of another and nothing to run, which Podman
+ * pulls from a registry on the loopback interface. Its pull of the real image then finds all layers present.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { sha256Hex } from "../../contracts/digest.ts";
+import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
+import type { ImageManifest } from "../../lib/oci/image_manifest.ts";
+
+export interface Carrier {
+  /** The ID that Podman will give it. */
+  readonly id: string;
+  readonly manifest: ImageManifest;
+  readonly config: string;
+}
+
+/** @param diffIds The digests of the decompressed layers */
+export function carrierOf(
+  image: string,
+  { config: real, layers, mediaType }: ImageManifest,
+  diffIds: readonly string[],
+  architecture: string,
+): Carrier {
+  const config = JSON.stringify({
+    architecture,
+    os: "linux",
+    rootfs: { type: "layers", diff_ids: diffIds },
+    // With a history of its own, Podman never takes it for the real image's parent, which it would refuse to remove.
+    history: layers.map(() => ({ comment: `Holds the layers of ${image} during its pull` })),
+  });
+  const id = sha256Hex(config);
+  const descriptor = { mediaType: real.mediaType, digest: `sha256:${id}`, size: Buffer.byteLength(config) };
+  return { id, config, manifest: { mediaType, config: descriptor, layers } };
+}
+
+/** The files of the layers that have been downloaded. */
+export interface LayerFiles {
+  /** By digest. */
+  readonly paths: ReadonlyMap<string, string>;
+  /** Whether to delete each as Podman takes it, because the disk has no room for both copies. */
+  readonly areGivenAway: boolean;
+}
+
+/** Serves one carrier, for one pull. */
+export class CarrierRegistry implements AsyncDisposable {
+  readonly #carrier: Carrier;
+  readonly #files: LayerFiles;
+  /** Other users of the device can reach the port, but cannot guess this. */
+  readonly #repository = `fleet-agent/${crypto.randomUUID()}`;
+  readonly #closing = new AbortController();
+  readonly #server: Deno.HttpServer<Deno.NetAddr>;
+  readonly #refused = new Set<string>();
+
+  constructor(carrier: Carrier, files: LayerFiles) {
+    this.#carrier = carrier;
+    this.#files = files;
+    const options = { hostname: "127.0.0.1", port: 0, signal: this.#closing.signal, onListen: () => {} };
+    this.#server = Deno.serve(options, (request) => this.#answer(new URL(request.url).pathname));
+  }
+
+  get reference(): string {
+    return `127.0.0.1:${this.#server.addr.port}/${this.#repository}:carrier`;
+  }
+
+  /** The layers that Podman has asked for in vain. It asks only for those that it lacks. */
+  get lacking(): OciDescriptor[] {
+    const layers = new Map(this.#carrier.manifest.layers.map((layer) => [layer.digest, layer]));
+    return [...layers.values()].filter(({ digest }) => this.#refused.has(digest));
+  }
+
+  async #answer(path: string): Promise<Response> {
+    const { config, manifest } = this.#carrier;
+    const base = `/v2/${this.#repository}`;
+    if (path === "/v2/") return Response.json({});
+    if (path === `${base}/manifests/carrier`) {
+      return Response.json({ schemaVersion: 2, ...manifest }, { headers: { "content-type": manifest.mediaType } });
+    }
+    if (path === `${base}/blobs/${manifest.config.digest}`) return new Response(config);
+    const layer = manifest.layers.find(({ digest }) => path === `${base}/blobs/${digest}`);
+    const file = layer && await this.#open(layer);
+    if (file !== undefined) return new Response(file.readable, { headers: { "content-length": `${layer?.size}` } });
+    if (layer !== undefined) this.#refused.add(layer.digest);
+    // Podman would retry, with pauses, after most other codes.
+    return Response.json({ errors: [{ code: "NAME_UNKNOWN", message: "not downloaded yet" }] }, { status: 404 });
+  }
+
+  async #open({ digest }: OciDescriptor): Promise<Deno.FsFile | undefined> {
+    const path = this.#files.paths.get(digest);
+    if (path === undefined) return undefined;
+    const file = await Deno.open(path).catch(() => undefined);
+    // The space is freed when the file is closed, after its last byte.
+    if (this.#files.areGivenAway) await Deno.remove(path).catch(() => {});
+    return file;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closing.abort();
+    await this.#server.finished;
+  }
+}

@@ -1,0 +1,90 @@
+/**
+ * Where Podman would get an image, by the rules of containers-registries.conf(5) and containers-policy.json(5).
+ *
+ * @module
+ */
+import { type Decoded, flag, list, map, nullable, object, optional } from "../../contracts/codec.ts";
+import { registryOf } from "../../contracts/secrets.ts";
+import { anyString } from "./podman_answers.ts";
+
+const endpoint = { Location: anyString, Insecure: flag };
+/** A `[[registry]]` table, as Podman reports it. */
+export const registryRule = object({
+  ...endpoint,
+  Prefix: anyString,
+  Blocked: flag,
+  MirrorByDigestOnly: flag,
+  Mirrors: optional(nullable(list(object({ ...endpoint, PullFromMirror: optional(anyString) }), 4_096))),
+});
+export type RegistryRule = Decoded<typeof registryRule>;
+
+export interface ImageSource {
+  /** As references, logins and `certs.d` name it: `docker.io`. */
+  readonly registry: string;
+  readonly repository: string;
+  /** The tag or digest. */
+  readonly target: string;
+  /** Whether plain HTTP is allowed. */
+  readonly isInsecure: boolean;
+}
+
+/** Docker Hub has two names, and keeps the images without an owner under `library`. */
+function normalized(reference: string): string {
+  return reference.replace(/^index\.docker\.io\//, "docker.io/").replace(/^docker\.io\/(?=[^/]+$)/, "$&library/");
+}
+
+/** How many characters of a reference a prefix covers; 0 if it does not match. */
+function coveredChars(reference: string, prefix: string): number {
+  if (prefix.startsWith("*.")) {
+    const host = registryOf(reference).replace(/:\d+$/, "");
+    return host.endsWith(prefix.slice(1)) ? host.length : 0;
+  }
+  return reference.startsWith(prefix) && /^[:/@]?$/.test(reference.charAt(prefix.length)) ? prefix.length : 0;
+}
+
+function sourceOf(reference: string, isInsecure: boolean): ImageSource {
+  const [, registry = "", repository = "", target = ""] = /^([^/]+)\/([^:@]+)[:@](.+)$/.exec(reference) ?? [];
+  return { registry, repository, target, isInsecure };
+}
+
+/**
+ * The mirrors of an image and then its registry, in the order in which Podman tries them. None if it is blocked.
+ *
+ * @param image With a tag or a digest, but not both
+ */
+export function imageSources(image: string, rules: readonly RegistryRule[]): ImageSource[] {
+  const reference = normalized(image);
+  const [rule] = rules.filter(({ Prefix }) => coveredChars(reference, Prefix) > 0)
+    .sort((a, b) => b.Prefix.length - a.Prefix.length);
+  if (rule === undefined) return [sourceOf(reference, false)];
+  if (rule.Blocked) return [];
+  const isByDigest = reference.includes("@");
+  const mirrors = (rule.Mirrors ?? []).filter(({ PullFromMirror }) =>
+    isByDigest ? PullFromMirror !== "tag-only" : PullFromMirror !== "digest-only" && !rule.MirrorByDigestOnly
+  );
+  const rest = reference.slice(coveredChars(reference, rule.Prefix));
+  return [...mirrors, rule].map(({ Insecure, Location }) => sourceOf(Location ? Location + rest : reference, Insecure));
+}
+
+/** A repository's name and those of the namespaces above it, down to the registry. */
+export function namespacesOf({ registry, repository }: Pick<ImageSource, "registry" | "repository">): string[] {
+  const parts = [registry, ...repository.split("/")];
+  return parts.map((_, dropped) => parts.slice(0, parts.length - dropped).join("/"));
+}
+
+const requirements = list(object({ type: anyString }), 4_096);
+export const signaturePolicy = object({
+  default: requirements,
+  transports: optional(object({ docker: optional(map(anyString, requirements, 4_096)) })),
+});
+
+/** Whether a policy refuses an image whatever its signatures, so that none of it should be downloaded. */
+export function isRejected(image: string, policy: Decoded<typeof signaturePolicy>): boolean {
+  const reference = normalized(image);
+  const labels = registryOf(reference).replace(/:\d+$/, "").split(".");
+  const domains = labels.slice(1).map((_, index) => `*.${labels.slice(index + 1).join(".")}`);
+  const scopes = [reference, ...namespacesOf(sourceOf(reference, false)), ...domains, ""];
+  const byScope = new Map(Object.entries(policy.transports?.docker ?? {}));
+  const required = scopes.map((scope) => byScope.get(scope)).find((found) => found !== undefined) ?? policy.default;
+  return required.some(({ type }) => type === "reject");
+}

@@ -1,0 +1,95 @@
+/**
+ * The two requests by which Podman pulls an image. It answers both with 200 right away, and reports the result at the
+ * end of a stream.
+ *
+ * @module
+ */
+import type { Clock } from "../../lib/deadline.ts";
+import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
+import { engineError, pullFailure } from "./engine_error.ts";
+import { IdleLimit } from "./idle_limit.ts";
+import { type PullLine, pullLine } from "./podman_answers.ts";
+import type { PodmanApi } from "./podman_api.ts";
+import type { PullOptions } from "./port.ts";
+import { loginHeaders } from "./registry_login.ts";
+import { engineReference } from "./spec_generator.ts";
+
+/** Maximum size of one line of the progress of a pull, in bytes. */
+const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
+/** How long a download of Podman's may report nothing, in ms. It is also silent while it unpacks a layer. */
+const PODMAN_PULL_IDLE_MAX_MS = 30 * 60_000;
+
+export interface PodmanPull {
+  readonly image: string;
+  readonly login?: RegistryLogin | undefined;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Pulls an image whose layers are present or on this device. This request shows no progress, so it has a time limit.
+ *
+ * @param from A reference on the loopback interface, to pull in the image's place
+ * @returns the image's ID
+ */
+export async function pullImage(api: PodmanApi, pull: PodmanPull, timeoutMs: number, from?: string): Promise<string> {
+  const { image, login, signal } = pull;
+  const source = from === undefined ? { reference: engineReference(image) } : { reference: from, tlsVerify: "false" };
+  const request = {
+    what: `pull ${image}`,
+    method: "POST",
+    path: "/libpod/images/pull",
+    query: { ...source, policy: "always" },
+    headers: loginHeaders(login),
+    timeoutMs,
+    signal,
+  } as const;
+  let end: PullLine = {};
+  let isAtLayers = false;
+  const status = await api.lines(request, (line) => {
+    const said = pullLine(line);
+    if (said.stream !== undefined) isAtLayers = said.stream.startsWith("Copying blob");
+    if (said.error !== undefined || said.id !== undefined) end = said;
+  }, PODMAN_PULL_LINE_MAX_BYTES);
+  if (end.error !== undefined) throw pullFailure(image, end.error, isAtLayers);
+  if (end.id === undefined) throw pullFailure(image, "Podman's response ended without a result");
+  if (status !== 200) throw engineError("E_ENGINE_PULL", `Cannot pull ${image}: Podman returned ${status}`);
+  return end.id;
+}
+
+/** Lets Podman download an image, for as long as bytes arrive. Only its imitation of Docker's API reports them. */
+export async function downloadWithPodman(
+  api: PodmanApi,
+  { image, login, signal }: PodmanPull,
+  clock: Clock,
+  onProgress: PullOptions["onProgress"],
+): Promise<void> {
+  const silence = `no data within ${PODMAN_PULL_IDLE_MAX_MS} ms`;
+  using idle = new IdleLimit(clock, PODMAN_PULL_IDLE_MAX_MS, new Error(silence));
+  const request = {
+    what: `pull ${image}`,
+    method: "POST",
+    path: "/images/create",
+    query: { fromImage: engineReference(image) },
+    headers: loginHeaders(login),
+    timeoutMs: Infinity,
+    signal: AbortSignal.any([signal, idle.signal]),
+  } as const;
+  /** The bytes that have arrived, by layer. */
+  const layers = new Map<string, number>();
+  let failure: string | undefined;
+  let hasBegun = false;
+  const onLine = (line: string) => {
+    const { error, id = "", receivedBytes = 0, status } = pullLine(line);
+    idle.renew();
+    failure ??= error;
+    hasBegun ||= status === "Pulling fs layer";
+    if (receivedBytes <= (layers.get(id) ?? 0)) return;
+    layers.set(id, receivedBytes);
+    onProgress?.({ receivedBytes: [...layers.values()].reduce((sum, bytes) => sum + bytes) });
+  };
+  await api.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES).catch((error) => {
+    if (signal.aborted || !idle.signal.aborted) throw error;
+    failure = silence;
+  });
+  if (failure !== undefined) throw pullFailure(image, failure, hasBegun);
+}

@@ -1,0 +1,64 @@
+/**
+ * Whether a pull fits on the disk. Podman copies each layer to a temporary file, and unpacks it from there.
+ *
+ * @module
+ */
+import { statfs } from "node:fs/promises";
+
+/** What a download leaves free on a disk that it does not share with Podman, in bytes: room for the agent's state. */
+export const DOWNLOAD_RESERVE_BYTES = 16 * 1_024 * 1_024;
+
+export interface DiskSpace {
+  /** Free bytes for Podman's storage; null if unknown. */
+  readonly storageBytes: number | null;
+  /** Free bytes for the agent's downloads; null if unknown. */
+  readonly downloadBytes: number | null;
+  readonly isOneDisk: boolean;
+}
+
+export function freeBytesAt(path: string): Promise<number | null> {
+  return statfs(path).then((fs) => fs.bavail * fs.bsize, () => null);
+}
+
+export async function measureSpace(storage: string, downloads: string): Promise<DiskSpace> {
+  const diskOf = (path: string) => Deno.stat(path).then(({ dev }) => dev, () => NaN);
+  return {
+    storageBytes: await freeBytesAt(storage),
+    downloadBytes: await freeBytesAt(downloads),
+    isOneDisk: await diskOf(storage) === await diskOf(downloads),
+  };
+}
+
+/**
+ * How much more space Podman's storage surely needs; 0 if the layers may fit. Their unpacked size is not known before
+ * they have arrived, so it is taken to be the compressed one.
+ *
+ * @param heldBytes The part of `layerBytes` that is already downloaded
+ */
+export function shortfallBytes({ isOneDisk, storageBytes }: DiskSpace, layerBytes: number, heldBytes: number): number {
+  const neededBytes = isOneDisk ? 2 * layerBytes - heldBytes : layerBytes;
+  return Math.max(0, neededBytes - (storageBytes ?? Infinity));
+}
+
+/** Whether the agent's own disk can take the rest of a download. */
+export function canHold({ downloadBytes, isOneDisk }: DiskSpace, remainingBytes: number): boolean {
+  return isOneDisk || remainingBytes + DOWNLOAD_RESERVE_BYTES <= (downloadBytes ?? Infinity);
+}
+
+/** Whether Podman can unpack downloaded layers only if the agent gives up its copy of them. */
+export function fitsOnlyWithoutCopy(space: DiskSpace, layerBytes: number, unpackedBytes: number): boolean {
+  const freeBytes = space.storageBytes ?? Infinity;
+  return space.isOneDisk && freeBytes >= unpackedBytes && freeBytes < layerBytes + unpackedBytes;
+}
+
+/** The least that a layer takes once it is unpacked. A gzip file ends with that size, modulo 4 GiB. */
+export async function unpackedBytesOf(path: string): Promise<number> {
+  using file = await Deno.open(path);
+  const { size } = await file.stat();
+  const word = new DataView(new ArrayBuffer(4));
+  await file.read(new Uint8Array(word.buffer));
+  if (size < word.byteLength || word.getUint16(0) !== 0x1f8b) return size;
+  await file.seek(-word.byteLength, Deno.SeekMode.End);
+  await file.read(new Uint8Array(word.buffer));
+  return Math.max(size, word.getUint32(0, true));
+}

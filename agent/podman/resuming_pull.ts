@@ -1,0 +1,250 @@
+/**
+ * Brings the layers of an image into Podman's storage over a link that breaks, which Podman's own pull cannot do. That
+ * pull follows, and still decides what the image is and whether it may run (docs/decisions/0061-resumable-pulls.md).
+ *
+ * @module
+ */
+import { decodeBytes, type Decoded } from "../../contracts/codec.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
+import { registryOf } from "../../contracts/secrets.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { osFileSystem } from "../../lib/durable/os_file_system.ts";
+import { isRetryable } from "../../lib/http/fetch_error.ts";
+import type { FetchBounds } from "../../lib/http/fetch_run.ts";
+import type { Logger } from "../../lib/log.ts";
+import { imageConfig } from "../../lib/oci/image_manifest.ts";
+import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles } from "./carrier_image.ts";
+import { DownloadFolder, type PullRecord } from "./download_folder.ts";
+import { engineError } from "./engine_error.ts";
+import { downloadBlob, type DownloadContext, findImage, type FoundImage } from "./image_download.ts";
+import { imageSources, registryRule } from "./image_sources.ts";
+import { pullSettings } from "./podman_answers.ts";
+import type { PodmanApi } from "./podman_api.ts";
+import { downloadWithPodman, pullImage } from "./podman_pull.ts";
+import { isRejectedByPolicy, type PodmanUserFiles, registryTls, userLogin } from "./podman_user_files.ts";
+import type { PullOptions } from "./port.ts";
+import {
+  canHold,
+  type DiskSpace,
+  fitsOnlyWithoutCopy,
+  measureSpace,
+  shortfallBytes,
+  unpackedBytesOf,
+} from "./pull_space.ts";
+import { engineReference } from "./spec_generator.ts";
+
+/** Maximum size of an image's configuration, in bytes. Podman has the same limit. */
+const IMAGE_CONFIG_MAX_BYTES = 4 * 1_024 * 1_024;
+
+export interface DownloadSettings {
+  /** Keeps what has arrived. Nothing else may be in it. */
+  readonly folder: string;
+  readonly userFiles: PodmanUserFiles;
+  readonly clock: Clock;
+  readonly log: Logger;
+  /** Shorter timeouts, for tests. */
+  readonly bounds?: FetchBounds;
+}
+
+/** What a pull needs of the engine. */
+export interface LayerStorage {
+  readonly api: PodmanApi;
+  /** How long Podman may take to unpack an image, in ms. */
+  readonly unpackTimeoutMs: number;
+  /** Where this process sees the root of Podman's machine. */
+  readonly machineRoot: string;
+  /** Whether Podman has an image, and no power failure has damaged it. */
+  isIntact(id: string, signal: AbortSignal): Promise<boolean>;
+  sync(image: string, signal: AbortSignal): Promise<void>;
+  removeImage(id: string): Promise<boolean>;
+}
+
+type Pull = DownloadContext & PullOptions & { readonly podman: Decoded<typeof pullSettings> };
+
+/** Why the agent does not download an image itself. */
+class LeftToPodman extends Error {}
+
+export class ResumingPull {
+  readonly #settings: DownloadSettings;
+  readonly #storage: LayerStorage;
+  readonly #folder: DownloadFolder;
+
+  constructor(settings: DownloadSettings, storage: LayerStorage) {
+    this.#settings = settings;
+    this.#storage = storage;
+    this.#folder = new DownloadFolder(settings.folder, settings.clock);
+  }
+
+  /** Gets Podman all layers of an image. Podman downloads them itself if the agent cannot do so by Podman's rules. */
+  async fetchLayers(image: string, signal: AbortSignal, options: PullOptions): Promise<void> {
+    const { bounds, clock, log } = this.#settings;
+    const podman = await this.#podmanSettings(signal);
+    if (podman === undefined) return;
+    try {
+      await this.#resume({ ...options, image, signal, bounds, clock, podman, folder: this.#folder });
+    } catch (error) {
+      signal.throwIfAborted();
+      throwUnlessPodmanMaySucceed(error);
+      log.state("pull", "leaving a pull to Podman, which cannot resume it", { image, why: errorText(error) }, "warn");
+      await downloadWithPodman(this.#storage.api, { image, signal, login: options.login }, clock, options.onProgress);
+    }
+  }
+
+  /** Undefined if Podman does not say: the request also probes the host, and can fail for unrelated reasons. */
+  async #podmanSettings(signal: AbortSignal): Promise<Pull["podman"] | undefined> {
+    const request = { what: "read Podman's settings", path: "/libpod/info" };
+    try {
+      return await this.#storage.api.get(request, pullSettings, signal);
+    } catch (error) {
+      if (isFleetError(error, "E_ENGINE_REFUSED") || isFleetError(error, "E_ENGINE_ANSWER")) return undefined;
+      throw error;
+    }
+  }
+
+  /** Removes the downloads and the carriers of the pulls that match. */
+  async discard(matches: (record: PullRecord) => boolean): Promise<void> {
+    const kept: PullRecord[] = [];
+    for (const record of await this.#folder.records()) {
+      if (!matches(record) || !await this.#storage.removeImage(record.id)) kept.push(record);
+    }
+    await this.#folder.keepOnly(kept);
+  }
+
+  async #resume(pull: Pull): Promise<void> {
+    const { image, isWanted = () => true, signal } = pull;
+    const found = await this.#find(pull);
+    const carrier = await this.#carrierOf(pull, found);
+    // Podman has refused the image before, perhaps for its signature. It would remember the name of every further offer.
+    const wasUnpacked = (await this.#folder.records()).some(({ id, isUnpacked }) => id === carrier.id && isUnpacked);
+    if (wasUnpacked && await this.#storage.isIntact(carrier.id, signal)) return;
+    const digests = [found.manifest.config, ...found.manifest.layers].map(({ digest }) => digest);
+    const record = { id: carrier.id, image, digests, isUnpacked: false };
+    // Saved first, so that this pull keeps the blobs that it shares with one that it supersedes.
+    await this.#folder.save(record);
+    const isSuperseded = (other: PullRecord) =>
+      other.id !== record.id && (other.image === image || !isWanted(other.image));
+    // An unpacked one may hold layers that this one needs.
+    await this.discard((other) => isSuperseded(other) && !other.isUnpacked);
+    await this.#fill(pull, found, carrier);
+    await this.#storage.sync(image, signal);
+    await this.#folder.save({ ...record, isUnpacked: true });
+    await this.discard(isSuperseded);
+  }
+
+  async #find(pull: Pull): Promise<FoundImage> {
+    const { image, podman: { host, registries } } = pull;
+    const { userFiles } = this.#settings;
+    const rules = Object.entries(registries ?? {})
+      .flatMap(([name, rule]) => name === "search" ? [] : [registryRule(rule, name)]);
+    const sources = imageSources(engineReference(image), rules);
+    if (sources.length === 0) throw new LeftToPodman("registries.conf blocks the registry");
+    if (await isRejectedByPolicy(userFiles, engineReference(image))) throw new LeftToPodman("policy.json rejects it");
+    const accesses = await Promise.all(sources.map(async (source) => {
+      // A mirror on another host must not get the registry's login.
+      const given = source.registry === registryOf(image) ? pull.login : undefined;
+      return {
+        ...source,
+        login: given ?? await userLogin(userFiles, source),
+        tls: await registryTls(userFiles, source),
+      };
+    }));
+    try {
+      return await findImage(pull, accesses, host.arch);
+    } catch (error) {
+      // If the agent has reached the registry before, this is an outage. Otherwise Podman may know another way there.
+      if ((await this.#folder.records()).some((record) => record.image === image)) throw error;
+      throw isFleetError(error) ? new LeftToPodman(error.message) : error;
+    }
+  }
+
+  async #carrierOf(pull: Pull, found: FoundImage): Promise<Carrier> {
+    const { config } = found.manifest;
+    if (config.size > IMAGE_CONFIG_MAX_BYTES) throw new LeftToPodman("its configuration is too large");
+    await this.#folder.create();
+    const bytes = await osFileSystem.readFile(await downloadBlob(pull, found, config), IMAGE_CONFIG_MAX_BYTES);
+    const { rootfs } = decodeBytes(imageConfig, bytes ?? new Uint8Array(), IMAGE_CONFIG_MAX_BYTES);
+    return carrierOf(pull.image, found.manifest, rootfs.diff_ids, pull.podman.host.arch);
+  }
+
+  /** Ends when Podman has the carrier. Offered without any layer, Podman shows which ones it lacks. */
+  async #fill(pull: Pull, found: FoundImage, carrier: Carrier): Promise<void> {
+    let files: LayerFiles = { paths: new Map(), areGivenAway: false };
+    const needed = new Map<string, OciDescriptor>();
+    for (let mayRepair = true;;) {
+      const lacking = await this.#offer(pull, carrier, files);
+      if (lacking.length === 0) {
+        // A power failure during an earlier offer leaves short files. Those layers go with the carrier.
+        if (!mayRepair || await this.#storage.isIntact(carrier.id, pull.signal)) return;
+        mayRepair = false;
+        await this.#storage.removeImage(carrier.id);
+        continue;
+      }
+      // A second download is rare: it takes a repair, or someone who removes an image during the first.
+      if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
+      for (const layer of lacking) needed.set(layer.digest, layer);
+      files = await this.#download(pull, found, [...needed.values()]);
+    }
+  }
+
+  /** Has Podman pull the carrier. @returns the layers that it needs besides `files`; none once it has the carrier */
+  async #offer({ image, signal }: Pull, carrier: Carrier, files: LayerFiles): Promise<OciDescriptor[]> {
+    const { api, unpackTimeoutMs } = this.#storage;
+    await using registry = new CarrierRegistry(carrier, files);
+    try {
+      await pullImage(api, { image, signal }, unpackTimeoutMs, registry.reference);
+    } catch (error) {
+      if (!isFleetError(error, "E_ENGINE_PULL")) throw error;
+      if (registry.lacking.length > 0) return registry.lacking;
+      throw new LeftToPodman(`Podman takes no layers from the agent: ${error.message}`);
+    }
+    // Each offer gives it another name, and Podman does not remove an image that has several.
+    const what = `pull ${image}`;
+    await api.expect({ what, method: "POST", path: `/libpod/images/${carrier.id}/untag` }, [201], signal);
+    return [];
+  }
+
+  async #download(pull: Pull, found: FoundImage, layers: readonly OciDescriptor[]): Promise<LayerFiles> {
+    const totalBytes = sum(layers.map(({ size }) => size));
+    let receivedBytes = sum(await Promise.all(layers.map((layer) => this.#folder.heldBytes(layer))));
+    await this.#requireSpace(pull, totalBytes, receivedBytes);
+    const onKept = (sizeBytes: number) => {
+      receivedBytes += sizeBytes;
+      pull.onProgress?.({ receivedBytes, totalBytes });
+    };
+    const paths = new Map<string, string>();
+    for (const layer of layers) paths.set(layer.digest, await downloadBlob(pull, found, layer, onKept));
+    const unpackedBytes = sum(await Promise.all([...paths.values()].map(unpackedBytesOf)));
+    const isTight = async () => fitsOnlyWithoutCopy(await this.#space(pull), totalBytes, unpackedBytes);
+    if (await isTight()) await pull.makeRoom?.();
+    return { paths, areGivenAway: await isTight() };
+  }
+
+  #space({ podman }: Pull): Promise<DiskSpace> {
+    return measureSpace(this.#storage.machineRoot + podman.store.graphRoot, this.#folder.path);
+  }
+
+  async #requireSpace(pull: Pull, totalBytes: number, heldBytes: number): Promise<void> {
+    const space = await this.#space(pull);
+    const shortMib = Math.ceil(shortfallBytes(space, totalBytes, heldBytes) / 2 ** 20);
+    if (shortMib > 0) {
+      const problem = `no space left on device: it needs at least ${shortMib} MiB more`;
+      throw engineError("E_ENGINE_DISK_FULL", `Cannot pull ${pull.image}: ${problem}`);
+    }
+    if (!canHold(space, totalBytes - heldBytes)) throw new LeftToPodman(`${this.#folder.path} has too little space`);
+  }
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
+
+/**
+ * Podman would start from the first byte, so it gets no download that only the link has interrupted. It does get one that
+ * fails in the agent, such as for want of a port or a writable folder.
+ */
+function throwUnlessPodmanMaySucceed(error: unknown): void {
+  if (!isFleetError(error)) return;
+  if (error.code.startsWith("E_ENGINE_")) throw error;
+  if (error.code.startsWith("E_FETCH_") && isRetryable(error)) throw engineError("E_ENGINE_PULL", error.message, error);
+}

@@ -1,0 +1,247 @@
+/** Pulls over a link that breaks, with a real Podman and a real registry. */
+import { assert, assertEquals, assertLess, assertRejects, assertStringIncludes } from "@std/assert";
+import { LostDownloadError } from "../../../agent/podman/engine_error.ts";
+import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import type { PullOptions, PullProgress } from "../../../agent/podman/port.ts";
+import { sha256Hex } from "../../../contracts/digest.ts";
+import { FleetError } from "../../../contracts/errors.ts";
+import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
+import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";
+import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
+import { noiseLayer, type PushedImage, RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
+
+const MIB = 1_024 * 1_024;
+/** What handshakes, manifests and broken TLS records may add to the layers. */
+const OVERHEAD_BYTES = MIB / 2;
+const missing = findServer("docker-registry") === null ? "no docker-registry here" : await podmanMissing();
+
+class World {
+  constructor(readonly podman: PodmanService, readonly registry: RealRegistry) {}
+
+  /** Each call has a new engine, as after a restart of the agent. */
+  get engine(): PodmanEngine {
+    return new PodmanEngine(this.podman.socket, { downloads: this.podman.downloads });
+  }
+
+  pull(image: string, options: PullOptions = {}): Promise<string> {
+    return this.engine.pull(image, AbortSignal.timeout(60_000), options);
+  }
+
+  noise(mib: number): Promise<Uint8Array> {
+    return noiseLayer(this.podman.directory, mib * MIB);
+  }
+
+  /** Pulls until an outage begins after so many MiB, and ends the outage. */
+  async pullPartly({ reference }: PushedImage, mib: number, options?: PullOptions): Promise<void> {
+    this.registry.cutEvery(MIB, mib * MIB);
+    const error = await assertRejects(() => this.pull(reference, options), FleetError);
+    assertEquals([error.code, error instanceof LostDownloadError], ["E_ENGINE_PULL", false]);
+    this.registry.endOutage();
+  }
+
+  downloads(): string[] {
+    const { folder } = this.podman.downloads;
+    return Array.from(Deno.readDirSync(folder), ({ name }) => `${folder}/${name}`);
+  }
+
+  /** The largest file of the downloads. */
+  partialLayer(): string {
+    return this.downloads().sort((a, b) => Deno.statSync(b).size - Deno.statSync(a).size)[0] ?? "";
+  }
+
+  async images(): Promise<string[]> {
+    const { stdout } = await this.podman.podman("images", "--all", "--format={{.Repository}}:{{.Tag}}");
+    return stdout.trim().split("\n").filter((name) => name !== this.podman.image);
+  }
+
+  setPolicy(policy: object): Promise<void> {
+    return this.podman.writeUserFile("policy.json", JSON.stringify(policy));
+  }
+
+  async setRegistries(text: string): Promise<void> {
+    await Deno.writeTextFile(`${this.podman.directory}/registries.conf`, text);
+    await this.podman.restart();
+  }
+}
+
+const ACCEPT = [{ type: "insecureAcceptAnything" }];
+
+const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
+  async "a pull resumes after cuts, an outage and a power failure, and skips the layers that Podman has"(world) {
+    const { registry } = world;
+    const base = await world.noise(1);
+    const first = await registry.push("app:1", [base]);
+    const second = await registry.push("app:2", [base, await world.noise(4)]);
+    await world.pull(first.reference);
+    await world.pullPartly(second, 2.5);
+    // What a power failure can leave behind the last sync.
+    await Deno.writeFile(world.partialLayer(), new Uint8Array(1_000), { append: true });
+    const seen: PullProgress[] = [];
+    const id = await world.pull(second.reference, { onProgress: (progress) => seen.push(progress) });
+    const [, totalBytes = 0] = second.layerBytes;
+    assertLess(registry.link.sentBytes, totalBytes + OVERHEAD_BYTES);
+    assertLess(2 * MIB, seen[0]?.receivedBytes ?? 0);
+    assertEquals(seen.at(-1), { receivedBytes: totalBytes, totalBytes });
+    assertEquals(await world.engine.imageId(second.reference), id);
+    assertEquals([(await world.images()).sort(), world.downloads()], [[first.reference, second.reference], []]);
+  },
+
+  async "Podman knows an image by the same names and digests as after its own pull"(world) {
+    const { podman, registry } = world;
+    for (const [format, isByDigest] of [["oci", true], ["docker", false]] as const) {
+      registry.link.plan = () => ({ kind: "none" });
+      const pushed = await registry.push(`${format}:1`, [await world.noise(1)], { format, isIndexed: true });
+      const image = isByDigest ? pushed.reference.replace(/:1$/, `@${pushed.digest}`) : pushed.reference;
+      const fields = "--format={{.Id}} {{.Digest}} {{.RepoTags}} {{.RepoDigests}} {{.NamesHistory}} {{.ManifestType}}";
+      const described = async () => (await podman.podman("image", "inspect", fields, image)).stdout;
+      await podman.podman("pull", image);
+      const expected = await described();
+      assertStringIncludes(expected, pushed.digest);
+      await podman.podman("rmi", image);
+      registry.cutEvery(MIB / 2);
+      await world.pull(image);
+      assertEquals(await described(), expected);
+    }
+  },
+
+  async "layers come through the device's proxy"(world) {
+    const { reference } = await world.registry.push("proxied:1", [await world.noise(1)]);
+    await using proxy = forwardingProxy();
+    using restore = new DisposableStack();
+    for (const [name, value] of [["https_proxy", `http://127.0.0.1:${proxy.port}`], ["no_proxy", "none"]] as const) {
+      restore.adopt(Deno.env.get(name), (old) => old === undefined ? Deno.env.delete(name) : Deno.env.set(name, old));
+      Deno.env.set(name, value);
+    }
+    world.registry.cutEvery(MIB / 2);
+    await world.pull(reference);
+    assertStringIncludes(JSON.stringify(proxy.asked), world.registry.host);
+  },
+
+  async "bytes that the disk has changed never reach Podman"(world) {
+    const image = await world.registry.push("flipped:1", [await world.noise(2)]);
+    await world.pullPartly(image, 1);
+    using file = await Deno.open(world.partialLayer(), { write: true });
+    await file.write(new Uint8Array(16));
+    await assertRejects(() => world.pull(image.reference), LostDownloadError, "does not have the digest");
+    await world.pull(image.reference);
+  },
+
+  async "a superseded pull hands on the layers that it shares, and the rest is removed"(world) {
+    const { registry } = world;
+    const shared = await world.noise(2);
+    const old = await registry.push("shop:1", [shared, await world.noise(2)]);
+    const next = await registry.push("shop:2", [shared, await world.noise(1)]);
+    await world.pullPartly(old, 3);
+    registry.cutEvery(MIB);
+    await world.pull(next.reference, { isWanted: () => false });
+    assertLess(registry.link.sentBytes, MIB + OVERHEAD_BYTES);
+    assertEquals(world.downloads(), []);
+    await world.pullPartly(old, 1);
+    await world.engine.discardDownloads(() => true);
+    assertLess(MIB / 2, Deno.statSync(world.partialLayer()).size);
+    await world.engine.discardDownloads(() => false);
+    assertEquals(world.downloads(), []);
+  },
+
+  async "an image without its required signature gets no name, and is not downloaded twice"(world) {
+    const { registry } = world;
+    const { reference } = await registry.push("unsigned:1", [await world.noise(1)]);
+    const signed = [{ type: "signedBy", keyType: "GPGKeys", keyData: btoa("no key") }];
+    await world.setPolicy({ default: ACCEPT, transports: { docker: { [registry.host]: signed } } });
+    registry.cutEvery(MIB / 2);
+    for (const _ of [1, 2]) await assertRejects(() => world.pull(reference), FleetError, "Source image rejected");
+    assertLess(registry.link.sentBytes, MIB + OVERHEAD_BYTES);
+    assertEquals(await world.images(), ["<none>:<none>"]);
+    await world.engine.discardDownloads(() => false);
+    assertEquals([await world.images(), world.downloads()], [[], []]);
+  },
+
+  async "no layer is downloaded of an image that the policy rejects"(world) {
+    const { registry } = world;
+    const { reference } = await registry.push("rejected:1", [await world.noise(1)]);
+    await world.setPolicy({ default: ACCEPT, transports: { docker: { [registry.host]: [{ type: "reject" }] } } });
+    registry.cutEvery(8 * MIB);
+    await assertRejects(() => world.pull(reference), FleetError, "rejected by policy");
+    assertLess(registry.link.sentBytes, OVERHEAD_BYTES);
+  },
+
+  async "Podman pulls by itself if its policy takes no layers from the agent, and a break then loses the download"(
+    world,
+  ) {
+    const { registry } = world;
+    const { reference } = await registry.push("strict:1", [await world.noise(2)]);
+    await world.setPolicy({ default: [{ type: "reject" }], transports: { docker: { [registry.host]: ACCEPT } } });
+    registry.cutEvery(MIB, MIB);
+    await assertRejects(() => world.pull(reference), LostDownloadError);
+    registry.cutEvery(8 * MIB);
+    assertEquals(await world.pull(reference), await world.engine.imageId(reference));
+    assertLess(registry.link.sentBytes, 2 * MIB + OVERHEAD_BYTES);
+  },
+
+  async "a registry that ignores ranges costs two tries, and then the download counts as lost"(world) {
+    const { registry } = world.podman;
+    const layer = await world.noise(2);
+    const image = registry.add("no-ranges", layer);
+    registry.cutAfterBytes = MIB;
+    await assertRejects(() => world.pull(image), LostDownloadError, "the registry cannot resume");
+    assertEquals(registry.requests.filter((request) => request.endsWith(sha256Hex(layer))).length, 2);
+    registry.cutAfterBytes = null;
+    await world.pull(image);
+  },
+
+  async "an image that cannot fit is refused before its layers are downloaded"(world) {
+    const { registry } = world.podman;
+    const layer = await world.noise(1);
+    const image = registry.add("huge", layer, false, 2 ** 52);
+    const error = await assertRejects(() => world.pull(image), FleetError, "no space left on device: it needs");
+    assertEquals(error.code, "E_ENGINE_DISK_FULL");
+    assert(!registry.requests.some((request) => request.endsWith(sha256Hex(layer))));
+  },
+
+  async "a mirror is asked first, with its own login, and a blocked registry is never asked"(world) {
+    const { podman: { registry: origin }, registry } = world;
+    await registry.push("copy/app:1", [await world.noise(2)]);
+    await world.setRegistries(`
+      [[registry]]
+      location = "${origin.host}"
+      insecure = true
+      mirror = [{ location = "${registry.host}/copy" }]
+      [[registry]]
+      location = "${origin.host}/blocked"
+      blocked = true`);
+    origin.requests.length = 0;
+    registry.cutEvery(MIB);
+    await world.pull(`${origin.host}/app:1`, { login: { user: "of the origin", password: "refused by the mirror" } });
+    await assertRejects(() => world.pull(`${origin.host}/blocked/app:1`), FleetError, "blocked");
+    assertEquals(origin.requests, []);
+    await world.pull(origin.add("not-mirrored", await world.noise(1)));
+  },
+
+  async "a registry that is not declared insecure is never asked over plain HTTP"(world) {
+    const { registry } = world.podman;
+    await world.setRegistries("");
+    registry.requests.length = 0;
+    await assertRejects(async () => world.pull(registry.add("plain", await world.noise(1))), FleetError, "HTTPS");
+    assertEquals(registry.requests, []);
+  },
+};
+
+Deno.test({
+  name: `Podman: pulls over a link that breaks${missing === undefined ? "" : ` (skipped: ${missing})`}`,
+  ignore: missing !== undefined,
+  fn: async (t) => {
+    await using stack = new AsyncDisposableStack();
+    const podman = stack.adopt(await PodmanService.start(), (service) => service.close());
+    const registry = stack.use(await RealRegistry.start(`${podman.directory}/r`));
+    await podman.writeUserFile(`certs.d/${registry.host}/ca.crt`, registry.caCert);
+    await podman.writeUserFile("auth.json", registry.authFile);
+    const world = new World(podman, registry);
+    for (const [name, run] of Object.entries(STEPS)) {
+      registry.link.plan = () => ({ kind: "none" });
+      await world.setPolicy({ default: ACCEPT });
+      await t.step(name, () => run(world));
+      await world.engine.discardDownloads(() => false);
+      await podman.reset();
+    }
+  },
+});
