@@ -9,6 +9,7 @@ import { sourcePaths } from "../build/source_tree.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "./measure/bench_directory.ts";
 import { runRound } from "./measure/bench_round.ts";
 import { benchDelta } from "./artifacts/delta/command.ts";
+import { benchPull } from "./device/pull/command.ts";
 import { benchRest } from "./device/rest/command.ts";
 import { figuresOf, type Round } from "./measure/figures.ts";
 import { benchFleet } from "./fleet/command.ts";
@@ -18,6 +19,7 @@ import { renderJson, renderTable } from "./measure/render_figures.ts";
 const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench fleet [OPTIONS]    whole fleets; see fleet --help
        ./dev bench delta              delta downloads, next to zsync and casync if they are installed
+       ./dev bench pull               an image pull over a link that keeps breaking
        ./dev bench rest [--seconds N] agent and updater on an idle device, next to the last release; default: 300
 
   NAME         benchmarks to run, as --list names them; default: all of them
@@ -131,6 +133,7 @@ async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "fleet") return await benchFleet(args.slice(1), { write, complain });
   if (args.includes("--help")) return write(USAGE), 0;
   if (args[0] === "rest") return await benchRest(args.slice(1), write);
+  if (args.join() === "pull") return await benchPull(write);
   if (args.join() === "delta") return await benchDelta(write);
   const files = benchFiles(await sourcePaths(REPOSITORY_ROOT));
   const request = parseBenchArgs(args, [...files.keys()]);
