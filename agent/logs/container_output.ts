@@ -13,6 +13,7 @@ import { anyString } from "../podman/podman_answers.ts";
 import { containerPath, decoded, PodmanApi } from "../podman/podman_api.ts";
 import { PODMAN_ANSWER_MAX_BYTES } from "../podman/podman_http.ts";
 import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
+import type { Cursor } from "./cursor.ts";
 import { type LogEnd, readLogFile } from "./log_file.ts";
 
 /** Shorter lines of a secret are not hidden, in characters: a `}` would turn up everywhere. */
@@ -36,8 +37,8 @@ export interface OwnContainer {
   readonly owner: Ownership;
   readonly hasRun: boolean;
   readonly exitCode: number;
-  /** Its last `tail` lines after `afterUs`. Null unless it logs to a file: a system user may not read the journal. */
-  read(tail: number, afterUs: number): Promise<LogEnd | null>;
+  /** Its last `tail` lines after the cursor. Null unless it logs to a file: a system user may not read the journal. */
+  read(tail: number, cursor?: Cursor): Promise<LogEnd | null>;
 }
 
 export interface ContainerOutput {
@@ -76,17 +77,17 @@ export class PodmanOutput implements ContainerOutput {
       owner,
       hasRun: Date.parse(found.State.StartedAt) > 0,
       exitCode: found.State.ExitCode,
-      read: (tail, afterUs) => this.#read(found, tail, afterUs),
+      read: (tail, cursor) => this.#read(found, tail, cursor),
     };
   }
 
-  async #read(found: Decoded<typeof inspected>, tail: number, afterUs: number): Promise<LogEnd | null> {
+  async #read(found: Decoded<typeof inspected>, tail: number, cursor?: Cursor): Promise<LogEnd | null> {
     const { Path, Type } = found.HostConfig.LogConfig;
     if (!Path || !FILE_DRIVERS.includes(Type)) return null;
-    const { isCut, lines } = await readLogFile(Path, tail, afterUs);
+    const { lines, ...end } = await readLogFile(Path, tail, cursor);
     const secrets = lines.length === 0 ? [] : await this.#secretLines(join(found.StaticDir, "../../.."));
     const hidden = (text: string) => secrets.reduce((shown, secret) => shown.replaceAll(secret, REDACTED), text);
-    return { isCut, lines: lines.map(({ atUs, text }) => ({ atUs, text: hidden(text) })) };
+    return { ...end, lines: lines.map((line) => ({ ...line, text: hidden(line.text) })) };
   }
 
   /** The lines of all of Podman's secrets, longest first. They come from its file: the API of 4.3 reveals no value. */

@@ -66,7 +66,7 @@ export class LastWords {
     const container = await output.open(id, signal);
     if (!container?.hasRun) return;
     const { exitCode, owner } = container;
-    const log = await container.read(SAVED_LINES_MAX, 0);
+    const log = await container.read(SAVED_LINES_MAX);
     const newest = new NewestLines(SAVED_LINES_MAX, SAVED_MAX_BYTES);
     for (const line of log?.lines ?? []) newest.add(line);
     // Podman resets the code at each restart, so a container that crashed in a loop may show 0.

@@ -5,11 +5,11 @@ import { readLogFile } from "./log_file.ts";
 const record = (us: number, rest: string) => `1970-01-01T01:00:00.${String(us).padStart(6, "0")}999+01:00 ${rest}\n`;
 
 /** Each character of the content is one byte. */
-async function read(content: string, tail = 2_000, afterUs = 0) {
+async function read(content: string, tail = 2_000, afterUs?: number, nowUs = 1e6) {
   const path = await Deno.makeTempFile();
   try {
     await Deno.writeFile(path, Buffer.from(content, "latin1"));
-    const { isCut, lines } = await readLogFile(path, tail, afterUs);
+    const { isCut, lines } = await readLogFile(path, tail, afterUs === undefined ? undefined : { afterUs, nowUs });
     return { isCut, lines: lines.map(({ atUs, text }) => `${atUs} ${text}`) };
   } finally {
     await Deno.remove(path);
@@ -34,6 +34,28 @@ Deno.test("readLogFile() reads as far back as it must, and says where it gives u
   assertEquals(sizeOf(await read(content)), [258, true]);
 });
 
+Deno.test("readLogFile() returns what follows the cursor in the file, although the clock was set back", async () => {
+  const earlier = record(500, "stdout F seen") + record(501, "stdout F missed");
+  assertEquals((await read(earlier + record(7, "stdout F new"), 9, 500)).lines, ["501 missed", "7 new"]);
+  assertEquals((await read(earlier + record(7, "stdout F new"), 9, 7)).lines, []);
+  const flood = record(7, `stdout F ${"x".repeat(1_000)}`).repeat(100);
+  assertEquals((await read(earlier + flood, 2_000, 501)).lines.length, 100);
+});
+
+Deno.test("readLogFile() judges by time if the cursor is from another log, unless the cursor lies ahead", async () => {
+  const content = record(1, "stdout F a") + record(5, "stdout F b");
+  assertEquals((await read(content, 9, 3)).lines, ["5 b"]);
+  assertEquals((await read(content, 9, 500, 6)).lines, ["1 a", "5 b"]);
+});
+
+Deno.test("readLogFile() returns the end of a line that is longer than all it reads", async () => {
+  const parts = record(1, `stdout P ${"x".repeat(8_000)}`).repeat(200);
+  for (const [last, afterUs] of [["P", undefined], ["F", undefined], ["P", 1]] as const) {
+    const { isCut, lines } = await read(parts + record(2, `stdout ${last} 99%`), 100, afterUs);
+    assertEquals([isCut, lines.map((line) => line.slice(-5))], [afterUs === undefined, ["xx99%"]]);
+  }
+});
+
 Deno.test("readLogFile() finds no lines if there is no file", async () => {
-  assertEquals(await readLogFile("/nonexistent/ctr.log", 1, 0), { lines: [], isCut: false });
+  assertEquals(await readLogFile("/nonexistent/ctr.log", 1), { lines: [], isCut: false, cursorUs: 0 });
 });

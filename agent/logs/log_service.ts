@@ -25,7 +25,9 @@ import { shell } from "../../lib/shell_command.ts";
 import { podmanName, successorName } from "../workloads/container_labels.ts";
 import type { AgentLines } from "./agent_lines.ts";
 import type { ContainerOutput } from "./container_output.ts";
+import { type Cursor, firstAfter } from "./cursor.ts";
 import type { LastWords } from "./last_words.ts";
+import type { LogEnd } from "./log_file.ts";
 import { NewestLines } from "./newest_lines.ts";
 
 /** How long one request may take, in ms: less than `fleetctl` waits. */
@@ -44,9 +46,7 @@ interface LogServiceOptions {
   readonly log: Logger;
 }
 
-interface Found {
-  readonly lines: readonly LogLine[];
-  readonly isCut?: boolean;
+interface Found extends LogEnd {
   readonly origin?: string;
 }
 
@@ -93,40 +93,47 @@ export class LogService {
   }
 
   async #read(request: LogRequest, signal: AbortSignal): Promise<LogAnswer> {
-    const { sinceS, tail } = request;
+    const { afterUs, sinceS, tail } = request;
     const nowUs = 1_000 * this.#options.clock.nowMs();
-    const afterUs = Math.max(request.afterUs ?? 0, sinceS === undefined ? 0 : nowUs - 1e6 * sinceS);
-    const { isCut, lines, origin } = await this.#find(request, afterUs, signal);
-    const wanted = lines.filter(({ atUs }) => atUs > afterUs);
+    const cursor = afterUs === undefined ? undefined : { afterUs, nowUs };
+    const { cursorUs, isCut, lines, origin } = await this.#find(request, cursor, signal);
+    const wanted = lines.filter(({ atUs }) => sinceS === undefined || atUs > nowUs - 1e6 * sinceS);
     const newest = new NewestLines(tail, LINES_MAX_BYTES);
     for (const line of wanted) newest.add(line);
-    const cursorUs = Math.max(0, ...wanted.map(({ atUs }) => atUs)) || (request.afterUs ?? nowUs);
-    const cut = isCut || newest.isCut || undefined;
-    return defined({ schema: LOGS_SCHEMA, lines: newest.lines, cursorUs, cut, origin });
+    const cut = (isCut && wanted.length === lines.length) || newest.isCut || undefined;
+    // An empty log has no cursor of its own, and a rollback may bring the follower back to the log before it.
+    return defined({ schema: LOGS_SCHEMA, lines: newest.lines, cursorUs: cursorUs || (afterUs ?? 0), cut, origin });
   }
 
-  async #find({ container, previous, tail }: LogRequest, afterUs: number, signal: AbortSignal): Promise<Found> {
+  async #find(
+    { container, previous, tail }: LogRequest,
+    cursor: Cursor | undefined,
+    signal: AbortSignal,
+  ): Promise<Found> {
     const { agent, containers } = this.#options;
-    if (container === undefined) return { lines: agent.lines };
+    if (container === undefined) return linesAfter(agent.lines, cursor);
     if (containers === null) throw notFound("it runs no containers, because Podman is not enabled");
     const path = `${container.deployment}/${container.name}`;
     if (previous) {
       const saved = await containers.lastWords.read(container);
       if (saved === null) throw notFound(`it has no lines of an earlier ${path}`);
-      return saved;
+      return { ...linesAfter(saved.lines, cursor), origin: saved.origin };
     }
     const slot = { deployment: container.deployment, container: container.name };
     // During a trial, the replacement is the one that runs.
     const successor = await containers.output.open(successorName(slot), signal);
     const present = successor?.hasRun ? successor : await containers.output.open(podmanName(slot), signal);
     if (present === null) throw notFound(`it has no container ${path}`);
-    // Even with no line wanted, the last one sets the cursor.
-    const log = await present.read(Math.max(1, tail), afterUs);
+    const log = await present.read(Math.max(1, tail), cursor);
     if (log !== null) return log;
     const command = shell`journalctl CONTAINER_ID=${present.id.slice(0, 12)}`;
     const message = `${path} logs to the journal until it is next replaced; on the device, as root: ${command}`;
     throw new FleetError(message, { code: "E_LOGS_IN_JOURNAL" });
   }
+}
+
+function linesAfter(lines: readonly LogLine[], cursor: Cursor | undefined): LogEnd {
+  return { lines: lines.slice(firstAfter(lines, cursor)), isCut: false, cursorUs: lines.at(-1)?.atUs ?? 0 };
 }
 
 function notFound(message: string): FleetError {

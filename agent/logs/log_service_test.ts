@@ -32,7 +32,11 @@ function device() {
       owner: { deviceId: "d", deploymentId: "", deployment, container, generation: 2, specs: {} },
       hasRun: true,
       exitCode: 3,
-      read: async (tail) => ({ lines: texts.map((text, at) => ({ atUs: at + 1, text })).slice(-tail), isCut: false }),
+      read: async (tail) => ({
+        lines: texts.map((text, at) => ({ atUs: at + 1, text })).slice(-tail),
+        isCut: false,
+        cursorUs: texts.length,
+      }),
       ...changes,
     });
   }
@@ -57,6 +61,26 @@ Deno.test("LogService selects the agent's lines by number, age and cursor", asyn
   assertEquals(texts, []);
   log.info("in the same millisecond");
   assertEquals((await ask({ afterUs: cursorUs })).texts, ["INFO  in the same millisecond"]);
+});
+
+Deno.test("LogService follows the agent's lines through a step of the clock in either direction", async () => {
+  const { ask, log, time } = device();
+  let { cursorUs } = await ask();
+  for (const byMs of [0, -600_000, 1, 3_600_000]) {
+    time.ms += byMs;
+    log.info(`after ${byMs}`);
+    const answer = await ask({ afterUs: cursorUs });
+    assertEquals(answer.texts, [`INFO  after ${byMs}`]);
+    cursorUs = answer.cursorUs;
+  }
+});
+
+Deno.test("LogService sends the end of a long line that is still being written", async () => {
+  const { add, ask } = device();
+  const lines = [{ atUs: 1, text: `${"😀".repeat(9_000)}\rcopying 99%`, isPartial: true }];
+  add("web.app", [], { read: () => Promise.resolve({ lines, isCut: false, cursorUs: 1 }) });
+  const [text = ""] = (await ask({ container: APP })).texts;
+  assert(text.startsWith("…😀") && text.endsWith("copying 99%") && text.isWellFormed(), text);
 });
 
 Deno.test("LogService sends the newest lines that fit, as printable text", async () => {

@@ -7,6 +7,7 @@ import { Buffer } from "node:buffer";
 import { bounded } from "../../contracts/formats.ts";
 import { LOG_LINE_MAX_CHARS, type LogLine } from "../../contracts/logs.ts";
 import { printableLogLine } from "../../lib/printable.ts";
+import type { PrintedLine } from "./log_file.ts";
 
 export class NewestLines {
   readonly #maxLines: number;
@@ -31,10 +32,11 @@ export class NewestLines {
     return this.#isCut;
   }
 
-  add({ atUs, text }: LogLine): void {
+  add({ atUs, isPartial, text }: PrintedLine): void {
+    const cut = isPartial ? endOf : bounded;
     // Cut first too, since escaping can make a line six times as long.
-    const shown = printableLogLine(bounded(text, 2 * LOG_LINE_MAX_CHARS));
-    const line = { atUs, text: bounded(shown, LOG_LINE_MAX_CHARS) };
+    const shown = printableLogLine(cut(text, 2 * LOG_LINE_MAX_CHARS));
+    const line = { atUs, text: cut(shown, LOG_LINE_MAX_CHARS) };
     const bytes = Buffer.byteLength(`${JSON.stringify(line)},`);
     this.#kept.push({ line, bytes });
     this.#bytes += bytes;
@@ -43,4 +45,10 @@ export class NewestLines {
       this.#bytes -= this.#kept.shift()?.bytes ?? 0;
     }
   }
+}
+
+/** Like `bounded`, but keeps the end: that is the newest output of a progress display. */
+function endOf(text: string, maxChars: number): string {
+  if (text.length <= maxChars) return text;
+  return `…${text.slice(1 - maxChars).replace(/^[\udc00-\udfff]/, "")}`;
 }
