@@ -74,8 +74,8 @@ export class TokenKeeper implements TokenSource, Disposable {
   #dueMs = Infinity;
   /** Until then, the issuer is not asked: the backoff after a failure, or its `Retry-After`. */
   #quietUntilMs = -Infinity;
-  /** When this process last asked the issuer. */
-  #askedMs = -Infinity;
+  /** When this process last asked the issuer, by the monotonic clock and by the wall clock. */
+  #asked = { monotonicMs: -Infinity, nowMs: -Infinity };
   /** Whether the token is from an earlier process, or NATS has refused it. */
   #isSuspect = true;
   /** Why the last renewal failed. */
@@ -109,7 +109,7 @@ export class TokenKeeper implements TokenSource, Disposable {
     if (this.#leftMs() <= 0) {
       if (mayAsk) await this.#renew();
       if (this.#problem !== null) throw new BusConnectError("nats", this.#problem);
-    } else if (mayAsk && this.#isSuspect && clock.monotonicMs() >= this.#askedMs + TOKEN_RETRY_MAX_MS) {
+    } else if (mayAsk && this.#isSuspect && this.#sinceAskedMs() >= TOKEN_RETRY_MAX_MS) {
       await withDeadline(TOKEN_WAIT_MS, "renew the token", () => this.#renew(), { clock }).catch(() => {});
     }
   }
@@ -124,6 +124,12 @@ export class TokenKeeper implements TokenSource, Disposable {
 
   #leftMs(): number {
     return this.#token.expiresMs - this.#options.clock.monotonicMs();
+  }
+
+  /** The monotonic clock stands still while the machine is suspended, and the token may have expired meanwhile. */
+  #sinceAskedMs(): number {
+    const { clock } = this.#options;
+    return Math.max(clock.monotonicMs() - this.#asked.monotonicMs, clock.nowMs() - this.#asked.nowMs);
   }
 
   async #renewWhenDue(signal: AbortSignal): Promise<void> {
@@ -143,7 +149,8 @@ export class TokenKeeper implements TokenSource, Disposable {
 
   async #request(): Promise<void> {
     const { clock, log, random, request } = this.#options;
-    const askedMs = this.#askedMs = clock.monotonicMs();
+    const askedMs = clock.monotonicMs();
+    this.#asked = { monotonicMs: askedMs, nowMs: clock.nowMs() };
     try {
       const { lifetimeMs, value } = await request(this.#closing.signal);
       this.#token = { value, expiresMs: askedMs + lifetimeMs };

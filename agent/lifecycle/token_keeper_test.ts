@@ -45,6 +45,15 @@ Deno.test("a reconnect reuses the token, and replacing a refused one is rate-lim
   assertEquals(await attempt(keeper), "token-3");
 });
 
+Deno.test("a token that has expired while the machine was suspended is replaced at its first refusal", async () => {
+  const { clock, start } = await device();
+  using keeper = start();
+  await attempt(keeper);
+  clock.setNowMs(clock.nowMs() + 2 * LIFETIME_MS);
+  keeper.onRefusal();
+  assertEquals(await attempt(keeper), "token-2");
+});
+
 Deno.test("connection attempts without a token do not shorten the backoff", async () => {
   const { clock, issuer, start } = await device();
   using keeper = start();
