@@ -185,12 +185,13 @@ export class Supervision {
   }
 
   async #untilSilent(run: AgentRun, signal: AbortSignal): Promise<void> {
-    const { clock, watchdogMs } = this.#context;
+    const { clock, flushNotifications, watchdogMs } = this.#context;
     if (watchdogMs === undefined) return await new Promise(() => {});
-    for (;;) {
-      const restMs = run.aliveMs + watchdogMs - clock.monotonicMs();
-      if (restMs <= 0) return;
-      await clock.sleep(restMs, signal);
+    const restMs = () => run.aliveMs + watchdogMs - clock.monotonicMs();
+    while (restMs() > 0) {
+      await clock.sleep(restMs(), signal);
+      // If the updater was suspended, its timer fires before it has read what the agent sent meanwhile.
+      if (restMs() <= 0) await flushNotifications();
     }
   }
 
