@@ -100,7 +100,9 @@ interface Lagging {
   readonly bucket: string;
   readonly isOffline: boolean;
   readonly lag: number;
+  /** By the monotonic clock. */
   readonly sinceMs: number;
+  readonly since: string;
 }
 
 /** Reports each server once, however many of its replicas lag. */
@@ -117,19 +119,20 @@ export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Cloc
           const last = before.get(key);
           const goesOn = last?.isOffline === isOffline &&
             (isOffline || lag >= Math.min(last.lag, REPLICA_LAG_ORDINARY));
-          now.set(key, { name, bucket, isOffline, lag, sinceMs: goesOn ? last.sinceMs : clock.nowMs() });
+          const start = goesOn ? last : { sinceMs: clock.monotonicMs(), since: new Date(clock.nowMs()).toISOString() };
+          now.set(key, { ...start, name, bucket, isOffline, lag });
         }
       }),
     );
     const lasting = [...now.values()].filter(({ isOffline, sinceMs }) =>
-      clock.nowMs() - sinceMs >= (isOffline ? REPLICA_OFFLINE_AFTER_MS : REPLICA_BEHIND_AFTER_MS)
+      clock.monotonicMs() - sinceMs >= (isOffline ? REPLICA_OFFLINE_AFTER_MS : REPLICA_BEHIND_AFTER_MS)
     ).sort((a, b) => Number(a.isOffline) - Number(b.isOffline) || a.bucket.localeCompare(b.bucket));
     const found: AlarmOf["replicas"]["servers"] = [];
-    for (const { bucket, isOffline, name, sinceMs } of lasting) {
+    for (const { bucket, isOffline, name, since } of lasting) {
       const shown = bounded(name, SHORT_TEXT_MAX_CHARS);
       if (found.some((server) => server.name === shown)) continue;
       const buckets = lasting.filter((each) => each.name === name && each.isOffline === isOffline).length;
-      found.push({ name: shown, isOffline, bucket, buckets, since: new Date(sinceMs).toISOString() });
+      found.push({ name: shown, isOffline, bucket, buckets, since });
     }
     return found.length === 0 ? undefined : { servers: found.slice(0, ALARM_NAMES_MAX) };
   };

@@ -11,8 +11,11 @@ import { FleetCache } from "../cache/fleet_cache.ts";
 import type { OperatorState } from "../metrics/monitor.ts";
 import { diskCheck, lossCheck, replicaCheck } from "./checks.ts";
 
-/** @param lagAt The lag of one replica at each check; 0 is current */
-async function secondsUntilBehind(lagAt: (check: number) => number): Promise<number | undefined> {
+/**
+ * @param lagAt The lag of one replica at each check; 0 is current
+ * @param stepMs How far the wall clock steps after each check
+ */
+async function secondsUntilBehind(lagAt: (check: number) => number, stepMs = 0): Promise<number | undefined> {
   const clock = new FakeClock();
   const check = replicaCheck({
     replicas: async (bucket) => {
@@ -22,12 +25,14 @@ async function secondsUntilBehind(lagAt: (check: number) => number): Promise<num
   }, clock);
   for (; clock.monotonicMs() < 300_000; await clock.advance(ALARM_REPEAT_MS)) {
     if (await check() !== undefined) return clock.monotonicMs() / 1_000;
+    clock.setNowMs(clock.nowMs() + stepMs);
   }
   return undefined;
 }
 
 Deno.test("a replica is behind if its lag does not shrink or stays large, but not if its bucket is busy", async () => {
   assertEquals(await secondsUntilBehind(() => 3), 60);
+  for (const stepMs of [-3_600_000, 3_600_000]) assertEquals(await secondsUntilBehind(() => 3, stepMs), 60);
   assertEquals(await secondsUntilBehind((check) => 1 + check), 60);
   assertEquals(await secondsUntilBehind((check) => 5_000 - check % 2), 60);
   assertEquals(await secondsUntilBehind((check) => 1 + check % 4), undefined);

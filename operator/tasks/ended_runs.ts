@@ -155,14 +155,13 @@ export class EndedRuns {
 
   /** Removes one batch of intents. */
   async #withdraw(runId: string, lateFromMs: number): Promise<RequeueMs> {
-    const { intents, time } = this.#context;
+    const { clock, intents, time } = this.#context;
     const workload = intents.workloadOf(runId);
     if (workload === undefined) return null;
     const run = this.#draining.get(runId) ?? this.#startDraining(runId, workload, lateFromMs);
-    const nowMs = time.nowMs();
-    if (nowMs >= run.ageCheckAtMs) {
-      intents.forgetAged(runId, nowMs);
-      run.ageCheckAtMs = nowMs + ENDED_RUN_LOOK_MS;
+    if (clock.monotonicMs() >= run.ageCheckAtMs) {
+      intents.forgetAged(runId, time.nowMs());
+      run.ageCheckAtMs = clock.monotonicMs() + ENDED_RUN_LOOK_MS;
     }
     const batch = run.due.values().take(WITHDRAW_BATCH).toArray();
     const outcomes = await Promise.all(batch.map((deviceId) => this.#withdrawOne(run, { deviceId, runId })));

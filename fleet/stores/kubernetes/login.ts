@@ -34,6 +34,7 @@ export class Login {
   readonly #closed: AbortSignal;
   #session: Session | undefined;
   #renewing: Promise<Session> | undefined;
+  #renewedAtMs = 0;
   #expiresAtMs = 0;
   /** The options of the session's client, which keeps its connections for as long as they do not change. */
   #clientOptions = "";
@@ -47,7 +48,9 @@ export class Login {
 
   /** Concurrent requests share one renewal. @throws {FleetError} `E_STORE_AUTH` */
   async session(): Promise<Session> {
-    if (this.#session !== undefined && this.#clock.nowMs() < this.#expiresAtMs) return this.#session;
+    const nowMs = this.#clock.nowMs();
+    // A session that seems to begin in the future has seen the clock set back, so its end is unknown.
+    if (this.#session !== undefined && this.#renewedAtMs <= nowMs && nowMs < this.#expiresAtMs) return this.#session;
     return await (this.#renewing ??= this.#renew().finally(() => this.#renewing = undefined));
   }
 
@@ -73,6 +76,7 @@ export class Login {
         this.#session?.client.close();
         this.#clientOptions = JSON.stringify(options);
       }
+      this.#renewedAtMs = this.#clock.nowMs();
       this.#expiresAtMs = expiresAtMs;
       return this.#session = { client, headers: token ? { authorization: `Bearer ${token}` } : {} };
     } catch (error) {
