@@ -2,12 +2,14 @@
  * Whether a device is alive, judged by the broker's receive times alone, because a device's clock cannot be trusted.
  *
  * Silence counts only while the operator has been connected without a gap, so an outage of NATS or the operator never
- * makes a fleet look dead. When in doubt, the previous answer stays.
+ * makes a fleet look dead. It also counts anew after a step of the broker's clock. When in doubt, the previous answer
+ * stays.
  *
  * @module
  */
 import type { DeviceStatus, Liveness } from "../contracts/device_resource.ts";
 import { HEARTBEAT_INTERVAL_MS, STALE_AFTER_MS } from "../contracts/limits.ts";
+import { isAhead } from "./clock_step.ts";
 
 /** Time that the operator has to judge a device's liveness before `fleetctl` does it by the newest heartbeat, in ms. */
 export const LIVENESS_OVERDUE_MS = 10_000;
@@ -20,6 +22,8 @@ export interface Pace {
 /** When the broker received a device's newest heartbeat, and the pace that it announced. */
 export interface Heard extends Pace {
   readonly atMs: number;
+  /** See {@link LivenessFacts.steppedAtMs}. */
+  readonly steppedAtMs?: number | undefined;
 }
 
 /**
@@ -32,7 +36,7 @@ export function extraSilenceMs(pace: Pace | undefined, usualMs = HEARTBEAT_INTER
 
 /** When a device turns `Stale` unless it is heard again. */
 export function staleAtMs(heard: Heard): number {
-  return heard.atMs + extraSilenceMs(heard) + STALE_AFTER_MS;
+  return (heard.steppedAtMs ?? heard.atMs) + extraSilenceMs(heard) + STALE_AFTER_MS;
 }
 
 /** Time bounds of liveness, in ms. */
@@ -51,6 +55,8 @@ export interface LivenessFacts extends Pace {
   readonly watchedSinceMs: number | null;
   /** When the newest heartbeat arrived, if there is one. */
   readonly heartbeatAtMs: number | null;
+  /** When the broker's clock stepped, if it has since that heartbeat. The heartbeat's age is then unknown. */
+  readonly steppedAtMs?: number | undefined;
   /** When it was last sent a change that it has not answered. A device that gets one returns to the usual pace. */
   readonly toldAtMs?: number | undefined;
   /** When the upgrade status arrived, if its phase is not terminal. */
@@ -69,7 +75,8 @@ export interface LivenessJudgement {
 
 /** Judges the liveness of a device. */
 export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): LivenessJudgement {
-  const { nowMs, watchedSinceMs, heartbeatAtMs, previous } = facts;
+  const { nowMs, watchedSinceMs, steppedAtMs, previous } = facts;
+  const heartbeatAtMs = steppedAtMs ?? facts.heartbeatAtMs;
   const unchanged = previous ?? { liveness: "Unknown" as const, sinceMs: nowMs };
   if (watchedSinceMs === null) return { ...unchanged, recheckAtMs: null };
   const extraMs = extraSilenceMs(facts, bounds.heartbeatIntervalMs);
@@ -88,7 +95,9 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
   // Hysteresis: a silent device needs a fresh heartbeat, so that operators with slightly different clocks agree.
   const silentBefore = previous?.liveness === "Stale" || previous?.liveness === "Lost";
   const isFresh = silenceMs <= bounds.staleAfterMs - (silentBefore ? bounds.heartbeatIntervalMs : 0);
-  if (isFresh && !(silentBefore && isOldNews(heartbeatAtMs, extraMs, previous.sinceMs))) {
+  // A heartbeat from before a step may be of any age, so it revives no device.
+  const mayBeOnline = steppedAtMs === undefined || previous?.liveness === "Online";
+  if (isFresh && mayBeOnline && !(silentBefore && isOldNews(heartbeatAtMs, extraMs, previous.sinceMs, nowMs))) {
     return { ...became("Online", heartbeatAtMs, previous), recheckAtMs: quietUntilMs + bounds.staleAfterMs + 1 };
   }
   if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
@@ -107,20 +116,24 @@ export function overdueLiveness(
   nowMs: number,
 ): Liveness | undefined {
   if (liveness === "Online") return nowMs > staleAtMs(heard) + LIVENESS_OVERDUE_MS ? "Stale" : undefined;
+  if (heard.steppedAtMs !== undefined) return undefined;
   const isHeard = nowMs > heard.atMs + LIVENESS_OVERDUE_MS && nowMs <= staleAtMs(heard) - HEARTBEAT_INTERVAL_MS;
-  return isHeard && !isOldNews(heard.atMs, extraSilenceMs(heard), Date.parse(livenessSince)) ? "Online" : undefined;
+  return isHeard && !isOldNews(heard.atMs, extraSilenceMs(heard), Date.parse(livenessSince), nowMs)
+    ? "Online"
+    : undefined;
 }
 
 /** A quiet device that has ignored a change turns silent before its next heartbeat is due. Only that one revives it. */
-function isOldNews(heartbeatAtMs: number, extraMs: number, silentSinceMs: number): boolean {
-  return extraMs > 0 && heartbeatAtMs <= silentSinceMs;
+function isOldNews(heartbeatAtMs: number, extraMs: number, silentSinceMs: number, nowMs: number): boolean {
+  return extraMs > 0 && heartbeatAtMs <= silentSinceMs && !isAhead(silentSinceMs, nowMs);
 }
 
 function judgeSilent(facts: LivenessFacts, bounds: LivenessBounds, sinceMs: number): LivenessJudgement {
   const { nowMs, watchedSinceMs, openPhaseAtMs, previous } = facts;
   if (openPhaseAtMs === null) return { ...became("Stale", sinceMs, previous), recheckAtMs: null };
   // A phase may have progressed unseen during an outage, so its timeout starts over.
-  const lostAtMs = Math.max(openPhaseAtMs, watchedSinceMs ?? 0) + bounds.lostAfterMs;
+  const lostAtMs = Math.max(isAhead(openPhaseAtMs, nowMs) ? 0 : openPhaseAtMs, watchedSinceMs ?? 0) +
+    bounds.lostAfterMs;
   if (nowMs > lostAtMs || previous?.liveness === "Lost") {
     return { ...became("Lost", lostAtMs, previous), recheckAtMs: null };
   }

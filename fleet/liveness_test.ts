@@ -147,3 +147,11 @@ Deno.test("liveness follows the announced interval while no operator judges it",
   assertEquals([judged("Online", 0, 1_012_000), judged("Online", 0, 1_012_001)], [undefined, "Stale"]);
   assertEquals([judged("Stale", START - 1, 540_000), judged("Stale", START + 1, 540_000)], ["Online", undefined]);
 });
+
+Deno.test("times that lie ahead after a step back neither delay Lost nor keep a quiet device Stale", () => {
+  const aheadMs = START + 3_600_000;
+  const silent = { heartbeatAtMs: 0, openPhaseAtMs: aheadMs, watchedSinceMs: START - 1_001 };
+  assertEquals(judge(silent)[0], "Lost");
+  const previous = { liveness: "Stale", sinceMs: aheadMs } as const;
+  assertEquals(judge({ ...QUIET, heartbeatAtMs: START, previous })[0], "Online");
+});

@@ -61,6 +61,7 @@ export class Operator {
   readonly #unreadable: UnreadableResources;
   readonly #durations: Durations;
   readonly #deploymentCache: DeploymentCache;
+  readonly #time: BrokerTime;
   readonly #keeper: ConnectionKeeper;
   readonly #devices: Devices;
   readonly #deployments: Deployments;
@@ -72,7 +73,7 @@ export class Operator {
   constructor(options: OperatorOptions) {
     const { admin, bounds, buckets, bus, clock = systemClock, taskSettleMs = ORPHAN_SETTLE_MS, ...shared } = options;
     const { log, sliceMs = PACING.sliceMs } = shared;
-    const time = options.time ?? new BrokerTime(bus, clock);
+    const time = this.#time = options.time ?? new BrokerTime(bus, clock, bounds.staleAfterMs);
     this.#durations = new Durations(time, clock);
     const context: OperatorContext = this.#context = {
       ...shared,
@@ -129,6 +130,11 @@ export class Operator {
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
+    time.onStep(({ byMs }) => {
+      log.warn("the NATS server's clock has stepped, or this machine was suspended", { byMs });
+      // The queues wait by the monotonic clock, also for dates such as a task's deadline or the end of a hold.
+      this.#resync();
+    });
     this.#keeper = new ConnectionKeeper({
       bus,
       time,
@@ -179,7 +185,7 @@ export class Operator {
       this.#deployments.enqueueDevice(id);
     });
     try {
-      const watching = [this.#keeper.run(signal), groups.run(signal)];
+      const watching = [this.#keeper.run(signal), this.#time.run(signal), groups.run(signal)];
       // One at a time: listing all sources at once would overflow the broker's buffer for this connection.
       for (const informer of this.#informers) {
         watching.push(informer.run(signal));
@@ -206,6 +212,10 @@ export class Operator {
 
   #resume(): void {
     for (const queue of this.#queues.values()) queue.resume();
+    this.#resync();
+  }
+
+  #resync(): void {
     for (const controller of [this.#devices, this.#deployments, this.#tasks, this.#schedules]) controller.resync();
   }
 

@@ -163,7 +163,7 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   }
   monitor.bus = bus;
   // A scheduled run's deadline counts from its creation time, which must not depend on this machine's clock.
-  const time = new BrokerTime(bus);
+  const time = new BrokerTime(bus, systemClock, bounds.staleAfterMs);
   const store = await untilDone("open the resource store", () => openOperatorStore(bus, time, options), log, signal);
   using _store = { [Symbol.dispose]: () => store.close?.() };
   const joins = observe === undefined ? joinsOn(bus, admin, store, log) : undefined;

@@ -19,6 +19,7 @@ import type { OnMalformed, ResourceStore } from "../resource_store.ts";
 import { pastTicksIn } from "../schedules/past_ticks.ts";
 import { SecretStore } from "../secrets/secret_store.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
+import { brokerClock } from "./broker_clock.ts";
 import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } from "./control_plane.ts";
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
 import { DEPLOYMENT_ROLLOUT_PREFIX } from "../../contracts/deployment_rollout.ts";
@@ -49,8 +50,7 @@ export interface FleetOptions {
 /** Closing the result closes the bus. @throws {FleetError} `E_BUS_NO_BUCKET` if the operator has never run */
 export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<FleetAccess> {
   // A task's deadline counts from its creation time, which must not depend on this machine's clock.
-  const skewMs = await bus.clockSkewMs() ?? 0;
-  const nowMs = () => Date.now() - skewMs;
+  const nowMs = await brokerClock(bus);
   const { cluster, onMalformed = () => {}, timeoutMs } = options;
   const activeStore = await readActiveStore(bus);
   const contact = new ClusterContact();

@@ -60,7 +60,9 @@ export async function readAlarm<T extends AlarmTopic>(
 ): Promise<AlarmOf[T] | undefined> {
   const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
   const alarm = decodeEntry(await bucket.get(alarmKey(topic)), ALARM_DECODERS[topic], documentMaxBytes(bucket.name));
-  return alarm.kind === "value" && brokerNowMs - alarm.receivedAtMs < ALARM_VALID_MS ? alarm.value : undefined;
+  if (alarm.kind !== "value") return undefined;
+  // An alarm lies ahead if nobody has repeated it since the broker's clock was set back.
+  return Math.abs(brokerNowMs - alarm.receivedAtMs) < ALARM_VALID_MS ? alarm.value : undefined;
 }
 
 async function readAlarms(bus: Pick<Bus, "bucket">, brokerNowMs: number): Promise<Alarms> {

@@ -43,6 +43,7 @@ import { taskHistoryRecord } from "../../contracts/task_run.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
 import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import { CLOCK_STEP_KEY, steppedAtMs } from "../clock_step.ts";
 import { readEntryContent } from "../deployments/entries.ts";
 import type { Heard } from "../liveness.ts";
 import {
@@ -68,27 +69,30 @@ export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
 /** Decoding a fleet's heartbeats in full would take several times as long. */
 const announcement = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)) });
 
-/** Even a malformed heartbeat shows that the device is alive. */
-export function heardIn({ receivedAtMs: atMs, value }: BusEntry): Heard {
+/** Even a malformed heartbeat shows that the device is alive. @param mark The entry at {@link CLOCK_STEP_KEY} */
+export function heardIn(heartbeat: BusEntry, mark: BusEntry | null): Heard {
+  const heard = defined({ atMs: heartbeat.receivedAtMs, steppedAtMs: steppedAtMs(heartbeat, mark) });
   try {
-    return { atMs, heartbeatIntervalMs: decodeBytes(announcement, value, DEVICE_DOCUMENT_MAX_BYTES).intervalMs };
+    const { intervalMs } = decodeBytes(announcement, heartbeat.value, DEVICE_DOCUMENT_MAX_BYTES);
+    return { heartbeatIntervalMs: intervalMs, ...heard };
   } catch {
-    return { atMs };
+    return heard;
   }
 }
 
 export async function readHeartbeatTimes(bus: Bus, ids: readonly string[]): Promise<Listing<Map<string, Heard>>> {
   const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
+  const mark = await bucket.get(CLOCK_STEP_KEY);
   const found = new Map<string, Heard>();
   if (ids.length > HEARTBEATS_ONE_BY_ONE_MAX) {
     await bucket.snapshot("*", (entry) => {
       if (entry.deleted) found.delete(entry.key);
-      else found.set(entry.key, heardIn(entry));
+      else found.set(entry.key, heardIn(entry, mark));
     });
   } else {
     for (const id of ids) {
       const entry = await bucket.get(deviceKey(id));
-      if (entry !== null) found.set(id, heardIn(entry));
+      if (entry !== null) found.set(id, heardIn(entry, mark));
     }
   }
   return { found };

@@ -57,6 +57,8 @@ export type UpgradeStatusReport = UpgradeReport & UpgradeFacts;
 export interface DeviceFacts {
   readonly nowMs: number;
   readonly watchedSinceMs: number | null;
+  /** Set if the broker's clock has stepped since the heartbeat. */
+  readonly steppedAtMs?: number | undefined;
   readonly device: Device;
   readonly info: InfoReport | null;
   readonly heartbeat: HeartbeatReport | null;
@@ -141,6 +143,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     nowMs,
     watchedSinceMs: facts.watchedSinceMs,
     heartbeatAtMs: facts.heartbeat?.receivedAtMs ?? null,
+    steppedAtMs: facts.steppedAtMs,
     heartbeatIntervalMs: vitals.heartbeatIntervalMs,
     toldAtMs: Math.max(intentAtMs ?? 0, facts.entryAtMs ?? 0),
     openPhaseAtMs: upgrade === null || isTerminalPhase(upgrade.phase) ? null : upgrade.receivedAtMs,

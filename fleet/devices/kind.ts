@@ -13,7 +13,7 @@ import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { conditionOf } from "../conditions.ts";
 import { type Cell, type Column, type Field, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
-import { type FleetAccess, type Reported, reportedValue } from "../fleet_access.ts";
+import type { FleetAccess, Reported } from "../fleet_access.ts";
 import {
   ageColumn,
   conditionsSection,
@@ -160,17 +160,15 @@ function clearLoginWarnings(devices: readonly Device[]): string[] {
 
 async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { name } = stored.metadata;
-  const [heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades] = await Promise.all([
+  const [heard, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades] = await Promise.all([
+    fleet.heartbeatTimes([name]),
     fleet.heartbeat(name),
     fleet.upgradeStatus(name),
     fleet.upgradeIntent(name),
     fleet.deployments({ deviceId: name }),
     fleet.systemUpgrades(name),
   ]);
-  const heard = "receivedAtMs" in heartbeat
-    ? { atMs: heartbeat.receivedAtMs, heartbeatIntervalMs: reportedValue(heartbeat)?.intervalMs }
-    : undefined;
-  const device = withCurrentLiveness(stored, heard, nowMs);
+  const device = withCurrentLiveness(stored, heard.found.get(name), nowMs);
   const reports = { heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades };
   const details = { device, ...reports, ...await readRollouts(stored, fleet), nowMs };
   return {

@@ -307,7 +307,9 @@ function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): 
   if (upgrade?.phase !== "complete" || upgrade.targetVersion !== spec.version) return null;
   // Reflashed, unless the info of the version that has just completed is still on its way.
   const settlesAtMs = upgrade.receivedAtMs + DEVICE_INFO_SETTLE_MS;
-  const late = info.receivedAtMs < upgrade.receivedAtMs && facts.nowMs < settlesAtMs;
+  // The report's time lies ahead if the broker's clock has been set back.
+  const isRecent = Math.abs(facts.nowMs - upgrade.receivedAtMs) < DEVICE_INFO_SETTLE_MS;
+  const late = info.receivedAtMs < upgrade.receivedAtMs && isRecent;
   return late ? noWrite("Upgrading", settlesAtMs) : null;
 }
 

@@ -79,14 +79,23 @@ export class RolloutIndex {
     for (const identity of identities) yield* this.#ids(`${prefix}taken ${identity}`);
   }
 
-  /** By cohort. */
-  results(rollout: string, identities: readonly string[], sinceMs: number | undefined): Map<string, Results> {
+  /**
+   * By cohort.
+   *
+   * @param untilMs Applies with `sinceMs`. A result that lies ahead is from before the broker's clock was set back
+   */
+  results(
+    rollout: string,
+    identities: readonly string[],
+    sinceMs: number | undefined,
+    untilMs = Infinity,
+  ): Map<string, Results> {
     const count = (name: string): number => {
       let sum = 0;
       for (const identity of identities) {
         const list = this.#lists.get(`${rollout} ${name} ${identity}`);
         if (sinceMs === undefined) sum += list?.size ?? 0;
-        else for (const atMs of list?.values() ?? []) if (atMs > sinceMs) sum++;
+        else for (const atMs of list?.values() ?? []) if (atMs > sinceMs && atMs <= untilMs) sum++;
       }
       return sum;
     };

@@ -6,6 +6,7 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { CLOCK_STEP_MIN_MS } from "../clock_step.ts";
 import { BRAKE_FAILURES_MIN, brakeApplies } from "./brake.ts";
 import { deathOf, type Life, type Peers, SOON_AFTER_MS, type Symptom, SYMPTOMS } from "./survival_index.ts";
 
@@ -100,16 +101,19 @@ interface Loss {
   readonly others: Others;
 }
 
-function* losses({ hold }: RolloutRecord, fromMs: number, facts: SurvivalFacts): Generator<Loss> {
+function* losses({ hold, proceededAt }: RolloutRecord, fromMs: number, facts: SurvivalFacts): Generator<Loss> {
   const { content, nowMs, peers, spreadMs } = facts;
   const allChanged = peers.filter((group) => group.content === content);
   const allOthers = peers.filter((group) => group.content !== content);
+  // A death that lies ahead is from before the broker's clock was set back, so whoever proceeded has accepted it.
+  const untilMs = proceededAt === undefined || isDyingHold(hold) ? Infinity : nowMs + CLOCK_STEP_MIN_MS;
   for (const symptom of SYMPTOMS) {
     // As with the brake, the survivors of one cohort must not hide the deaths in another.
     for (const cohort of [undefined, ...allChanged.map((group) => group.cohort).sort()]) {
       const belongs = (group: Peers) => cohort === undefined || group.cohort === cohort;
       const changed = allChanged.filter(belongs);
-      const deadFrom = (atMs: number) => sum(changed, ({ dead }) => dead[symptom].times.countFrom(atMs));
+      const countFrom = (atMs: number) => sum(changed, ({ dead }) => dead[symptom].times.countFrom(atMs));
+      const deadFrom = (atMs: number) => countFrom(atMs) - countFrom(Math.max(atMs, untilMs));
       const areMany = (dead: number) => brakeApplies({ failed: dead, ended: sum(changed, ({ size }) => size) });
       // Nearly every step ends here, without having counted anything.
       if (!areMany(sum(changed, ({ dead }) => dead[symptom].times.size))) continue;

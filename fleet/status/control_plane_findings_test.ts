@@ -41,6 +41,13 @@ for (
   });
 }
 
+Deno.test("a step back of the broker's clock hides no stopped operator, and keeps none of its alarms", async () => {
+  const fleet = await MemoryFleet.open();
+  await raise(fleet, "hold", { hold: "restored" }, -3_600_000);
+  await fleet.report(BUCKETS.taskHistory, OPERATOR_HEARTBEAT_KEY, {}, -3_600_000);
+  assertEquals(await findings(fleet), ["OperatorDown!"]);
+});
+
 Deno.test("the server's certificate is reported two weeks ahead, and is urgent in the last two days", async () => {
   const fleet = await MemoryFleet.open();
   for (

@@ -127,11 +127,15 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
 }
 
 function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, nowMs: number): OverdueWork[] {
+  if (lastMs === undefined) return [];
+  // The last one lies ahead if the broker's clock was set back. A running operator would have sent another at once.
+  const ageMs = Math.abs(nowMs - lastMs);
   // A restart misses one.
-  const sinceMs = (lastMs ?? Infinity) + 2 * OPERATOR_HEARTBEAT_MS;
+  const sinceMs = nowMs - ageMs + 2 * OPERATOR_HEARTBEAT_MS;
   if (nowMs < sinceMs) return [];
   // After a downgrade, an operator is at work that sends none.
-  if (devices.values().some(({ status }) => status && Date.parse(status.livenessSince) > sinceMs)) return [];
+  const isLater = (atMs: number) => atMs > Math.max(sinceMs, lastMs);
+  if (devices.values().some(({ status }) => status && isLater(Date.parse(status.livenessSince)))) return [];
   return [{ what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs }];
 }
 

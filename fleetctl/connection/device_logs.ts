@@ -10,6 +10,7 @@ import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { LOG_ANSWER_MAX_BYTES, type LogAnswer, logAnswer, type LogRequest } from "../../contracts/logs.ts";
 import { answerPrefix, ANSWERS_PROBE_SUBJECT, logsSubject, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import { heardIn } from "../../fleet/access/read_buckets.ts";
+import { CLOCK_STEP_KEY } from "../../fleet/clock_step.ts";
 import { staleAtMs } from "../../fleet/liveness.ts";
 import { age } from "../../fleet/display/format.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
@@ -36,11 +37,12 @@ export async function requireLogs(core: BusCore, device: string): Promise<void> 
     throw refuse("E_LOGS", "an earlier release configured the NATS server; run 'install.sh --control-plane' again");
   }
   // The server takes minutes to notice that a device has lost its power.
-  const heartbeat = await new NatsBucket(core, BUCKETS.deviceHeartbeat).get(deviceKey(device)).catch(ifNobodyListens);
+  const heartbeats = new NatsBucket(core, BUCKETS.deviceHeartbeat);
+  const heartbeat = await heartbeats.get(deviceKey(device)).catch(ifNobodyListens);
   // None is on record after a restart of the server.
   if (heartbeat === null) return;
   const nowMs = Date.now() - (await measureClockSkewMs(core) ?? 0);
-  if (nowMs > staleAtMs(heardIn(heartbeat))) {
+  if (nowMs > staleAtMs(heardIn(heartbeat, await heartbeats.get(CLOCK_STEP_KEY)))) {
     throw refuse(
       "E_DEVICE_OFFLINE",
       `it is offline; its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago`,

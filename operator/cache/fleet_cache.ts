@@ -18,6 +18,7 @@ import { isCanary } from "../../fleet/rollout/canaries.ts";
 import { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
+import type { Position } from "../../lib/bus/position.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { Deletions } from "./deletions.ts";
@@ -52,6 +53,8 @@ export class FleetCache {
   watchedVersion: string | null = null;
   /** How far that informer has got. */
   readonly deviceWatch: WatchProgress;
+  /** The mark of the last step of the broker's clock; see `fleet/clock_step.ts`. */
+  clockStep: Position | null = null;
   readonly deletions: Deletions;
   /**
    * The devices whose resource went missing although nobody deleted it, and whether each had groups. One that had

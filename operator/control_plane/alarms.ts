@@ -9,7 +9,7 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history.ts";
 import { OPERATOR_HEARTBEAT_MS } from "../../contracts/limits.ts";
 import { ALARM_REPEAT_MS, alarmKey, type AlarmOf, type Alarms, type AlarmTopic } from "../../fleet/alarms.ts";
-import { pause } from "../../lib/async.ts";
+import { pause, WakeUp } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { OperatorContext } from "../controller/context.ts";
@@ -53,12 +53,15 @@ export function ignoreOutage(error: unknown): undefined {
 
 /** Runs until the signal aborts. It pauses first, so that an operator that keeps crashing does not look alive. */
 export async function sendHeartbeats(
-  { bucket, clock, log }: Pick<OperatorContext, "bucket" | "clock" | "log">,
+  { bucket, clock, log, time }: Pick<OperatorContext, "bucket" | "clock" | "log" | "time">,
   isCurrent: () => boolean,
   signal: AbortSignal,
 ): Promise<void> {
+  const wakeUp = new WakeUp(clock);
+  // After a step of the broker's clock, the last heartbeat looks old.
+  time.onStep(() => wakeUp.wake());
   while (!signal.aborted) {
-    await pause(clock, OPERATOR_HEARTBEAT_MS, signal);
+    await wakeUp.pause(OPERATOR_HEARTBEAT_MS, signal);
     if (signal.aborted || !isCurrent()) continue;
     try {
       await (await bucket(BUCKETS.taskHistory)).put(OPERATOR_HEARTBEAT_KEY, documentBytes({}));

@@ -11,6 +11,7 @@ import { place } from "../../contracts/placement.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
+import { receivedByMs } from "../../fleet/clock_step.ts";
 import {
   deploymentChange,
   deploymentEntrant,
@@ -197,10 +198,13 @@ export class Staging {
       isSameSpec(fleet.device(id)?.device ?? null, await store.get("Device", id)) &&
       (change.type === "label" || await secrets.matchBucket(refsFor("secret", change.name, recipient), true));
     if (!isCurrent || deployment.round !== this.staged(known).round) return false;
+    // A round starts a new rollout only if it is later than the present one, even after the clock was set back.
+    const startedAt = this.rollouts.of(resource)?.startedAt;
+    const atMs = Math.max(time.nowMs(), startedAt === undefined ? 0 : Date.parse(startedAt));
     return await this.#good.write(
       name,
       this.staged(known).good,
-      nextRound(deployment, change, secrets.catalog, time.nowMs()),
+      nextRound(deployment, change, secrets.catalog, atMs),
     );
   }
 
@@ -270,12 +274,13 @@ export class Staging {
   #view(known: KnownDeployment, device: Device, groups: readonly string[]): WorkloadView & Values {
     const { fleet, time } = this.#context;
     const [{ uid }, id] = [known, device.metadata.name];
+    const heartbeat = fleet.device(id)?.documents[BUCKETS.deviceHeartbeat];
     return this.#withValues(known, groups, {
       isOnHold: isOnHold(device, time.nowMs()),
       device,
       entry: deviceEntry(this.#cache.held(id).entries.get(uid)),
       report: this.#cache.reports(id).get(uid),
-      heartbeatAtMs: fleet.device(id)?.documents[BUCKETS.deviceHeartbeat]?.receivedAtMs,
+      heartbeatAtMs: heartbeat ? receivedByMs(heartbeat, fleet.clockStep) : undefined,
       info: fleet.device(id)?.documents[BUCKETS.deviceInfo]?.value,
     });
   }
@@ -295,7 +300,7 @@ export class Staging {
   }
 
   async #readTarget(name: string, id: string): Promise<Target | undefined> {
-    const { bucket, interner, store, time } = this.#context;
+    const { bucket, fleet, interner, store, time } = this.#context;
     const [known, device] = [this.#cache.named(name), await store.get("Device", id)];
     if (!known || !device) return undefined;
     const groups = await (await this.#context.groups.read([id])).groupsOf(device);
@@ -312,7 +317,7 @@ export class Staging {
       device,
       entry,
       report: report === null ? undefined : readReport(report, id, uid, interner).held,
-      heartbeatAtMs: heartbeat?.receivedAtMs,
+      heartbeatAtMs: heartbeat ? receivedByMs(heartbeat, fleet.clockStep) : undefined,
       info: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value,
     });
     return this.#targetOf(this.staged(known), view);

@@ -14,6 +14,7 @@ import { defined } from "../../contracts/defined.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded, deviceId } from "../../contracts/formats.ts";
+import { steppedAtMs } from "../../fleet/clock_step.ts";
 import {
   type DeviceFacts,
   type DevicePlan,
@@ -44,6 +45,7 @@ import { DocumentReader } from "./document_reader.ts";
 import { IntentWriter } from "./intent_writer.ts";
 import type { Joins } from "./joins.ts";
 import { deliverMetering } from "./metering.ts";
+import { StepMarker } from "./step_marker.ts";
 
 /** The operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {
@@ -73,6 +75,7 @@ export class Devices implements DeviceAccess {
   readonly #throttle: WriteThrottle;
   readonly #documents: DocumentReader;
   readonly #intents: IntentWriter;
+  readonly #stepMarker: StepMarker;
   /** Devices whose spec has changed since their last reconcile. */
   readonly #unseen = new Set<string>();
   /** When the broker last lost its heartbeats. Silence counts anew from then, as after an outage. */
@@ -89,6 +92,8 @@ export class Devices implements DeviceAccess {
       onPut: (entry) => this.#onDevice(entry),
       onDelete: (id, how) => this.#onDeviceGone(id, how),
     });
+    this.#stepMarker = new StepMarker(context);
+    context.time.onStep(() => this.#heartbeatsLostAtMs = 0);
     for (const name of DEVICE_BUCKETS) {
       inform(this.#documents.source(name), {
         cachedKeys: () => fleet.idsWhere(({ documents }) => documents[name] !== null),
@@ -196,7 +201,8 @@ export class Devices implements DeviceAccess {
   }
 
   async reconcile(id: string): Promise<number | null> {
-    const { fleet, time } = this.#context;
+    const { bounds, fleet, time } = this.#context;
+    const { watchedSinceMs } = time;
     const record = fleet.device(id);
     if (!record?.device) this.#unseen.delete(id);
     if (record === undefined || record.deviceProblem !== null) return null;
@@ -204,12 +210,13 @@ export class Devices implements DeviceAccess {
     if (device === null) return null;
     const groups = await this.#groups(device);
     this.#unseen.delete(id);
+    this.#stepMarker.checkHeartbeat(record.documents[BUCKETS.deviceHeartbeat], bounds.staleAfterMs);
     let plan = this.#plan(record.documents, device, groups);
     // A rollout waits for its first target, and for devices that want a slot.
     const isWaiting = plan.gate === "undecided" || plan.status.desiredReason === "Queued";
     if (isWaiting && plan.releaseName !== undefined) this.#context.releases.enqueue(plan.releaseName);
     if (plan.attempt !== null || plan.withdraw) {
-      const first = plan.statusFirst ? await this.#writeStatus(device, plan.status) : {};
+      const first = plan.statusFirst ? await this.#writeStatus(device, plan.status, watchedSinceMs) : {};
       if (first.retryMs !== undefined) return first.retryMs;
       // Writing the status gave the device a new version.
       device = record.device ?? device;
@@ -218,7 +225,7 @@ export class Devices implements DeviceAccess {
       // A device that is online answers within a moment, and one write then shows both the attempt and the answer.
       if (plan.statusChanged && onlyAnnouncesAttempt(device.status, plan)) this.#throttle.mark(id);
     }
-    const { retryMs = null } = plan.statusChanged ? await this.#writeStatus(device, plan.status) : {};
+    const { retryMs = null } = plan.statusChanged ? await this.#writeStatus(device, plan.status, watchedSinceMs) : {};
     if (!await deliverMetering(this.#context, device, plan.status)) return LOST_RACE_PAUSE_MS;
     // Thrown last: a failing group source blocks a device's release, but not its status.
     if (groups.error !== undefined) throw groups.error;
@@ -271,6 +278,7 @@ export class Devices implements DeviceAccess {
       info: documents[BUCKETS.deviceInfo]?.value ?? null,
       // Even a malformed heartbeat shows that the device is alive.
       heartbeat: heartbeat === null ? null : { receivedAtMs: heartbeat.receivedAtMs, ...heartbeat.value },
+      steppedAtMs: heartbeat === null ? undefined : steppedAtMs(heartbeat, fleet.clockStep),
       intent: intent === null
         ? null
         : { revision: intent.revision, attempt: intent.value, receivedAtMs: intent.receivedAtMs },
@@ -322,12 +330,21 @@ export class Devices implements DeviceAccess {
     return await this.#intents.write(attemptId, attempt, revision, releaseName);
   }
 
-  /** @returns `retryMs` if the write was throttled or lost a race */
-  async #writeStatus(device: Device, status: DeviceStatus): Promise<{ retryMs?: number; observed?: true }> {
-    const { store } = this.#context;
+  /**
+   * @param watchedSinceMs As it was before the status was planned
+   * @returns `retryMs` if the write was throttled or lost a race
+   */
+  async #writeStatus(
+    device: Device,
+    status: DeviceStatus,
+    watchedSinceMs: number | null,
+  ): Promise<{ retryMs?: number; observed?: true }> {
+    const { store, time } = this.#context;
     const { name, resourceVersion } = device.metadata;
     const retryMs = this.#throttle.waitMs(name);
     if (retryMs > 0) return { retryMs };
+    const fallsSilent = device.status?.liveness === "Online" && status.liveness !== "Online";
+    if (fallsSilent && !await time.confirm(watchedSinceMs)) return { retryMs: LOST_RACE_PAUSE_MS };
     this.#throttle.mark(name);
     const written = await store.replaceStatus("Device", name, status, resourceVersion);
     if (wasObserved(written)) return { observed: true };

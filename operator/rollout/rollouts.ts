@@ -7,15 +7,13 @@
  *
  * @module
  */
-import type { BucketName } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { resourceName } from "../../contracts/formats.ts";
 import { ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { CLOCK_STEP_MIN_MS } from "../../fleet/clock_step.ts";
 import { defaultSoakMs, isCanary, type Target } from "../../fleet/rollout/canaries.ts";
 import { isDecided, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
 import {
@@ -27,7 +25,6 @@ import {
   takesLateCanaries,
   withoutSoaks,
 } from "../../fleet/rollout/rollout.ts";
-import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { type Deaths, deathsOf } from "../../fleet/rollout/history.ts";
 import { isDyingHold } from "../../fleet/rollout/survival.ts";
 import { dependsOnTime, hasWorked } from "../../fleet/rollout/waves.ts";
@@ -36,10 +33,13 @@ import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
+import type { ClockStep } from "../runtime/broker_time.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
-import { LOST_RACE_PAUSE_MS, type Priority, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
+import { LOST_RACE_PAUSE_MS, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
+import { recordAfterStep, targetAfterStep } from "./after_step.ts";
+import type { Resource, RolloutKind } from "./rollout_kind.ts";
 import { TaskReboots } from "./task_reboots.ts";
 
 /** How long one read of a resource is reused for the attempts of all devices, in ms. */
@@ -51,40 +51,14 @@ const KUBECTL_SETTLE_MS = 2_000;
 /** How many devices the first step looks at, so that a small fleet starts without first being told to wait. */
 const FIRST_LOOK = 200;
 
-/** What a kind of resource supplies to be rolled out. `name` is that of a resource. */
-export interface RolloutKind<R extends Resource> {
-  /** Holds the records, by name. */
-  readonly bucket: BucketName;
-  /** Comes before each name, if the bucket is shared. It begins with `_`, which no name does. */
-  readonly keyPrefix?: string;
-  readonly index: RolloutIndex;
-  change(resource: R): Change;
-  /** Bypasses the caches. */
-  read(name: string): Promise<R | null>;
-  hasTargets(resource: R): boolean;
-  /** Whether the resource goes back to content that has run well. Asked only while canaries are being chosen. */
-  isReturn(resource: R): boolean;
-  /** Every device that may be a target. */
-  reach(name: string): Iterable<string>;
-  /** The targets that are known to refuse the change, for a kind that has such. */
-  unfit?(name: string): Iterable<string>;
-  /** Undefined if the device is not a target. */
-  target(name: string, deviceId: string): Target | undefined;
-  /** Never from a lagging cache. @throws {FleetError} if the device or its groups cannot be read */
-  readTarget(name: string, deviceId: string): Promise<Target | undefined>;
-  heartbeatIntervalMs(): number;
-  /** Asks for a call of {@link Rollouts.step}. */
-  enqueue(name: string): void;
-  /** The device's gate may have changed. */
-  enqueueDevice(id: string, priority?: Priority): void;
-}
-
-type Resource = ResourceOf[ResourceKind];
-
 interface Stored {
   /** Undefined if it is missing or malformed. Either way it is rebuilt. */
   readonly record: RolloutRecord | undefined;
   readonly revision: number | null;
+  /** When it was written, by the broker's clock. */
+  readonly writtenAtMs: number;
+  /** How far that clock has stepped since. */
+  readonly steppedMs: number;
 }
 
 /** Fresh reads by device id; `unreadable` if a person must fix the device's resource or groups. */
@@ -110,6 +84,7 @@ export class Rollouts<R extends Resource> {
     this.#kind = kind;
     this.#reboots = new TaskReboots(bucket);
     this.#recent = new RecentReads((name) => this.#get(name), RELEASE_REREAD_MS, clock);
+    context.time.onStep((step) => this.#onClockStep(step));
     const onRevision = (key: string, revision: number | null) => {
       const { keyPrefix = "" } = kind;
       if (!key.startsWith(keyPrefix) || key.startsWith("_", keyPrefix.length)) return;
@@ -149,15 +124,17 @@ export class Rollouts<R extends Resource> {
 
   /** Advances the rollout. @returns the delay in ms before the next step, or null if an event must come first */
   async step(resource: R): Promise<number | null> {
-    const { clock, statusWriteIntervalMs } = this.#context;
+    const { clock, statusWriteIntervalMs, time } = this.#context;
+    const { watchedSinceMs } = time;
     const { name } = resource.metadata;
     const stored = await this.#load(name);
     const waitMs = (this.#steps.get(name)?.nextMs ?? 0) - clock.monotonicMs();
     if (waitMs > 0 && this.hasProcessed(resource)) return waitMs;
-    const beganAtMs = this.#context.time.nowMs();
-    const next = await this.#decide(resource, stored.record);
-    if (!sameJson(next, stored.record) && !await this.#write(resource, next, stored.revision)) {
-      return LOST_RACE_PAUSE_MS;
+    const beganAtMs = time.nowMs();
+    const next = await this.#decide(resource, stored);
+    if (!sameJson(next, stored.record)) {
+      const isWritten = await time.confirm(watchedSinceMs) && await this.#write(resource, next, stored.revision);
+      if (!isWritten) return LOST_RACE_PAUSE_MS;
     }
     // Routine heartbeats are not events, so the devices that the rollout waits for are polled.
     const isPolling = next.members.length + next.inFlight.length > 0 || next.hold?.reason === "NoCanaryOnline";
@@ -181,7 +158,17 @@ export class Rollouts<R extends Resource> {
     await (await this.#bucket()).delete(this.#key(name), entry.revision);
   }
 
-  async #decide(resource: R, stored: RolloutRecord | undefined): Promise<RolloutRecord> {
+  /** Another operator that writes after the step has seen it too, so only the records from before it are restated. */
+  #onClockStep({ byMs, cameAfter }: ClockStep): void {
+    for (const [name, stored] of this.#stored) {
+      const { steppedMs, writtenAtMs } = stored;
+      if (!cameAfter(writtenAtMs)) continue;
+      this.#stored.set(name, { ...stored, writtenAtMs: writtenAtMs + byMs, steppedMs: steppedMs + byMs });
+      this.#kind.enqueue(name);
+    }
+  }
+
+  async #decide(resource: R, { record: stored, steppedMs }: Stored): Promise<RolloutRecord> {
     const { fleet, time } = this.#context;
     const { name } = resource.metadata;
     const change = this.#kind.change(resource);
@@ -189,7 +176,8 @@ export class Rollouts<R extends Resource> {
     // A target costs a plan of its device, so the guess reuses those of the soaking devices.
     const cached = new Map<string, Target | undefined>();
     const remembered = (id: string) => cached.set(id, this.#kind.target(name, id)).get(id);
-    const record = withoutSoaks(current, await this.#reboots.among(current, remembered));
+    const restated = recordAfterStep(current, steppedMs, time.nowMs());
+    const record = withoutSoaks(restated, await this.#reboots.among(restated, remembered));
     const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
       (record.hold !== undefined || (this.#kind.hasTargets(resource) && !this.#awaitsLabels(record, time.nowMs())));
     const labeled = isDeciding || takesLateCanaries(record, time.nowMs()) ? fleet.canaries : undefined;
@@ -226,7 +214,8 @@ export class Rollouts<R extends Resource> {
 
   /** `kubectl apply` writes one resource after another, so the labels of the canaries may follow the change. */
   #awaitsLabels({ startedAt }: RolloutRecord, nowMs: number): boolean {
-    return this.#context.store.namespace !== undefined && nowMs - Date.parse(startedAt) < KUBECTL_SETTLE_MS;
+    // The start lies ahead if the broker's clock has been set back.
+    return this.#context.store.namespace !== undefined && Math.abs(nowMs - Date.parse(startedAt)) < KUBECTL_SETTLE_MS;
   }
 
   /** The index follows the devices' statuses, which do not show a new rollout yet. */
@@ -248,25 +237,26 @@ export class Rollouts<R extends Resource> {
     const { index } = this.#kind;
     const change = this.#kind.change(resource);
     const attempts = [...new Set([...this.of(resource)?.attempted ?? [], ...change.attempts])];
+    const nowMs = time.nowMs();
     const known = new Map(fresh);
     const target = (id: string) => {
       if (!known.has(id)) known.set(id, this.#kind.target(name, id));
       const found = known.get(id);
-      return found === "unreadable" ? undefined : found;
+      return typeof found === "object" ? targetAfterStep(found, id, fleet, nowMs) : undefined;
     };
     // An unreadable canary may be a target, so it counts as one that is offline.
     const candidates = canaries && [...canaries].map((id) => [id, target(id)] as const)
       .filter(([id, found]) => found?.hasCanaryLabel ?? fresh.get(id) === "unreadable");
     const due = unindexed.waiting.filter((id) => target(id)?.stage === "due");
     return {
-      nowMs: time.nowMs(),
+      nowMs,
       change,
       defaultSoakMs: defaultSoakMs(this.#kind.heartbeatIntervalMs()),
       candidates: candidates && new Map(candidates),
       isReturn: candidates !== undefined && unindexed !== NOBODY && this.#kind.isReturn(resource),
       target,
       retirement: (id) => fleet.device(id)?.device?.spec.retired,
-      results: (identities, sinceMs) => index.results(name, identities, sinceMs),
+      results: (identities, sinceMs) => index.results(name, identities, sinceMs, nowMs + CLOCK_STEP_MIN_MS),
       latestResultMs: index.latestResultMs,
       uncounted: new Set(),
       underWay: index.inLine(name, "underWay"),
@@ -315,8 +305,9 @@ export class Rollouts<R extends Resource> {
   }
 
   async #write(resource: R, record: RolloutRecord, revision: number | null): Promise<boolean> {
-    const { log } = this.#context;
+    const { log, time } = this.#context;
     const { name } = resource.metadata;
+    const writtenAtMs = time.nowMs();
     // An operator with an old spec would replace the record of the new one.
     if (!isSameSpec(resource, await this.#kind.read(name))) return false;
     // Whatever the outcome, the next step reads the record again.
@@ -332,7 +323,7 @@ export class Rollouts<R extends Resource> {
       }
     } else if (openedAt !== before?.openedAt) log.info(`${noun} goes on past its canaries`, { [noun]: name, rule });
     // Observe mode carries on as if it had written the record, to show the attempts that would follow.
-    this.#cache(name, { record, revision: result.ok ? result.revision : revision });
+    this.#cache(name, { record, revision: result.ok ? result.revision : revision, writtenAtMs, steppedMs: 0 });
     return true;
   }
 
@@ -347,7 +338,12 @@ export class Rollouts<R extends Resource> {
     if (known?.revision === revision) return known;
     const { value, problem } = tryDecode(() => entry && decodeBytes(rolloutRecord, entry.value, ROLLOUT_MAX_BYTES));
     this.#context.malformed.report(this.#kind.bucket, this.#key(name), problem);
-    return this.#cache(name, { record: value ?? undefined, revision });
+    return this.#cache(name, {
+      record: value ?? undefined,
+      revision,
+      writtenAtMs: entry?.receivedAtMs ?? 0,
+      steppedMs: 0,
+    });
   }
 
   /** Also enqueues the devices whose gate may have changed. */

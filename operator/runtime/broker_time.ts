@@ -1,48 +1,111 @@
 /**
- * The broker's clock, as the operator follows it.
+ * The broker's clock, as the operator follows it, and since when the operator has watched the fleet without a break.
+ *
+ * An outage breaks the watch. So does a step of the broker's clock, and a long time without an answer from the broker,
+ * as when either process was suspended. If the operator's machine was suspended, its monotonic clock has stood still,
+ * which looks like a step forward.
  *
  * @module
  */
+import { STALE_AFTER_MS } from "../../contracts/limits.ts";
+import { CLOCK_STEP_MIN_MS } from "../../fleet/clock_step.ts";
+import { pause } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
+
+/** Longest time between two measurements, in ms. It bounds how long a step goes unnoticed in an idle fleet. */
+export const BROKER_CLOCK_POLL_MS = 5_000;
+/** With a short limit on silence, this many measurements fit into the longest gap. */
+const POLLS_PER_GAP = 4;
+
+/** A jump of the broker's clock. */
+export interface ClockStep {
+  /** Negative if the clock was set back. */
+  readonly byMs: number;
+  /** Whether a receive time, which was known when the step was noticed, is from before the step. */
+  cameAfter(receivedAtMs: number): boolean;
+}
 
 /** The time base for deadlines and liveness. */
 export interface WatchedTime {
   /** The broker's clock, in ms since the epoch. */
   nowMs(): number;
-  /** Broker time since which the connection has been unbroken; null during an outage. */
+  /** Broker time since which the watch has been unbroken; null during an outage. */
   readonly watchedSinceMs: number | null;
+  /**
+   * Asks the broker for its time. A verdict that rests on elapsed time needs this before it is written, because a step
+   * may not have been noticed yet.
+   *
+   * @returns whether the watch that began at `watchedSinceMs` is still unbroken
+   */
+  confirm(watchedSinceMs: number | null): Promise<boolean>;
+  /** The listener is called once `nowMs` shows the new time. */
+  onStep(listener: (step: ClockStep) => void): void;
+}
+
+interface Measurement {
+  /** Broker time minus monotonic time. */
+  readonly offsetMs: number;
+  /** How far off that may be: half the round trip. */
+  readonly errorMs: number;
 }
 
 /** The broker's time as last measured, advanced by the monotonic clock. */
 export class BrokerTime implements WatchedTime {
   readonly #bus: Pick<Bus, "clockSkewMs">;
   readonly #clock: Clock;
-  /** Broker time minus monotonic time; null before the first measurement. */
-  #offsetMs: number | null = null;
+  /** The longest time without a measurement that does not break the watch. */
+  readonly #gapMaxMs: number;
+  readonly #listeners: ((step: ClockStep) => void)[] = [];
+  #measurement: Measurement | null = null;
+  #measuring: Promise<boolean> | undefined;
+  /** When the last measurement was made, by the monotonic clock. */
+  #measuredMs = 0;
+  /** Whether the broker has reported its time on this connection. If it never does, no gap is seen. */
+  #reportsTime = false;
   #watchedSinceMs: number | null = null;
 
-  /** @param clock The clock that the bus measures its skew against */
-  constructor(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock) {
+  /**
+   * @param clock The clock that the bus measures its skew against
+   * @param staleAfterMs A gap of half as long cannot yet make a healthy device look silent
+   */
+  constructor(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock, staleAfterMs: number = STALE_AFTER_MS) {
     this.#bus = bus;
     this.#clock = clock;
+    this.#gapMaxMs = staleAfterMs / 2;
   }
 
   get watchedSinceMs(): number | null {
-    return this.#watchedSinceMs;
+    // After a suspension the overdue timers fire first, before any measurement and any waiting heartbeat.
+    return this.#watchedSinceMs !== null && this.#isInGap() ? this.nowMs() : this.#watchedSinceMs;
   }
 
   nowMs(): number {
     // Nothing is judged before the first measurement, so the local clock will do.
-    return this.#offsetMs === null ? this.#clock.nowMs() : Math.round(this.#offsetMs + this.#clock.monotonicMs());
+    if (this.#measurement === null) return this.#clock.nowMs();
+    return Math.round(this.#measurement.offsetMs + this.#clock.monotonicMs());
   }
 
-  /** @returns whether the broker answered */
-  async measure(): Promise<boolean> {
-    const skewMs = await this.#bus.clockSkewMs();
-    if (skewMs === null) return false;
-    this.#offsetMs = this.#clock.nowMs() - skewMs - this.#clock.monotonicMs();
-    return true;
+  async confirm(watchedSinceMs: number | null): Promise<boolean> {
+    await this.measure();
+    return this.watchedSinceMs === watchedSinceMs;
+  }
+
+  onStep(listener: (step: ClockStep) => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /** Keeps measuring, except during an outage, until the signal aborts. */
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      if (this.#watchedSinceMs !== null) await this.measure();
+      await pause(this.#clock, Math.min(BROKER_CLOCK_POLL_MS, this.#gapMaxMs / POLLS_PER_GAP), signal);
+    }
+  }
+
+  /** Joins a measurement in progress. @returns whether the broker answered */
+  measure(): Promise<boolean> {
+    return this.#measuring ??= this.#measure().finally(() => this.#measuring = undefined);
   }
 
   begin(): void {
@@ -51,5 +114,44 @@ export class BrokerTime implements WatchedTime {
 
   interrupt(): void {
     this.#watchedSinceMs = null;
+    this.#reportsTime = false;
+  }
+
+  #isInGap(): boolean {
+    return this.#reportsTime && this.#clock.monotonicMs() - this.#measuredMs > this.#gapMaxMs;
+  }
+
+  async #measure(): Promise<boolean> {
+    // The bus compares the broker's time with the local one at the start, and the local clock may step meanwhile.
+    const [askedAtMs, askedMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()];
+    const skewMs = await this.#bus.clockSkewMs();
+    if (skewMs === null) return false;
+    const answeredMs = this.#clock.monotonicMs();
+    const measured = { offsetMs: askedAtMs - skewMs - askedMs, errorMs: (answeredMs - askedMs) / 2 };
+    const step = this.#stepTo(measured, answeredMs);
+    const isBroken = step !== undefined || this.#isInGap();
+    if (this.#isImprovedBy(measured)) this.#measurement = measured;
+    this.#measuredMs = answeredMs;
+    this.#reportsTime = true;
+    if (isBroken && this.#watchedSinceMs !== null) this.begin();
+    if (step !== undefined) { for (const listener of this.#listeners) listener(step); }
+    return true;
+  }
+
+  /** A slow answer is imprecise, and counts only if it rules out the present measurement. */
+  #isImprovedBy({ errorMs, offsetMs }: Measurement): boolean {
+    const known = this.#measurement;
+    return known === null || errorMs <= known.errorMs || Math.abs(offsetMs - known.offsetMs) > errorMs;
+  }
+
+  #stepTo({ errorMs, offsetMs }: Measurement, answeredMs: number): ClockStep | undefined {
+    const known = this.#measurement;
+    if (known === null) return undefined;
+    const byMs = Math.round(offsetMs - known.offsetMs);
+    if (Math.abs(byMs) <= CLOCK_STEP_MIN_MS + errorMs + known.errorMs) return undefined;
+    // The step came after the last measurement, which leaves a short span for the times of the new clock.
+    const newFromMs = Math.min(offsetMs + this.#measuredMs, known.offsetMs + answeredMs);
+    const newUntilMs = offsetMs + answeredMs + errorMs + 1;
+    return { byMs, cameAfter: (receivedAtMs) => receivedAtMs <= newFromMs || receivedAtMs > newUntilMs };
   }
 }

@@ -1,6 +1,7 @@
 import { assertEquals } from "@std/assert";
+import { CLOCK_STEP_MIN_MS } from "../../fleet/clock_step.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { BrokerTime } from "./broker_time.ts";
+import { BROKER_CLOCK_POLL_MS, BrokerTime } from "./broker_time.ts";
 
 Deno.test("the broker's time advances by the monotonic clock, not the local wall clock", async () => {
   const clock = new FakeClock(1_000_000);
@@ -28,4 +29,64 @@ Deno.test("a watch counts as continuous from its start until it is interrupted",
   assertEquals(time.watchedSinceMs, null);
   time.begin();
   assertEquals(time.watchedSinceMs, 1_500);
+});
+
+/** A watched broker whose clock starts at 1,000,000, and whose answers take as long as a test says. */
+async function watchedBroker() {
+  const clock = new FakeClock();
+  const broker = { offsetMs: 1_000_000, answerMs: 0 };
+  const clockSkewMs = async () => {
+    const skewMs = clock.nowMs() - (broker.offsetMs + clock.monotonicMs() + broker.answerMs / 2);
+    if (broker.answerMs > 0) await clock.sleep(broker.answerMs);
+    return skewMs;
+  };
+  const time = new BrokerTime({ clockSkewMs }, clock, 120_000);
+  const steps: number[] = [];
+  time.onStep(({ byMs }) => steps.push(byMs));
+  await time.measure();
+  time.begin();
+  return { broker, clock, steps, time };
+}
+
+Deno.test("a step of the broker's clock begins a new watch, and drift does not", async () => {
+  for (const byMs of [CLOCK_STEP_MIN_MS + 1, -CLOCK_STEP_MIN_MS - 1]) {
+    const { broker, steps, time } = await watchedBroker();
+    broker.offsetMs += CLOCK_STEP_MIN_MS;
+    assertEquals([await time.confirm(1_000_000), time.nowMs()], [true, broker.offsetMs]);
+    broker.offsetMs += byMs;
+    assertEquals([await time.confirm(1_000_000), time.watchedSinceMs, steps], [false, broker.offsetMs, [byMs]]);
+  }
+});
+
+Deno.test("neither a slow answer nor a step of the local clock during it counts as a step", async () => {
+  const { broker, clock, steps, time } = await watchedBroker();
+  broker.answerMs = 20_000;
+  const confirming = time.confirm(1_000_000);
+  clock.setNowMs(0);
+  await clock.advance(20_000);
+  assertEquals([await confirming, time.nowMs(), steps], [true, 1_020_000, []]);
+});
+
+Deno.test("a long gap between measurements breaks the watch, even before the next one", async () => {
+  const { clock, steps, time } = await watchedBroker();
+  await clock.advance(60_000);
+  assertEquals(time.watchedSinceMs, 1_000_000);
+  await clock.advance(1);
+  assertEquals(time.watchedSinceMs, 1_060_001);
+  await time.measure();
+  await clock.advance(1_000);
+  assertEquals([time.watchedSinceMs, steps], [1_060_001, []]);
+});
+
+Deno.test("a running operator notices a step by itself, and sees no gap", async () => {
+  const { broker, clock, steps, time } = await watchedBroker();
+  const ending = new AbortController();
+  const running = time.run(ending.signal);
+  await clock.advance(300_000);
+  assertEquals(time.watchedSinceMs, 1_000_000);
+  broker.offsetMs -= 60_000;
+  await clock.advance(BROKER_CLOCK_POLL_MS);
+  assertEquals(steps, [-60_000]);
+  ending.abort();
+  await running;
 });

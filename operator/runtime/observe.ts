@@ -163,6 +163,9 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
     case BUCKETS.releaseRollout:
       // The release's status shows the same.
       return null;
+    case BUCKETS.deviceHeartbeat:
+      // The mark of a clock step changes nothing in the fleet.
+      return null;
     case BUCKETS.desiredState:
       return name.endsWith(`.${GENERATION_TOKEN}`)
         ? { write: "putGeneration", name, entries: document.entries }

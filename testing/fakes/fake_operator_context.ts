@@ -14,8 +14,14 @@ import { silentLogger } from "../../lib/log.ts";
 import { FleetCache } from "../../operator/cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../../operator/cache/group_source.ts";
 import type { OperatorContext } from "../../operator/controller/context.ts";
+import type { WatchedTime } from "../../operator/runtime/broker_time.ts";
 import { Interner, MalformedLog } from "../../operator/runtime/documents.ts";
 import type { Reconcile } from "../../operator/runtime/work_queue.ts";
+
+/** A broker's clock that never steps, and a watch that never breaks. */
+export function steadyTime(nowMs: () => number, watchedSinceMs: number): WatchedTime {
+  return { nowMs, watchedSinceMs, confirm: () => Promise.resolve(true), onStep: () => {} };
+}
 
 /** Dependencies that are not supplied fail when they are used. */
 export class FakeOperatorContext {
@@ -31,7 +37,7 @@ export class FakeOperatorContext {
       bucket: (name) => Promise.reject(new Error(`no bucket ${name} in this test`)),
       fleet: new FleetCache(),
       groups: deviceSpecGroups,
-      time: { nowMs: () => clock.nowMs(), watchedSinceMs: 0 },
+      time: steadyTime(() => clock.nowMs(), 0),
       interner: new Interner(),
       malformed: new MalformedLog(silentLogger),
       statusWriteIntervalMs: 1_000,

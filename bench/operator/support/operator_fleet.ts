@@ -12,7 +12,7 @@ import type { DeviceBucket } from "../../../operator/cache/device_documents.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import { Devices } from "../../../operator/devices/devices.ts";
 import { Releases } from "../../../operator/releases/releases.ts";
-import { FakeOperatorContext } from "../../../testing/fakes/fake_operator_context.ts";
+import { FakeOperatorContext, steadyTime } from "../../../testing/fakes/fake_operator_context.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 
 const ENCODER = new TextEncoder();
@@ -84,7 +84,7 @@ export class OperatorFleet {
       fleet: this.view,
       store: this.#store(),
       bucket: (name) => broker.connect().bucket(name),
-      time: { nowMs: () => this.#nowMs, watchedSinceMs: START_MS },
+      time: steadyTime(() => this.#nowMs, START_MS),
       statusWriteIntervalMs: 0,
       queue: (what) => {
         const add = (key: string) => {

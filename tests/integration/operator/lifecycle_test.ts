@@ -1,5 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { settle } from "../../../testing/fakes/fake_clock.ts";
 import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
@@ -225,15 +226,22 @@ async function openSilentFleet() {
   await world.release("stable");
   await world.untilDevice("d1", ({ liveness, upgrade }) => liveness === "Online" && upgrade?.phase === "starting");
   undo.move();
-  return { broker, clock, device, world, [Symbol.asyncDispose]: () => world.close() };
+  // In small parts, because one long skip would look like a suspension, during which silence does not count.
+  const skip = async (ms: number) => {
+    for (let leftMs = ms; leftMs > 0; leftMs -= 10_000) {
+      clock.skip(Math.min(leftMs, 10_000));
+      await settle();
+    }
+  };
+  return { broker, device, skip, world, [Symbol.asyncDispose]: () => world.close() };
 }
 
 Deno.test("operator: a silent device is stale, or lost during an attempt, and online again when it returns", async () => {
   await using fleet = await openSilentFleet();
-  const { clock, device, world } = fleet;
-  clock.skip(SILENCE.staleAfterMs);
+  const { device, skip, world } = fleet;
+  await skip(SILENCE.staleAfterMs);
   await world.untilDevice("d1", ({ liveness }) => liveness === "Stale");
-  clock.skip(SILENCE.lostAfterMs - SILENCE.staleAfterMs);
+  await skip(SILENCE.lostAfterMs - SILENCE.staleAfterMs);
   await world.untilDevice("d1", ({ liveness }) => liveness === "Lost");
   await world.untilRelease("stable", { lost: 1, upgrading: 0 });
   await device.heartbeat();
@@ -243,14 +251,14 @@ Deno.test("operator: a silent device is stale, or lost during an attempt, and on
 
 Deno.test("operator: a lost heartbeat bucket makes devices unknown, never lost", async () => {
   await using fleet = await openSilentFleet();
-  const { broker, clock, world } = fleet;
-  clock.skip(SILENCE.lostAfterMs);
+  const { broker, skip, world } = fleet;
+  await skip(SILENCE.lostAfterMs);
   await world.untilDevice("d1", ({ liveness }) => liveness === "Lost");
   broker.deleteBucket(BUCKETS.deviceHeartbeat);
   await world.bus.ensureBuckets(BUCKET_SPECS, 1_000, 1);
   await waitUntil("d1 to be unknown", async () => {
     // Devices get time to be heard again, from whenever the operator notices the loss.
-    clock.skip(SILENCE.staleAfterMs);
+    await skip(SILENCE.staleAfterMs);
     return (await world.store.get("Device", "d1"))?.status?.liveness === "Unknown";
   });
   await world.untilRelease("stable", { lost: 0 });

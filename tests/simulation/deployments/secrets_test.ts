@@ -57,6 +57,17 @@ async function delivered(world: ContainerFleet): Promise<string[]> {
   );
 }
 
+containerTest("a secret that is changed after the clock was set back still stops at the canary", async (world) => {
+  await running(world, 3, ["c0"]);
+  await world.deploy(workload("b"));
+  await settled(world);
+  world.clock.setNowMs(world.clock.nowMs() - 3_600_000);
+  await world.run(5);
+  await set(world, "typo1");
+  await world.untilCondition("Held CanaryFailed");
+  assertEquals(world.pasts, { "a+one b+one b+typo1": 1, "a+one b+one": 3 });
+});
+
 containerTest(
   "a mistyped secret stops at the canary, others get the last good value, and undo takes it back",
   async (world) => {

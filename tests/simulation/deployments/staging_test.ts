@@ -126,6 +126,20 @@ test("offline devices give up their places, and do not take a held change when t
   assertEquals(world.pasts, { "a": 8, "a crash": 6 });
 });
 
+test("devices that went offline before the clock was set back do not take a held change either", async (world) => {
+  await start(world, 14);
+  const away = world.devices.slice(0, 8);
+  for (const device of away) device.isOnline = false;
+  // They still count as online when they get their entries.
+  world.clock.setNowMs(world.clock.nowMs() - 3_600_000);
+  await world.run(2);
+  await world.deploy({ ...image("crash"), soakSeconds: 25 });
+  await world.untilCondition("Stalled Held");
+  for (const device of away) device.isOnline = true;
+  await world.run(4);
+  assertEquals(world.pasts, { "a": 8, "a crash": 6 });
+});
+
 test("the previous workload becomes the last good one if a good workload fails later", async (world) => {
   await start(world, 3);
   await world.deploy(image("crash"));

@@ -52,7 +52,7 @@ export async function startOperator(
       async *watch(filter, ...rest) {
         const behindMs = lagMs?.(name, filter) ?? 0;
         for await (const event of bucket.watch(filter, ...rest)) {
-          if (event.kind === "entry") await delay(event.entry.receivedAtMs + behindMs - clock.nowMs());
+          if (event.kind === "entry" && behindMs > 0) await delay(event.entry.receivedAtMs + behindMs - clock.nowMs());
           yield event;
         }
       },

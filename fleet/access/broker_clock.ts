@@ -1,0 +1,30 @@
+/**
+ * The broker's clock for a client. A dashboard or a watch runs for months, and either clock may step meanwhile.
+ *
+ * @module
+ */
+import type { Bus } from "../../lib/bus/port.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
+import { CLOCK_STEP_MIN_MS } from "../clock_step.ts";
+
+/** How long a measurement holds, in ms. Most commands end sooner, and measure only once. */
+export const SKEW_HOLDS_MS = 5_000;
+
+/** @returns a function that tells the broker's time. It measures again in the background, but only while it is used */
+export async function brokerClock(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock): Promise<() => number> {
+  let skewMs = await bus.clockSkewMs() ?? 0;
+  let dueMs = clock.monotonicMs() + SKEW_HOLDS_MS;
+  const measure = async () => {
+    dueMs = Infinity;
+    const askedMs = clock.monotonicMs();
+    const measuredMs = await bus.clockSkewMs() ?? skewMs;
+    const answeredMs = clock.monotonicMs();
+    // An answer that waited behind a large listing is imprecise, so only a step changes the skew.
+    if (Math.abs(measuredMs - skewMs) > CLOCK_STEP_MIN_MS + (answeredMs - askedMs) / 2) skewMs = measuredMs;
+    dueMs = answeredMs + SKEW_HOLDS_MS;
+  };
+  return () => {
+    if (clock.monotonicMs() >= dueMs) void measure();
+    return clock.nowMs() - skewMs;
+  };
+}

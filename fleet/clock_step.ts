@@ -1,0 +1,29 @@
+/**
+ * Marks the last step of the broker's clock. Receive times from before a step cannot be compared with the present
+ * time, and after a step back they cannot even be told from later ones. Revisions can, so an operator that notices a
+ * step writes a mark among the heartbeats. See docs/decisions/0063-clock-steps.md.
+ *
+ * @module
+ */
+import type { Position } from "../lib/bus/position.ts";
+
+/** The mark's key in the heartbeat bucket. No device id contains a dot, so no device can write it. */
+export const CLOCK_STEP_KEY = "_operator.clock-step";
+
+/** The smallest jump of a clock that counts as a step, in ms. Drift and the jitter of a network stay far below it. */
+export const CLOCK_STEP_MIN_MS = 2_000;
+
+/** When the broker's clock stepped, by its new time, if the heartbeat was received before that. */
+export function steppedAtMs(heartbeat: Pick<Position, "revision">, mark: Position | null): number | undefined {
+  return mark !== null && heartbeat.revision < mark.revision ? mark.receivedAtMs : undefined;
+}
+
+/** When a heartbeat was received, but no later than a step that followed it. */
+export function receivedByMs(heartbeat: Position, mark: Position | null): number {
+  return Math.min(heartbeat.receivedAtMs, steppedAtMs(heartbeat, mark) ?? Infinity);
+}
+
+/** Whether a time of the broker lies ahead, which means that its clock has been set back since. */
+export function isAhead(atMs: number, nowMs: number): boolean {
+  return atMs > nowMs + CLOCK_STEP_MIN_MS;
+}

@@ -1,0 +1,63 @@
+/**
+ * Writes the mark of a step of the broker's clock, and keeps the newest mark in the cache. The mark tells other
+ * operators, later ones and `fleetctl` which heartbeats came before the step.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { CLOCK_STEP_KEY, steppedAtMs } from "../../fleet/clock_step.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { Position } from "../../lib/bus/position.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
+import { documentBytes } from "../runtime/documents.ts";
+
+/** The name of the watch and of the queue. */
+const NAME = "clock-step";
+
+export class StepMarker {
+  readonly #context: OperatorContext;
+  readonly #queue: Queue;
+  #hasMarked = false;
+
+  constructor(context: OperatorContext) {
+    const { bucket, fleet, inform, queue, time } = this.#context = context;
+    this.#queue = queue(NAME, () => this.#write());
+    time.onStep(() => this.#mark());
+    inform(bucketSource(NAME, () => bucket(BUCKETS.deviceHeartbeat), CLOCK_STEP_KEY), {
+      cachedKeys: () => new Set([CLOCK_STEP_KEY]),
+      onPut: ({ receivedAtMs, revision }) => fleet.clockStep = { receivedAtMs, revision },
+      onDelete: () => fleet.clockStep = null,
+    });
+  }
+
+  /**
+   * Marks a step back that happened while no operator ran, if this heartbeat shows one by lying far ahead. It does so
+   * only once, because in a cluster whose clocks disagree every heartbeat may lie ahead.
+   */
+  checkHeartbeat(heartbeat: Position | null, toleranceMs: number): void {
+    const { fleet, time } = this.#context;
+    if (heartbeat === null || this.#hasMarked) return;
+    const atMs = steppedAtMs(heartbeat, fleet.clockStep) ?? heartbeat.receivedAtMs;
+    if (atMs > time.nowMs() + toleranceMs) this.#mark();
+  }
+
+  /** The cached heartbeats must not count until the mark is written, so the cache gets a provisional one. */
+  #mark(): void {
+    const { fleet, time } = this.#context;
+    let newest = 0;
+    for (const id of fleet.deviceIds) {
+      newest = Math.max(newest, fleet.device(id)?.documents[BUCKETS.deviceHeartbeat]?.revision ?? 0);
+    }
+    fleet.clockStep = { revision: newest + 1, receivedAtMs: time.nowMs() };
+    this.#hasMarked = true;
+    this.#queue.add(CLOCK_STEP_KEY);
+  }
+
+  async #write(): Promise<null> {
+    const { bucket, fleet } = this.#context;
+    const revision = await (await bucket(BUCKETS.deviceHeartbeat)).put(CLOCK_STEP_KEY, documentBytes({}));
+    // The server may have restarted, and its new bucket counts from 1 again.
+    fleet.clockStep &&= { ...fleet.clockStep, revision };
+    return null;
+  }
+}

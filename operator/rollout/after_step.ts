@@ -1,0 +1,56 @@
+/**
+ * Restates the times of a rollout after a step of the broker's clock, so that its rules need not know about steps.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { defined } from "../../contracts/defined.ts";
+import type { Canary, RolloutRecord } from "../../contracts/rollout.ts";
+import { isAhead, steppedAtMs } from "../../fleet/clock_step.ts";
+import type { Target } from "../../fleet/rollout/canaries.ts";
+import type { FleetCache } from "../cache/fleet_cache.ts";
+
+/**
+ * Soaks move with the clock, so they last as long as they should. Any other time that decides what counts from now on
+ * must merely not lie ahead, or failures would be ignored until the clock had caught up.
+ *
+ * @param byMs The steps that this operator has seen since the record was written
+ */
+export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: number): RolloutRecord {
+  const restated = (instant: string, shiftMs = 0) => {
+    const atMs = Date.parse(instant) + shiftMs;
+    if (isAhead(atMs, nowMs)) return new Date(nowMs).toISOString();
+    return shiftMs === 0 ? instant : new Date(atMs).toISOString();
+  };
+  const soaking = (canary: Canary): Canary =>
+    canary.soak ? { ...canary, soak: { ...canary.soak, since: restated(canary.soak.since, byMs) } } : canary;
+  const { cohorts, content, doubtedAt, members, proceededAt } = record;
+  return defined({
+    ...record,
+    members: members.map(soaking),
+    cohorts: cohorts?.map((cohort) => ({ ...cohort, soaks: cohort.soaks.map(soaking) })),
+    doubtedAt: doubtedAt && restated(doubtedAt, byMs),
+    proceededAt: proceededAt && restated(proceededAt),
+    content: content?.since === undefined ? content : { ...content, since: restated(content.since) },
+  });
+}
+
+/** A heartbeat from before the last step proves nothing, and whatever the device had begun counts from that step. */
+export function targetAfterStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
+  const mark = fleet.clockStep;
+  const { deferral, process, toldAtMs } = target;
+  // An operator that has just started may not have marked a step back yet.
+  const heartbeatAtMs = isAhead(target.heartbeatAtMs ?? 0, nowMs) ? nowMs : target.heartbeatAtMs;
+  if (mark === null) return heartbeatAtMs === target.heartbeatAtMs ? target : { ...target, heartbeatAtMs };
+  const heartbeat = fleet.device(id)?.documents[BUCKETS.deviceHeartbeat];
+  const stepMs = mark.receivedAtMs;
+  const since = (atMs: number) => isAhead(atMs, nowMs) ? stepMs : Math.max(atMs, stepMs);
+  return {
+    ...target,
+    heartbeatAtMs: heartbeat && steppedAtMs(heartbeat, mark) !== undefined ? 0 : heartbeatAtMs,
+    toldAtMs: toldAtMs && since(toldAtMs),
+    deferral: deferral && { ...deferral, sinceMs: since(deferral.sinceMs) },
+    // This is where a soak would begin, so in doubt the later time is the safe one.
+    process: process && { ...process, sinceMs: Math.min(nowMs, Math.max(process.sinceMs, stepMs)) },
+  };
+}
