@@ -14,10 +14,10 @@ import { Timeouts } from "./timeouts.ts";
 import type { BusTransport } from "./transport.ts";
 
 /**
- * How many timeouts a device waits in complete silence before a request fails. Its link may stall for many seconds and
- * recover, and a second request could not overtake the first.
+ * How many timeouts a device waits where a second request could not overtake the first: on a link that has stalled, or at a
+ * single server. Such a server loses no request, but when a whole fleet reconnects, it answers pings long before reads.
  */
-const DEVICE_SILENCE_TIMEOUTS = 5;
+const DEVICE_TIMEOUTS = 5;
 
 export interface LoggedIn {
   readonly server: PoolServer;
@@ -101,17 +101,20 @@ export class Connection implements LoggedIn {
     const outcome = Promise.withResolvers<Msg>();
     const forget = this.#inbox.send(request, outcome);
     let overdue: AbortController | undefined;
-    // Half of the timeout passes before the first ping, and half between the two.
-    const halfMs = timeoutMs / 2;
+    const firstPingMs = timeoutMs / 2;
     const onOverdue = async () => {
       overdue = new AbortController();
       this.#overdueRequests++;
-      await this.#backlog.untilLost(halfMs, this.#patience(timeoutMs, halfMs), overdue.signal);
+      await this.#backlog.untilLost(
+        this.#answerMs(timeoutMs) - firstPingMs,
+        this.#patience(timeoutMs, firstPingMs),
+        overdue.signal,
+      );
       this.#overdueRequests--;
       outcome.reject(new errors.TimeoutError());
     };
     this.#pending.add(outcome.reject);
-    this.#timeouts.set(onOverdue, halfMs);
+    this.#timeouts.set(onOverdue, firstPingMs);
     try {
       return await outcome.promise;
     } finally {
@@ -127,8 +130,14 @@ export class Connection implements LoggedIn {
     await this.#backlog.untilArrived(this.#patience(timeoutMs, timeoutMs));
   }
 
+  /** In a cluster, a request may have gone to a server that has died, and only a second one can reach another. */
+  #answerMs(timeoutMs: number): number {
+    const isSingleServer = this.info?.jetstream === true && !this.info.cluster;
+    return this.#isDevice && isSingleServer ? timeoutMs * DEVICE_TIMEOUTS : timeoutMs;
+  }
+
   #patience(timeoutMs: number, waitedMs: number): Patience {
-    const silenceMs = this.#isDevice ? timeoutMs * DEVICE_SILENCE_TIMEOUTS : timeoutMs;
+    const silenceMs = this.#isDevice ? timeoutMs * DEVICE_TIMEOUTS : timeoutMs;
     return { sinceMs: systemClock.monotonicMs() - waitedMs, silenceMs };
   }
 
