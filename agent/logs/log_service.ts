@@ -18,6 +18,7 @@ import {
   LOGS_SCHEMA,
 } from "../../contracts/logs.ts";
 import { answerPrefix, logsSubject } from "../../contracts/subjects.ts";
+import { untilAborted } from "../../lib/async.ts";
 import type { Bus, IncomingRequest } from "../../lib/bus/port.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -32,6 +33,8 @@ import { NewestLines } from "./newest_lines.ts";
 
 /** How long one request may take, in ms: less than `fleetctl` waits. */
 const READ_TIMEOUT_MS = 10_000;
+/** How long an answer may take to leave, in ms: twice as long as the largest one needs at 32 kbit/s. */
+const SEND_TIMEOUT_MS = 130_000;
 /** Requests that are taken at a time. They are answered one by one, to spare a small device. */
 const REQUESTS_MAX = 8;
 /** What the lines of an answer may take, in bytes. The rest is for its other members. */
@@ -53,32 +56,41 @@ interface Found extends LogEnd {
 export class LogService {
   readonly #options: LogServiceOptions;
   #queue = Promise.resolve();
-  #queued = 0;
+  /** The reply subjects of the requests whose answers have not reached the server yet. */
+  readonly #unanswered = new Set<string>();
 
   constructor(options: LogServiceOptions) {
     this.#options = options;
   }
 
   /** Serves until the signal aborts. Never fails, because a device works without it. */
-  async serve(bus: Pick<Bus, "serve">, signal: AbortSignal): Promise<void> {
+  async serve(bus: Pick<Bus, "flush" | "serve">, signal: AbortSignal): Promise<void> {
     const { deviceId, log } = this.#options;
-    const onRequest = (request: IncomingRequest) => this.#take(request, signal);
+    const onRequest = (request: IncomingRequest) => this.#take(request, bus, signal);
     await bus.serve?.({ subject: logsSubject(deviceId), onRequest }, signal)
       .catch((error) => log.warn("cannot serve logs", { error: errorText(error) }));
     await this.#queue;
   }
 
-  #take(request: IncomingRequest, signal: AbortSignal): void {
+  #take(request: IncomingRequest, bus: Pick<Bus, "flush">, signal: AbortSignal): void {
     const { deviceId, log } = this.#options;
     // Another device can make the server deliver a message here, but cannot choose its reply subject.
     if (!request.reply.startsWith(`${answerPrefix(deviceId)}.`)) return;
+    // `fleetctl` has repeated a request whose answer is still on its way.
+    if (this.#unanswered.has(request.reply)) return;
     const respond = (answer: LogAnswer) => request.respond(Buffer.from(JSON.stringify(answer)));
-    if (this.#queued >= REQUESTS_MAX) return respond(refusal(`it is busy with ${REQUESTS_MAX} other requests`));
-    this.#queued++;
-    this.#queue = this.#queue
-      .then(async () => respond(await this.answer(request.data, signal)))
+    if (this.#unanswered.size >= REQUESTS_MAX) {
+      return respond(refusal(`it is busy with ${REQUESTS_MAX} other requests`));
+    }
+    const send = async () => {
+      respond(await this.answer(request.data, signal));
+      // On a slow link, heartbeats then wait behind one answer at most. A lost connection is reported elsewhere.
+      await untilAborted(bus.flush(SEND_TIMEOUT_MS), signal).catch(() => {});
+    };
+    this.#unanswered.add(request.reply);
+    this.#queue = this.#queue.then(send)
       .catch((error) => log.warn("cannot send logs", { error: errorText(error) }))
-      .finally(() => this.#queued--);
+      .finally(() => this.#unanswered.delete(request.reply));
   }
 
   /** Any failure becomes a refusal. */

@@ -127,13 +127,37 @@ Deno.test("LogService points to the journal for a container that logs there", as
 Deno.test("LogService ignores a foreign reply subject, and turns away a ninth request", async () => {
   const answers: string[] = [];
   const serve = async ({ onRequest }: Service) => {
-    for (const reply of ["", "$JS.ACK.x", "fleet.answer.d2.x", ...Array(9).fill("fleet.answer.d.x")]) {
+    for (
+      const reply of [
+        "",
+        "$JS.ACK.x",
+        "fleet.answer.d2.x",
+        ...Array.from({ length: 9 }, (_, id) => `fleet.answer.d.${id}`),
+      ]
+    ) {
       const respond = (data: Uint8Array) => answers.push(decodeBytes(logAnswer, data, 1_024).refusal?.message ?? "ok");
       onRequest({ data: bytesOf({ schema: 1, tail: 1 }), reply, header: () => "", respond });
     }
   };
-  await device().service.serve({ serve }, NEVER);
+  await device().service.serve({ serve, flush: () => Promise.resolve() }, NEVER);
   assertEquals(answers, ["it is busy with 8 other requests", ...Array(8).fill("ok")]);
+});
+
+Deno.test("LogService ignores a repeated request until its answer has left, and sends one answer at a time", async () => {
+  const events: string[] = [];
+  let ask = (_id: string) => {};
+  const flush = async () => {
+    if (events.length === 1) ask("first");
+    await null;
+    events.push("left");
+  };
+  const serve = async ({ onRequest }: Service) => {
+    const data = bytesOf({ schema: 1, tail: 1 });
+    ask = (id) => onRequest({ data, reply: `fleet.answer.d.${id}`, header: () => "", respond: () => events.push(id) });
+    for (const id of ["first", "first", "second"]) ask(id);
+  };
+  await device().service.serve({ serve, flush }, NEVER);
+  assertEquals(events, ["first", "left", "second", "left"]);
 });
 
 Deno.test("LastWords keeps the last container of each name that has run, for 64 names", async () => {

@@ -58,7 +58,8 @@ export function addLogs(root: Command, runner: CommandRunner): void {
     if (options.previous && container === undefined) logs.error("--previous needs a DEPLOYMENT/CONTAINER");
     return runner.onServer(async (core, { timeoutMs }) => {
       await requireLogs(core, device);
-      await showLogs((request) => askForLogs(core, device, request, timeoutMs), container, options, runner.world);
+      const ask = (request: LogRequest, id?: string) => askForLogs(core, device, request, timeoutMs, id);
+      await showLogs(ask, container, options, runner.world);
     });
   });
 }
@@ -84,13 +85,13 @@ function parseSince(text: string): number {
 }
 
 async function showLogs(
-  ask: (request: LogRequest) => Promise<LogAnswer>,
+  ask: (request: LogRequest, id?: string) => Promise<LogAnswer>,
   container: ContainerPath | undefined,
   { follow, previous, since: sinceS, tail, timestamps }: LogsOptions,
   { signal, terminal }: FleetctlWorld,
 ): Promise<void> {
-  async function show(request: Omit<LogRequest, "schema">): Promise<number> {
-    const { cursorUs, cut, lines, origin } = await ask(defined({ schema: LOGS_SCHEMA, container, ...request }));
+  async function show(request: Omit<LogRequest, "schema">, id?: string): Promise<number> {
+    const { cursorUs, cut, lines, origin } = await ask(defined({ schema: LOGS_SCHEMA, container, ...request }), id);
     if (origin !== undefined) await note(terminal, `the last lines of ${origin}`);
     if (cut || lines.length === LOG_LINES_MAX) await note(terminal, "the answer is full, so older lines are left out");
     const time = (atUs: number) => timestamps || !container ? `${new Date(atUs / 1_000).toISOString()} ` : "";
@@ -101,10 +102,15 @@ async function showLogs(
   const lines = tail ?? (sinceS === undefined ? TAIL_DEFAULT : LOG_LINES_MAX);
   let afterUs = await show(defined({ tail: lines, sinceS, previous }));
   let problem: string | undefined;
+  let id = crypto.randomUUID();
+  let askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
   while (follow) {
-    await systemClock.sleep(FOLLOW_PAUSE_MS, signal);
+    await systemClock.sleep(askAtMs - systemClock.monotonicMs(), signal);
+    // After a timeout, the same request follows without a pause: on a slow link its answer may arrive at any moment.
+    askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
     try {
-      afterUs = await show({ tail: LOG_LINES_MAX, afterUs });
+      afterUs = await show({ tail: LOG_LINES_MAX, afterUs }, id);
+      id = crypto.randomUUID();
       problem = undefined;
     } catch (error) {
       // A device reboots, and a container is missing while it is replaced.

@@ -64,14 +64,18 @@ function ifNobodyListens(error: unknown): null {
   throw error;
 }
 
-/** @throws {FleetError} `E_DEVICE_OFFLINE`; `E_NOT_FOUND` or `E_LOGS` if the device refuses; `E_BUS_*` */
+/**
+ * @param id Names the reply subject. A repeated request with the same id also takes the late answer to the first
+ * @throws {FleetError} `E_DEVICE_OFFLINE`; `E_NOT_FOUND` or `E_LOGS` if the device refuses; `E_BUS_*`
+ */
 export async function askForLogs(
   core: BusCore,
   device: string,
   request: LogRequest,
   timeout: number,
+  id: string = crypto.randomUUID(),
 ): Promise<LogAnswer> {
-  const options = { timeout, noMux: true, reply: `${answerPrefix(device)}.${crypto.randomUUID()}` };
+  const options = { timeout, noMux: true, reply: `${answerPrefix(device)}.${id}` };
   const send = () => core.connection.request(logsSubject(device), JSON.stringify(request), options);
   const message = await core.call(`read the logs of ${device}`, send).catch((error) => {
     if (!isFleetError(error, "E_BUS_TIMEOUT")) return ifNobodyListens(error);

@@ -216,7 +216,7 @@ export class BusCore {
 
   flush(timeoutMs: number): Promise<void> {
     const what = "flush to NATS";
-    const flush = () => this.call(what, () => this.connection.flush());
+    const flush = () => this.call(what, () => this.#reconnector.connection.flush());
     return withDeadline(timeoutMs, what, flush, { code: "E_BUS_TIMEOUT" });
   }
 

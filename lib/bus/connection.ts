@@ -1,5 +1,5 @@
 /**
- * One connection to one server, from its login to its end. It never reconnects: `bus_core.ts` opens the next one.
+ * One connection to one server, from its login to its end. It never reconnects: `reconnector.ts` opens the next one.
  *
  * @module
  */
@@ -79,7 +79,16 @@ export class Connection implements LoggedIn {
 
   /** Resolves at the server's reply, or when the connection ends. */
   async ping(): Promise<void> {
-    await this.call(() => this.nats.flush()).catch(() => {});
+    await this.call(() => this.flush()).catch(() => {});
+  }
+
+  /** Resolves when everything that has been sent has reached the server. */
+  async flush(): Promise<void> {
+    const flushed = this.nats.flush();
+    const { uploadsUntilMs } = this.transport;
+    await flushed;
+    // The link was faster than the slowest, so silence counts again, unless another large message has followed.
+    if (this.transport.uploadsUntilMs === uploadsUntilMs) this.transport.uploadsUntilMs = 0;
   }
 
   /** Makes a call of the NATS packages. A lost connection fails it at once, where they would wait for their timeout. */

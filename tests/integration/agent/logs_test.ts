@@ -15,6 +15,7 @@ import { memoryWorld } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { type Link, startSlowLink } from "../../../testing/servers/slow_link.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 const INFO = JSON.parse(await Deno.readTextFile(new URL("../../golden/wire/device_info.json", import.meta.url)));
@@ -24,7 +25,7 @@ const ACCOUNTS = fleetAccounts({
 });
 
 /** A server, and the log service of the device `d`. Without accounts, it is a development server. */
-async function startFleet(accounts?: string) {
+async function startFleet(accounts?: string, link?: Link) {
   await using stack = new AsyncDisposableStack();
   const config = accounts === undefined ? "" : `accounts: ${accounts}\n`;
   const server = stack.adopt(await startNatsServer({ config }), (started) => started.stop());
@@ -34,7 +35,9 @@ async function startFleet(accounts?: string) {
   const report = async (logs?: boolean) =>
     await (await admin.bucket(BUCKETS.deviceInfo)).put("d", bytesOf({ ...INFO, logs }));
   await report(true);
-  const bus = stack.adopt(await openTestBus(server, { auth: auth("d"), deviceId: "d" }), (opened) => opened.close());
+  const { port } = link === undefined ? server : stack.use(await startSlowLink(server.port, link));
+  const url = `nats://127.0.0.1:${port}`;
+  const bus = stack.adopt(await openTestBus({ url }, { auth: auth("d"), deviceId: "d" }), (opened) => opened.close());
   const statuses: unknown[] = [];
   bus.onStatus((status) => statuses.push(status));
   const settings = agentConfig({ deviceId: "d", nats: { servers: [server.url] } }, "");
@@ -103,6 +106,23 @@ Deno.test("fleetctl logs", async (t) => {
       await fails(`${logs} d ${words}`, 2);
     }
   });
+});
+
+Deno.test("fleetctl logs --follow takes an answer that needs longer than its timeout", async () => {
+  await using fleet = await startFleet(JSON.stringify(ACCOUNTS), { bytesPerMs: 10, roundTripMs: 0 });
+  await using _ = await fleet.serve();
+  fleet.log.info("first");
+  const [terminal, ending] = [new MemoryTerminal(), new AbortController()];
+  const resolveConnection = () => Promise.resolve({ ...fleet.connection, timeoutMs: 3_000 });
+  const world = memoryWorld(await MemoryFleet.open(), terminal, { signal: ending.signal, resolveConnection });
+  const following = runFleetctl(["logs", "d", "-f"], world);
+  await waitUntil("the first line", () => terminal.stdout !== "");
+  for (let line = 1; line <= 100; line++) fleet.log.info(`${"x".repeat(350)} ${line}`);
+  await waitUntil("the last line", () => terminal.stdout.includes("x 100"), 60_000);
+  ending.abort();
+  await following.catch(() => {});
+  assertMatch(terminal.stderr, /no answer in 3 s/);
+  assertEquals(terminal.stdout.match(/ \d+$/gm)?.length, 100);
 });
 
 Deno.test("fleetctl logs names a server with earlier accounts, on which the agent meets no error", async () => {
