@@ -30,6 +30,8 @@ import { EntryCache, type EntryFolder } from "./entry_cache.ts";
 
 /** Downloads of an entry that must fail in a row before the device reports it. One or two are a matter of bad luck. */
 const FAILED_DOWNLOADS_REPORTED = 3;
+/** Listings in a row that may turn out to be outdated before a snapshot fails, and is retried after a pause. */
+const LISTINGS_MAX = 3;
 
 interface DesiredStateOptions {
   readonly deviceId: string;
@@ -107,8 +109,25 @@ export class DesiredStateFollower {
     }
   }
 
-  /** Keeps at most one entry more than a device may have, so that a broken bucket cannot exhaust memory. */
+  /**
+   * A key can be written again between the listing and its download. The keys are then listed anew, so that the result is
+   * always the bucket's state at one revision. What has been downloaded by then is in the cache.
+   */
   async #snapshot(): Promise<BusEntry[]> {
+    for (let listings = 0; listings < LISTINGS_MAX; listings++) {
+      const { downloads } = this.#cache;
+      const { lastRevision, listed } = await this.#list();
+      const entries = await this.#withValues(listed.values(), downloads);
+      if (entries === null) continue;
+      await this.#cache.keepOnly(new Set(listed.keys()), lastRevision);
+      this.#taken = { lastRevision, stamps: new Map(entries.map((entry) => [entry.key, stampOf(entry)])) };
+      return entries;
+    }
+    throw busError("E_BUS_SNAPSHOT_INCOMPLETE", "Cannot read the desired state: it keeps changing, or a server lags");
+  }
+
+  /** Keeps at most one entry more than a device may have, so that a broken bucket cannot exhaust memory. */
+  async #list(): Promise<{ listed: Map<string, BusEntry>; lastRevision: number }> {
     const { deviceId, onProgress } = this.#options;
     const listed = new Map<string, BusEntry>();
     const { lastRevision } = await this.#keys.snapshot(desiredStateFilter(deviceId), (entry) => {
@@ -117,26 +136,19 @@ export class DesiredStateFollower {
       if (entry.deleted) listed.delete(entry.key);
       else if (listed.has(entry.key) || listed.size < DESIRED_ENTRIES_MAX + 2) listed.set(entry.key, entry);
     });
-    const entries: BusEntry[] = [];
-    for (const write of listed.values()) {
-      const entry = write.value.length > 0 ? write : await this.#withValue(write);
-      if (!entry.deleted) entries.push(entry);
-      onProgress();
-    }
-    await this.#cache.keepOnly(new Set(listed.keys()), lastRevision);
-    this.#taken = { lastRevision, stamps: new Map(entries.map((entry) => [entry.key, stampOf(entry)])) };
-    return entries;
+    return { listed, lastRevision };
   }
 
-  /**
-   * The key may have been written again since the listing. The newer entry will do: the generation then no longer proves
-   * the set complete, so nothing is removed, and the informer causes another snapshot.
-   */
-  async #withValue(listed: BusEntry): Promise<BusEntry> {
-    const entry = await this.#cache.read(listed.key, listed);
-    if (entry !== null && (isSameWrite(entry, listed) || entry.revision > listed.revision)) return entry;
-    const problem = "a server that lags has answered, or the bucket was replaced";
-    throw busError("E_BUS_SNAPSHOT_INCOMPLETE", `Cannot read the listed revision of ${listed.key}: ${problem}`);
+  /** @returns null if a key no longer holds the listed write */
+  async #withValues(listed: Iterable<BusEntry>, downloadsBefore: number): Promise<BusEntry[] | null> {
+    const entries: BusEntry[] = [];
+    for (const write of listed) {
+      const entry = write.value.length > 0 ? write : await this.#cache.read(write.key, write, downloadsBefore);
+      if (entry === null || !isSameWrite(entry, write)) return null;
+      entries.push(entry);
+      this.#options.onProgress();
+    }
+    return entries;
   }
 
   async #download(key: string): Promise<BusEntry | null> {
@@ -147,7 +159,7 @@ export class DesiredStateFollower {
       return entry;
     } catch (error) {
       if (++this.#failedDownloads >= FAILED_DOWNLOADS_REPORTED) {
-        blockers.set("desired-state", `the link keeps failing before an entry has arrived: ${errorText(error)}`);
+        blockers.set("desired-state", `a download keeps failing: ${errorText(error)}`);
         // Only a complete snapshot takes the report back.
         this.#takeAgain();
       }

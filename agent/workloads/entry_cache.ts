@@ -10,7 +10,7 @@ import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DESIRED_STATE_MAX_BYTES } from "../../contracts/limits.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
-import { isSameWrite, type Position } from "../../lib/bus/position.ts";
+import { isSameWrite, type Position, START } from "../../lib/bus/position.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 
@@ -28,9 +28,17 @@ interface EntryCacheOptions extends EntryFolder {
   readonly log: Logger;
 }
 
+interface Cached {
+  readonly entry: BusEntry;
+  /** The number of its download, counted from 1; 0 if it came from the disk. */
+  readonly download: number;
+}
+
 export class EntryCache {
+  /** The number of downloads that have begun. */
+  downloads = 0;
   readonly #options: EntryCacheOptions;
-  readonly #entries = new Map<string, BusEntry>();
+  readonly #entries = new Map<string, Cached>();
   #lastJob: Promise<unknown> = Promise.resolve();
 
   constructor(options: EntryCacheOptions) {
@@ -41,15 +49,20 @@ export class EntryCache {
    * Returns the wanted write of a key if it has been downloaded before. Otherwise it downloads what the key holds now,
    * which may be another write.
    *
+   * @param downloadsBefore The value of {@link downloads} when the caller learned of the write. A later download of the
+   *   key has found a newer one, which is returned without asking again.
    * @throws {FleetError} `E_BUS_*`
    */
-  read(key: string, wanted: Position): Promise<BusEntry | null> {
+  read(key: string, wanted: Position, downloadsBefore = Infinity): Promise<BusEntry | null> {
     return this.#inTurn(async () => {
       const known = this.#entries.get(key);
-      if (known !== undefined && isSameWrite(known, wanted)) return known;
-      const entry = await this.#load(key, wanted) ?? await this.#download(key);
-      if (entry !== null) this.#entries.set(key, entry);
-      return entry;
+      if (known !== undefined && (isSameWrite(known.entry, wanted) || known.download > downloadsBefore)) {
+        return known.entry;
+      }
+      const stored = await this.#load(key, wanted);
+      if (stored === null) return await this.#download(key, known?.entry);
+      this.#entries.set(key, { entry: stored, download: 0 });
+      return stored;
     });
   }
 
@@ -57,10 +70,10 @@ export class EntryCache {
   keepOnly(listed: ReadonlySet<string>, lastRevision: number): Promise<void> {
     const { directory, fileSystem } = this.#options;
     return this.#inTurn(async () => {
-      for (const { key, revision } of this.#entries.values()) {
+      for (const { entry: { key, revision } } of this.#entries.values()) {
         if (!listed.has(key) && revision <= lastRevision) this.#entries.delete(key);
       }
-      const kept = new Set(Array.from(this.#entries.values(), (entry) => fileName(entry.key, entry)));
+      const kept = new Set(Array.from(this.#entries.values(), ({ entry }) => fileName(entry.key, entry)));
       await this.#onDisk(async () => {
         for (const name of await fileSystem.list(directory)) {
           if (!kept.has(name)) await fileSystem.remove(`${directory}/${name}`);
@@ -89,9 +102,13 @@ export class EntryCache {
     return { key, value, revision: wanted.revision, receivedAtMs: wanted.receivedAtMs, deleted: false };
   }
 
-  async #download(key: string): Promise<BusEntry | null> {
+  async #download(key: string, known: Position = START): Promise<BusEntry | null> {
+    const download = ++this.downloads;
     const entry = await this.#options.download(key);
-    if (entry !== null && !entry.deleted) await this.#onDisk(() => this.#store(entry));
+    if (entry === null) return null;
+    this.#entries.set(key, { entry, download });
+    // A replica that lags answers with the known write again, which must not wear the disk.
+    if (!entry.deleted && !isSameWrite(entry, known)) await this.#onDisk(() => this.#store(entry));
     return entry;
   }
 

@@ -47,6 +47,24 @@ Deno.test("the same revision in a recreated bucket is downloaded anew", async ()
   assertEquals(await cache.read("a", recreated), recreated);
 });
 
+Deno.test("a reader of an outdated listing gets the write that has been downloaded since", async () => {
+  const device = new Device();
+  const cache = device.start();
+  const listed = device.write("a", 1);
+  const { downloads } = cache;
+  const newer = device.write("a", 2);
+  await cache.read("a", newer);
+  assertEquals([await cache.read("a", listed, downloads), device.downloads], [newer, ["a"]]);
+});
+
+Deno.test("an earlier write that a restore brings back replaces the cached one", async () => {
+  const device = new Device();
+  const cache = device.start();
+  await cache.read("a", device.write("a", 9, 9_000));
+  const restored = device.write("a", 1);
+  assertEquals(await cache.read("a", restored, cache.downloads), restored);
+});
+
 Deno.test("a file that a power cut has torn is downloaded again", async () => {
   const device = new Device();
   const entry = device.write("a", 1);

@@ -77,20 +77,39 @@ Deno.test("an agent on a slow link", (t) =>
       assertEquals([await entriesDownloadedBy(change), link.connections], [1, 1]);
     });
 
+    await t.step("downloads each write once if an entry changes while a snapshot is under way", async () => {
+      const change = async () => {
+        await life.stop();
+        await writer.writeEntry(largeEntry(1, 2));
+        await writer.writeGeneration(2);
+        const before = link.receivedBytes;
+        life = start();
+        await waitUntil("the download", () => link.receivedBytes - before > ENTRY_BYTES / 10, WAIT_MS);
+        await writer.writeEntry(largeEntry(2, 2));
+        await writer.writeGeneration(2);
+        await untilHeld(4);
+      };
+      assertEquals(await entriesDownloadedBy(change), 2);
+      assertEquals([...life.session()?.desired.held.entries.values() ?? []].map(({ generation }) => generation), [
+        2,
+        2,
+      ]);
+    });
+
     await t.step("downloads nothing again after a reconnect or a restart", async () => {
       const interrupt = async () => {
         link.cut();
         await writer.writeGeneration(2);
-        await untilHeld(3);
+        await untilHeld(5);
         await life.stop();
         life = start();
-        await untilHeld(3);
+        await untilHeld(5);
       };
       assertEquals(await entriesDownloadedBy(interrupt), 0);
     });
 
     await t.step("reports an entry that never arrives whole, until it has", async () => {
-      await writer.writeEntry(largeEntry(1, 2));
+      await writer.writeEntry(largeEntry(1, 3));
       await writer.writeGeneration(2);
       let cutAtBytes = link.receivedBytes;
       const blocked = await waitUntil("the report", async () => {
@@ -100,8 +119,8 @@ Deno.test("an agent on a slow link", (t) =>
         }
         return (await lastBeat())?.blocked;
       }, WAIT_MS);
-      assertStringIncludes(blocked, "desired-state: the link keeps failing before an entry has arrived");
-      await untilHeld(4);
+      assertStringIncludes(blocked, "desired-state: a download keeps failing");
+      await untilHeld(6);
       await waitUntil("its end", async () => (await lastBeat())?.blocked === undefined, WAIT_MS);
     });
   }));
