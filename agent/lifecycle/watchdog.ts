@@ -13,6 +13,7 @@ export class LoopProgress {
   readonly #clock: Clock;
   readonly #stallMs: number;
   readonly #isBacklogged: () => boolean;
+  #checkedAtMs: number;
   readonly #lastProgressMs = new Map<string, number>();
 
   /**
@@ -24,6 +25,7 @@ export class LoopProgress {
     this.#clock = clock;
     this.#stallMs = stallMs;
     this.#isBacklogged = isBacklogged;
+    this.#checkedAtMs = clock.monotonicMs();
   }
 
   record(loop: string): void {
@@ -31,8 +33,11 @@ export class LoopProgress {
   }
 
   stalled(): string[] {
-    if (this.#isBacklogged()) this.#lastProgressMs.forEach((_atMs, loop) => this.record(loop));
     const nowMs = this.#clock.monotonicMs();
+    // Only the time since the last check is excused, so a loop that hangs is still found on a link that is often slow.
+    const excusedMs = this.#isBacklogged() ? nowMs - this.#checkedAtMs : 0;
+    this.#checkedAtMs = nowMs;
+    for (const [loop, atMs] of this.#lastProgressMs) this.#lastProgressMs.set(loop, Math.min(nowMs, atMs + excusedMs));
     return [...this.#lastProgressMs].filter(([, atMs]) => nowMs - atMs > this.#stallMs).map(([loop]) => loop);
   }
 }

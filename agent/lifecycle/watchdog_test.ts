@@ -35,9 +35,12 @@ Deno.test("LoopProgress does not count the time in which answers are queued on a
   progress.record("a");
   await clock.advance(10 * STALL_MS);
   assertEquals(progress.stalled(), []);
-  isBacklogged = false;
-  await clock.advance(STALL_MS + 1);
-  assertEquals(progress.stalled(), ["a"]);
+  for (const expected of [[], [], ["a"]]) {
+    for (isBacklogged of [false, true]) {
+      await clock.advance(STALL_MS / 2);
+      assertEquals(progress.stalled(), expected);
+    }
+  }
 });
 
 Deno.test("feedWatchdog() feeds while every loop makes progress, stops when one hangs, and resumes when it recovers", async () => {
