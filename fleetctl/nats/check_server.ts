@@ -101,6 +101,7 @@ async function checkUnknownClient({ core }: NatsBus, check: ServerCheck): Promis
   let problems: string[] | undefined;
   let judged = false;
   const serverId = core.connection.info?.server_id ?? "";
+  core.requireConnected("listen beside the auth callout");
   const answers = core.connection.subscribe("$SYS._INBOX.>", { callback: () => {} });
   core.connection.subscribe(CALLOUT_SUBJECT, {
     callback: (error, message) => {

@@ -1,9 +1,9 @@
 /**
  * Tells an answer that is late from one that is lost.
  *
- * A connection delivers in order. On a slow link a small answer waits behind a large one, and an overloaded server has a
- * queue of its own. A request that is repeated then only makes the queue longer. So before the client gives up, it
- * sends a ping, which waits in the same queues. An answer counts as lost only if the reply to the ping overtakes it.
+ * A connection delivers in order, so on a slow link a small answer waits behind a large one. A request that is repeated then
+ * only makes the queue longer. So before the client gives up, it sends a ping, which waits in the same queue. An answer
+ * counts as lost only if the reply to the ping overtakes it.
  *
  * @module
  */

@@ -42,6 +42,7 @@ export async function readArchive(
 ): Promise<StreamFacts> {
   const what = `back up ${stream}`;
   const inbox = createInbox(core.options.inboxPrefix);
+  core.requireConnected(what);
   const subscription = core.connection.subscribe(inbox);
   const messages = subscription[Symbol.asyncIterator]();
   // Chunks are not sent twice, so a reconnect would leave a gap.
