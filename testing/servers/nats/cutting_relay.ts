@@ -42,9 +42,11 @@ export class CuttingRelay implements AsyncDisposable {
     return this.#listener.addr.port;
   }
 
-  /** Whether the chosen message has come. */
-  get hasCut(): boolean {
-    return this.#messagesLeft <= 0;
+  /** Calls off the cut. @returns whether it has happened already */
+  disarm(): boolean {
+    const hasCut = this.#messagesLeft <= 0;
+    this.#messagesLeft = 0;
+    return hasCut;
   }
 
   /** Ends what is connected. */

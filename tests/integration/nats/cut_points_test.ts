@@ -9,7 +9,10 @@ import { connectBusWithin } from "../../../lib/bus/connect.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import type { Bus, KvBucket } from "../../../lib/bus/port.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 import { bytes } from "../../../testing/bytes.ts";
+import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import { CuttingRelay } from "../../../testing/servers/nats/cutting_relay.ts";
 import { startNatsServer, websocketPortOf } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus, testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
@@ -64,6 +67,13 @@ async function live(bus: Bus, id: string, relay: CuttingRelay, written: KvBucket
   }
 }
 
+/** A cut behind the last message is survived only if the bus comes back from it. @returns whether there was a cut */
+async function settle(bus: Bus, relay: CuttingRelay): Promise<boolean> {
+  const hasCut = relay.disarm();
+  await persistently("a round trip", () => bus.flush(30_000).then(() => true));
+  return hasCut;
+}
+
 interface Route {
   readonly port: number;
   readonly urlOf: (port: number) => string;
@@ -80,10 +90,7 @@ async function liveWithCut(route: Route, role: string, cutBehind: number): Promi
   const bus = await connectBusWithin(testBusOptions({ url: route.urlOf(relay.port) }, changes), { windowMs: 30_000 });
   try {
     await live(bus, id, relay, route.written);
-    const { hasCut } = relay;
-    // A cut behind the last message is survived only if the bus comes back from it.
-    await persistently("a round trip", () => bus.flush(30_000).then(() => true));
-    return hasCut;
+    return await settle(bus, relay);
   } catch (cause) {
     throw new Error(`a ${role} did not survive a cut behind message ${cutBehind}`, { cause });
   } finally {
@@ -91,15 +98,45 @@ async function liveWithCut(route: Route, role: string, cutBehind: number): Promi
   }
 }
 
-async function cutEverywhere(route: Route): Promise<void> {
-  for (const role of ["device", "program"]) {
-    let cuts = 0;
+/** A whole agent: it starts, gets a change, loses its connection and gets another. */
+async function runAgentWithCut(route: Route, cutBehind: number): Promise<boolean> {
+  const deviceId = `agent-${cutBehind}`;
+  await using relay = new CuttingRelay(route.port, cutBehind);
+  const options = testBusOptions({ url: route.urlOf(relay.port) }, { bounds: BOUNDS, deviceId });
+  const writer = new DesiredStateWriter({ bucket: () => Promise.resolve(route.written) }, deviceId);
+  const change = (generation: number) => writer.write([entryDocument(1, [containerOf("app")], generation)]);
+  let hasCut = false;
+  await InProcessDevice.use(async (device) => {
+    const bounds = { ...device.config.bounds, heartbeatIntervalMs: 30_000, updaterPollIdleMs: 30_000 };
+    device.config = { ...device.config, deviceId, bounds };
+    await change(1);
+    const life = device.start({ connect: (window) => connectBusWithin(options, window) });
+    try {
+      const { bus, desired } = await device.ready(life);
+      for (const generation of [2, 3]) {
+        await change(generation);
+        await waitUntil(`a change after cut ${cutBehind}`, () => desired.held.generation === generation, 30_000);
+        if (generation === 2) relay.hangUp();
+      }
+      hasCut = await settle(bus, relay);
+    } finally {
+      await life.stop();
+    }
+  });
+  return hasCut;
+}
+
+async function cutEverywhere(route: Route, roles = ["device", "program"]): Promise<void> {
+  for (const role of roles) {
+    const run = (cutBehind: number) =>
+      role === "agent" ? runAgentWithCut(route, cutBehind) : liveWithCut(route, role, cutBehind);
+    let [lives, cuts] = [0, 0];
     const work = async () => {
-      while (await liveWithCut(route, role, ++cuts));
+      while (await run(++lives)) cuts++;
     };
     const outcomes = await Promise.allSettled(Array.from({ length: LIVES_AT_ONCE }, work));
     for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
-    assert(cuts > 40, `a ${role}'s life had only ${cuts} messages`);
+    assert(cuts > 30, `a ${role}'s life had only ${cuts} messages`);
   }
 }
 
@@ -113,7 +150,8 @@ Deno.test("a program gets through a cut behind any message, over TCP", async () 
   await using stack = new AsyncDisposableStack();
   const server = stack.adopt(await startNatsServer(), (server) => server.stop());
   const written = await openWritten(stack, server.url);
-  await cutEverywhere({ port: server.port, urlOf: (port) => `nats://127.0.0.1:${port}`, options: {}, written });
+  const urlOf = (port: number) => `nats://127.0.0.1:${port}`;
+  await cutEverywhere({ port: server.port, urlOf, options: {}, written }, ["device", "program", "agent"]);
 });
 
 for (const scheme of ["tls", "wss"]) {
