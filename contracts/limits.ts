@@ -16,7 +16,7 @@ const MIB = 1_024 * KIB;
 
 /** Timeout for connecting to the artifact's host, in ms. It does not include waiting for the response. */
 export const HTTPS_CONNECT_TIMEOUT_MS = 15 * SECOND_MS;
-/** Timeout for the whole artifact request, in ms. */
+/** Timeout for an artifact's first bytes, retries included, in ms. */
 export const HTTPS_REQUEST_TIMEOUT_MS = 5 * MINUTE_MS;
 /** Maximum size of an artifact, in bytes; an attempt can only lower it. */
 export const ARTIFACT_MAX_BYTES = 100 * MIB;

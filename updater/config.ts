@@ -24,9 +24,9 @@ export const ROLLBACK_RETRY_MIN_MS = 5_000;
 export const ROLLBACK_RETRY_MAX_MS = 5 * 60_000;
 /** Maximum length of a user or group name, in characters, as in Linux's account tools. */
 export const ACCOUNT_NAME_MAX_CHARS = 32;
-/** Timeout for refreshing the package index, in ms: enough for the slowest usable link. */
+/** Timeout for one try at refreshing the package index, in ms. The next try resumes it. */
 export const APT_REFRESH_TIMEOUT_MS = 15 * 60_000;
-/** Timeout for downloading all archives, in ms: 1 GiB at 150 KiB/s. */
+/** Timeout for one try at downloading the archives, in ms: 1 GiB at 150 KiB/s. The next try resumes it. */
 export const APT_DOWNLOAD_TIMEOUT_MS = 2 * 3_600_000;
 /** Timeout for unpacking and configuring, in ms: ten times what a release upgrade takes on an SD card. */
 export const APT_UPGRADE_TIMEOUT_MS = 3 * 3_600_000;

@@ -85,8 +85,9 @@ const CHECKS: readonly Check[] = [
   {
     name: "buckets",
     needs: ["nats"],
-    async run(context) {
-      context.buckets = await openBuckets(need(context.bus));
+    async run(context, _ports, signal) {
+      const open = () => openBuckets(need(context.bus));
+      context.buckets = await need(context.window).retry("buckets", open, signal, RETRY_CODES);
     },
   },
   { name: "keys", needs: ["buckets"], run: readKeys },
@@ -110,18 +111,21 @@ async function checkNats(context: Context, ports: SelfTestPorts, signal: AbortSi
 }
 
 /** Checks that the device may read its own keys, whether or not they exist. */
-async function readKeys(context: Context): Promise<void> {
+async function readKeys(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<void> {
   const { deviceId } = need(context.config);
   const { desiredState, deviceInfo, upgradeIntent, upgradeStatus } = need(context.buckets);
-  await Promise.all([
-    desiredState.get(generationKey(deviceId)),
-    deviceInfo.get(deviceKey(deviceId)),
-    upgradeIntent.get(deviceKey(deviceId)),
-    upgradeStatus.get(deviceKey(deviceId)),
-  ]);
+  const read = () =>
+    Promise.all([
+      desiredState.get(generationKey(deviceId)),
+      deviceInfo.get(deviceKey(deviceId)),
+      upgradeIntent.get(deviceKey(deviceId)),
+      upgradeStatus.get(deviceKey(deviceId)),
+    ]);
+  await need(context.window).retry("buckets", read, signal, RETRY_CODES);
 }
 
-const SNAPSHOT_RETRY_CODES = [
+/** What passes by itself, such as a link that breaks. It must not fail a release that took long to download. */
+const RETRY_CODES = [
   "E_BUS_CONSUMER_LIMIT",
   // A cluster holds an election, or has placed the consumer on a dead server.
   "E_BUS_NO_LEADER",
@@ -141,7 +145,7 @@ async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: Ab
   const keys = desiredState.withoutValues?.() ?? desiredState;
   const take = () => snapshotMap(keys, desiredStateFilter(need(context.config).deviceId));
   try {
-    await need(context.window).retry("snapshot", take, signal, SNAPSHOT_RETRY_CODES);
+    await need(context.window).retry("snapshot", take, signal, RETRY_CODES);
     return undefined;
   } catch (error) {
     if (!(error instanceof StartupError) || !isFleetError(error.cause, "E_BUS_CONSUMER_LIMIT")) throw error;

@@ -34,8 +34,6 @@ export interface FetchRequest extends Pick<FetchOptions, "onReceived"> {
   readonly sha256: string;
   /** Bytes already downloaded, which are skipped. Default 0. */
   readonly offsetBytes?: number;
-  /** Lowers the fetcher's overall time limit. */
-  readonly timeoutMs?: number;
   /**
    * Whether the bytes so far, including the skipped ones, are the artifact. It lets a fetch finish as soon as they are,
    * and distinguish mismatched parts from a release with the wrong digest.
@@ -43,7 +41,7 @@ export interface FetchRequest extends Pick<FetchOptions, "onReceived"> {
   readonly isWhole?: () => boolean;
 }
 
-/** An artifact that is downloaded in ranges, all within one time limit. */
+/** An artifact that is downloaded in ranges, which share one deadline. */
 export interface IndexedArtifact {
   /** Well formed, but not trusted. */
   readonly index: BlockIndex;
@@ -60,8 +58,8 @@ export interface Fetcher {
   /** Supported URL schemes, without the colon; the updater reports them as capabilities. */
   readonly schemes: readonly string[];
   /**
-   * Yields the artifact in chunks, each valid until the next is requested. Enforces time, redirect and size limits;
-   * the caller verifies the digest. Stopping the iteration aborts the request.
+   * Yields the artifact in chunks, each valid until the next is requested. Enforces redirect and size limits, and
+   * takes as long as bytes keep arriving. The caller verifies the digest. Stopping the iteration aborts the request.
    *
    * @throws {FleetError} of class `environment` for network failures, `policy` when a rule is broken
    */
@@ -118,10 +116,10 @@ export function ociFetcher(options: OciFetcherOptions): Fetcher {
 
 function fetcherOver(schemes: readonly string[], options: FetchOptions, locator: Locator): Fetcher {
   const begin = (request: FetchRequest, signal: AbortSignal) => {
-    const { url, maxBytes, onReceived, timeoutMs } = request;
+    const { url, maxBytes, onReceived } = request;
     const subject = { shownUrl: shownUrl(url) };
     const locate = locator({ ...request, maxBytes: Math.min(maxBytes, ARTIFACT_MAX_BYTES) }, subject);
-    return { locate, run: openFetchRun(subject, { ...options, onReceived }, signal, timeoutMs) };
+    return { locate, run: openFetchRun(subject, { ...options, onReceived, followsProgress: true }, signal) };
   };
   return {
     schemes,
@@ -168,6 +166,8 @@ function withinIndexTime<T>(run: FetchRun, work: (indexRun: FetchRun) => Promise
     ...run,
     action: "fetch the block index of",
     endsAtMs: nowMs + limitMs,
+    // An index says nothing about whether the host serves the artifact.
+    noteProgress: () => {},
     resumeMaxMs: Math.min(run.resumeMaxMs, DELTA_INDEX_RETRY_MAX_MS),
   };
   return withDeadline(limitMs, "fetch the block index", (signal) => work({ ...shortened, signal }), run);

@@ -23,8 +23,8 @@ import { encodingOf, isPage } from "../http/request.ts";
 
 /** Read buffer for a response body, in bytes: the runtime delivers at most 16 KiB today, but may deliver more later. */
 export const FETCH_READ_BYTES = 64 * 1_024;
-/** Bytes that a connection must deliver to count as progress: a link that repeatedly delivers less is down. */
-export const FETCH_PROGRESS_MIN_BYTES = 256 * 1_024;
+/** Bytes that a connection must deliver to count as progress: less than a packet says nothing for the link. */
+export const FETCH_PROGRESS_MIN_BYTES = 1_024;
 /** Buffer size of a delta download, in bytes: it has several sources, and must fit in a whole download's memory. */
 export const DELTA_CHUNK_BYTES = 256 * 1_024;
 /** A link that fills a chunk within this time, in ms, is limited by the processor rather than by the network. */
@@ -217,7 +217,8 @@ async function* readChunks(
   let chunk = new Uint8Array(Math.min(maxBytes + 1, chunkBytes ?? DIGEST_CHUNK_BYTES));
   let filledBytes = 0;
   let skipBytes = plan.skipBytes;
-  let positionBytes = transfer.offsetBytes - skipBytes;
+  const startBytes = transfer.offsetBytes - skipBytes;
+  let positionBytes = startBytes;
   let broken: { readonly error: unknown } | undefined;
   const isContinued = transfer.offsetBytes > 0;
   let isFast = false;
@@ -240,6 +241,7 @@ async function* readChunks(
       throw fetchError(transfer, "E_FETCH_TOO_LARGE", `the body has more than ${maxBytes} bytes`, "policy");
     }
     const fresh = piece.subarray(skipBytes);
+    if (positionBytes - startBytes >= FETCH_PROGRESS_MIN_BYTES) run.noteProgress(fresh.byteLength === 0);
     transfer.isPieced ||= isContinued && fresh.byteLength > 0;
     skipBytes -= Math.min(skipBytes, piece.byteLength);
     if (isWholeChunk) chunk = piece;

@@ -1,11 +1,11 @@
 /**
- * What the requests of one download or push share: HTTP clients, an overall deadline, and the retry policy.
+ * What the requests of one download or push share: HTTP clients, a deadline, and the retry policy.
  *
  * @module
  */
 import { errorText } from "../../contracts/errors.ts";
 import { HTTPS_CONNECT_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
-import { onAbort } from "../async.ts";
+import { onAbort, pause } from "../async.ts";
 import { loweredBound } from "../config/bounds.ts";
 import { backoffMs, type Clock, systemClock } from "../deadline.ts";
 import { BusyError, busyPauseMs, fetchError, type FetchSubject, isRetryable } from "./fetch_error.ts";
@@ -20,11 +20,18 @@ export const FETCH_RESUME_MIN_MS = 500;
 export const FETCH_RESUME_MAX_MS = 15_000;
 /** Idle time after which a connection counts as broken, in ms. It doubles with each try until the first response. */
 export const FETCH_STALL_TIMEOUT_MS = 30_000;
+/**
+ * How long a download that is under way waits for more bytes, in ms. Nothing repeats a failed one by itself, so this
+ * outlasts a tunnel or a modem that looks for its network.
+ */
+export const FETCH_OUTAGE_MAX_MS = 30 * 60_000;
+/** Consecutive retries that fill such an outage, since a pause lasts half of its ceiling on average. */
+export const FETCH_OUTAGE_RESUMES_MAX = 2 * FETCH_OUTAGE_MAX_MS / FETCH_RESUME_MAX_MS;
 
 /** Each bound can only lower its built-in limit. */
 export interface FetchBounds {
   readonly connectTimeoutMs?: number;
-  /** For the whole run, retries included. */
+  /** For the whole run, retries included; in one that follows progress, for the time without any. */
   readonly requestTimeoutMs?: number;
   /** How long a connection may be silent. */
   readonly stallTimeoutMs?: number;
@@ -51,6 +58,8 @@ export interface FetchOptions {
   readonly clock?: Clock;
   /** Time limit of the whole run. Default {@link HTTPS_REQUEST_TIMEOUT_MS}. */
   readonly limitMs?: number;
+  /** Whether each progress replaces that limit by {@link FETCH_OUTAGE_MAX_MS} from then on. Default false. */
+  readonly followsProgress?: boolean;
   /** Default `harmony-fleet-updater`. */
   readonly userAgent?: string;
   /** Receives the size of each piece of a response body, including those that are then discarded. */
@@ -72,6 +81,14 @@ export interface FetchRun extends FetchSubject, Pick<FetchOptions, "onReceived">
   headerTimeoutMs: number;
   /** The deadline, in monotonic time. */
   readonly endsAtMs: number;
+  /** How many consecutive retries may bring no progress. */
+  readonly resumesMax: number;
+  /**
+   * Tells the run that bytes of the file are arriving.
+   *
+   * @param isRepeated Whether they are known already, because the server has no ranges. Each retry then costs them again.
+   */
+  noteProgress(isRepeated?: boolean): void;
   /** Aborts at the deadline or on cancellation, with the error to throw. */
   readonly signal: AbortSignal;
 }
@@ -95,18 +112,17 @@ function clientOf(subject: FetchSubject, url: string, { caCerts, ...own }: Clien
 /**
  * Starts a run; disposing it closes its connections.
  *
- * @param timeoutMs Lowers the time limit further
  * @throws {FleetError} `E_FETCH_CA_FILE`
  */
 export function openFetchRun(
   subject: FetchSubject,
   options: FetchOptions,
   signal: AbortSignal,
-  timeoutMs?: number,
 ): FetchRun & Disposable {
   const { bounds = {}, clock = systemClock, userAgent = "harmony-fleet-updater" } = options;
   const { limitMs = HTTPS_REQUEST_TIMEOUT_MS } = options;
-  const requestTimeoutMs = loweredBound(loweredBound(limitMs, bounds.requestTimeoutMs), timeoutMs);
+  const requestTimeoutMs = loweredBound(limitMs, bounds.requestTimeoutMs);
+  const outageMs = loweredBound(FETCH_OUTAGE_MAX_MS, bounds.requestTimeoutMs);
   const stallTimeoutMs = loweredBound(FETCH_STALL_TIMEOUT_MS, bounds.stallTimeoutMs);
   const tls = { ...options.tls, caCerts: [...options.tls?.caCerts ?? [], ...authoritiesOf(subject, options.caFile)] };
   const clients = new Map<string, Deno.HttpClient>();
@@ -115,10 +131,8 @@ export function openFetchRun(
   const cancellation = onAbort(signal, () => {
     budget.abort(fetchError(subject, "E_FETCH_CANCELED", "the updater is stopping", "environment", signal.reason));
   });
-  clock.sleep(requestTimeoutMs, done.signal).then(() => {
-    budget.abort(fetchError(subject, "E_FETCH_TIMEOUT", `not done within ${requestTimeoutMs} ms`, "environment"));
-  }, () => {});
-  return {
+  let overdue = `not done within ${requestTimeoutMs} ms`;
+  const run = {
     ...subject,
     clock,
     onReceived: options.onReceived,
@@ -127,10 +141,18 @@ export function openFetchRun(
     stallTimeoutMs,
     headerTimeoutMs: stallTimeoutMs,
     endsAtMs: clock.monotonicMs() + requestTimeoutMs,
+    resumesMax: FETCH_RESUMES_MAX,
+    noteProgress(isRepeated = false) {
+      run.headerTimeoutMs = stallTimeoutMs;
+      if (!options.followsProgress) return;
+      run.endsAtMs = clock.monotonicMs() + outageMs;
+      run.resumesMax = isRepeated ? FETCH_RESUMES_MAX : FETCH_OUTAGE_RESUMES_MAX;
+      overdue = `no progress within ${outageMs} ms`;
+    },
     resumeMinMs: loweredBound(FETCH_RESUME_MIN_MS, bounds.resumeMinMs),
     resumeMaxMs: loweredBound(FETCH_RESUME_MAX_MS, bounds.resumeMaxMs),
     signal: budget.signal,
-    clientFor(url) {
+    clientFor(url: string) {
       const { origin } = new URL(url);
       const client = clients.get(origin) ?? clientOf(subject, url, tls);
       clients.set(origin, client);
@@ -142,6 +164,16 @@ export function openFetchRun(
       for (const client of clients.values()) client.close();
     },
   };
+  void untilDeadline(run, done.signal).then(() => {
+    if (!done.signal.aborted) budget.abort(fetchError(subject, "E_FETCH_TIMEOUT", overdue, "environment"));
+  });
+  return run;
+}
+
+/** Resolves when the deadline has come, however often it has moved, or when the signal aborts. */
+async function untilDeadline(run: FetchRun, signal: AbortSignal): Promise<void> {
+  const leftMs = () => run.endsAtMs - run.clock.monotonicMs();
+  while (leftMs() > 0 && !signal.aborted) await pause(run.clock, leftMs(), signal);
 }
 
 /**
@@ -159,7 +191,7 @@ export async function pauseBeforeRetry(run: FetchRun, error: unknown, fruitless:
     if (pauseMs === undefined) throw error;
     return await run.clock.sleep(pauseMs, run.signal);
   }
-  if (fruitless > FETCH_RESUMES_MAX || !isRetryable(error)) throw error;
+  if (fruitless > run.resumesMax || !isRetryable(error)) throw error;
   await run.clock.sleep(backoffMs(failures, ceilings), run.signal);
 }
 

@@ -1,8 +1,9 @@
 /** How the limits of downloads, uploads and system upgrades relate. */
-import { assert, assertEquals, assertGreater, assertLess, assertLessOrEqual } from "@std/assert";
+import { assert, assertEquals, assertGreater, assertLess } from "@std/assert";
 import {
   ARTIFACT_MAX_BYTES,
   ARTIFACT_URL_MAX_CHARS,
+  HTTPS_REQUEST_TIMEOUT_MS,
   OCI_MANIFEST_MAX_BYTES,
   OCI_REPOSITORY_MAX_CHARS,
   OCI_TAG_MAX_CHARS,
@@ -18,8 +19,13 @@ import {
   PUSH_TIMEOUT_MS,
 } from "../../fleetctl/artifacts/push_artifact.ts";
 import { PUSH_FILES_MAX } from "../../fleetctl/commands/artifact.ts";
-import { FETCH_PROGRESS_MIN_BYTES } from "../../lib/fetch/transfer.ts";
-import { FETCH_RESUME_MAX_MS, FETCH_RESUME_MIN_MS, FETCH_RESUMES_MAX } from "../../lib/http/fetch_run.ts";
+import {
+  FETCH_OUTAGE_MAX_MS,
+  FETCH_OUTAGE_RESUMES_MAX,
+  FETCH_RESUME_MAX_MS,
+  FETCH_RESUME_MIN_MS,
+  FETCH_RESUMES_MAX,
+} from "../../lib/http/fetch_run.ts";
 import { OCI_TOKEN_MAX_CHARS } from "../../lib/oci/registry_auth.ts";
 import { OCI_REDIRECTS_MAX, OCI_TOKEN_ANSWER_MAX_BYTES } from "../../lib/oci/registry_session.ts";
 import {
@@ -45,11 +51,9 @@ pure("limits of artifacts: the specified values are pinned", () => {
   assertEquals([OCI_MANIFEST_MAX_BYTES, OCI_REDIRECTS_MAX], [1_048_576, 3]);
 });
 
-pure("limits of artifacts: a transfer that makes progress finishes, whatever breaks", () => {
-  assertLess(FETCH_PROGRESS_MIN_BYTES, ARTIFACT_MAX_BYTES);
-  // Each connection that counts brings so much, and there are so many between two of them.
-  const connections = ARTIFACT_MAX_BYTES / FETCH_PROGRESS_MIN_BYTES * FETCH_RESUMES_MAX;
-  assertLessOrEqual(connections, 4_000);
+pure("limits of artifacts: a download that is under way has more patience than one that has brought nothing", () => {
+  assertGreater(FETCH_OUTAGE_MAX_MS, HTTPS_REQUEST_TIMEOUT_MS);
+  assertGreater(FETCH_OUTAGE_RESUMES_MAX, FETCH_RESUMES_MAX);
 });
 
 pure("limits of artifacts: the longest reference fits an attempt's URL", () => {
@@ -86,7 +90,7 @@ pure("limits of system upgrades: each outer limit exceeds the limits inside it",
   assert(LEDGER_RESERVE_SLOTS * LEDGER_MAX_BYTES < UPGRADE_VAR_RESERVE_BYTES);
 });
 
-pure("limits of system upgrades: the slowest upgrade ends long before the longest deadline", () => {
+pure("limits of system upgrades: an upgrade whose downloads stall ends long before the longest deadline", () => {
   const fetches = APT_FETCH_TRIES_MAX * (APT_REFRESH_TIMEOUT_MS + APT_DOWNLOAD_TIMEOUT_MS + 2 * APT_FETCH_RETRY_MS);
   const changes = 2 * (APT_UPGRADE_TIMEOUT_MS + APT_LOCK_TIMEOUT_MS);
   const rest = 4 * APT_LOOK_TIMEOUT_MS + 2 * APT_SIMULATE_TIMEOUT_MS + REBOOT_RETRY_WINDOW_MS + REBOOT_UNDER_WAY_MS;

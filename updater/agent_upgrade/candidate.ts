@@ -81,18 +81,16 @@ export async function prepareCandidate(
   const partial = partialPath(directory, artifact.sha256);
   await removePartials(fs, directory, partial);
   await requireSpace(fs, directory, artifact.maxBytes);
-  // All tries share the time limit of one request.
-  const endMs = clock.monotonicMs() + HTTPS_REQUEST_TIMEOUT_MS;
   const request = { ...artifact, onReceived: options.onReceived };
-  const install = (timeoutMs: number) =>
+  const install = () =>
     replaceFileWith(
       fs,
       targetPath,
       { mode: BINARY_MODE },
-      (file, temp) => transfer(context, { ...request, timeoutMs }, { file, temp, partial }, signal),
+      (file, temp) => transfer(context, request, { file, temp, partial }, signal),
     );
-  const prepared = await tryDelta(context, request, { ...options, targetPath, partial, endMs }, signal) ??
-    await withRetries(clock, endMs, signal, install, () => fs.remove(partial));
+  const prepared = await tryDelta(context, request, { ...options, targetPath, partial }, signal) ??
+    await withRetries(clock, signal, install, () => fs.remove(partial));
   await removePartials(fs, directory);
   return prepared;
 }
@@ -104,11 +102,12 @@ export async function prepareCandidate(
 async function tryDelta(
   { fs, fetcher, clock }: CandidateContext,
   request: FetchRequest,
-  options: PrepareOptions & { readonly targetPath: string; readonly partial: string; readonly endMs: number },
+  options: PrepareOptions & { readonly targetPath: string; readonly partial: string },
   signal: AbortSignal,
 ): Promise<PreparedCandidate | null> {
   if (fetcher.openIndexed === undefined || request.maxBytes < DELTA_MIN_BYTES) return null;
   const { targetPath, partial, runningPath, onFallback } = options;
+  const endMs = clock.monotonicMs() + HTTPS_REQUEST_TIMEOUT_MS;
   let artifact: IndexedArtifact | undefined;
   // Once a range has arrived, a network failure is the link's fault, and the whole file would fare no better.
   const isOutage = (error: unknown) =>
@@ -134,7 +133,8 @@ async function tryDelta(
     });
   } catch (error) {
     if (!isFleetError(error) || error.retry === "fatal" || isOutage(error)) throw error;
-    if (isWorthKeeping(error) && clock.monotonicMs() >= options.endMs) throw error;
+    // A host that has been out of reach for so long is no reason to download the whole.
+    if (isWorthKeeping(error) && clock.monotonicMs() >= endMs) throw error;
     onFallback?.(error.message);
     return null;
   } finally {
@@ -148,17 +148,16 @@ async function tryDelta(
  */
 async function withRetries<T>(
   clock: Clock,
-  endMs: number,
   signal: AbortSignal,
-  start: (timeoutMs: number) => Promise<T>,
+  start: () => Promise<T>,
   dropPartial: () => Promise<unknown>,
 ): Promise<T> {
   let refusal: string | undefined;
   for (let starts = 1;; starts++) {
     try {
-      return await start(Math.max(1, Math.round(endMs - clock.monotonicMs())));
+      return await start();
     } catch (error) {
-      if (!isFleetError(error) || starts >= FETCH_STARTS_MAX || clock.monotonicMs() >= endMs) throw error;
+      if (!isFleetError(error) || starts >= FETCH_STARTS_MAX) throw error;
       if (error.code === "E_FETCH_RANGE") {
         await dropPartial();
         continue;

@@ -3,7 +3,7 @@ import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/ass
 import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../../contracts/limits.ts";
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
-import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
+import { FETCH_OUTAGE_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import { referrersTag } from "../../../lib/oci/registry_session.ts";
 import { programBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { changed, INDEX, LYING_INDEX, NEW, OLD, SHA256 } from "../../../testing/samples/delta_samples.ts";
@@ -148,7 +148,7 @@ test("an outage keeps what has arrived, for a delta or a plain resume", async (w
     const broken = await upgrade(world, serve(sequence(file(NEW), status(502))));
     assertEquals([broken.verdict, host.requests.length - before], [
       "E_FETCH_STATUS environment",
-      3 + FETCH_RESUMES_MAX,
+      3 + FETCH_OUTAGE_RESUMES_MAX,
     ]);
     const next = await upgrade(world, serve(file(NEW), index), { files: null });
     assertEquals(next.verdict, verdict);

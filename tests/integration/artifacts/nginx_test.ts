@@ -129,15 +129,11 @@ testWith(
 
 testWith(
   "nginx",
-  "nginx: a slow server is waited for up to the whole time, and the next attempt goes on",
+  "nginx: a slow server is waited for beyond the time limit, as long as it sends",
   (program) =>
     withNginx(program, async (world) => {
-      const bounds = { requestTimeoutMs: 3_000 };
-      const first = await install(world, world.of("slow", { bounds }));
-      assertEquals(first.verdict, "E_FETCH_TIMEOUT environment");
-      assertEquals(first.left, [`.partial-${SHA256}`]);
-      const second = await install(world, world.of("plain"));
-      assertEquals([second.verdict, second.sha256, second.left], ["resumed", SHA256, []]);
+      const slow = await install(world, world.of("slow", { bounds: { requestTimeoutMs: 3_000 } }));
+      assertEquals([slow.verdict, slow.sha256, slow.left], ["fetched", SHA256, []]);
     }),
 );
 

@@ -2,13 +2,25 @@ import { assertEquals } from "@std/assert";
 import { selfTestRun } from "../../../agent/lifecycle/self_test_run.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { busError } from "../../../lib/bus/bus_error.ts";
+import type { Bus } from "../../../lib/bus/port.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
+async function checksOver(bus: Bus, { config, facts, updater }: InProcessDevice, natsRetryWindowMs: number) {
+  const { checks } = await selfTestRun({
+    facts,
+    clock: systemClock,
+    loadConfig: () => Promise.resolve({ ...config, bounds: { ...config.bounds, natsRetryWindowMs } }),
+    connector: () => () => Promise.resolve(bus),
+    updater: () => updaterClient(async (document) => await updater.answer(document)),
+    engine: () => null,
+  }, new AbortController().signal);
+  return checks;
+}
+
 /** Runs a self-test whose snapshots fail while `nextError` returns an error. */
 async function snapshotCheck(fixture: InProcessDevice, natsRetryWindowMs: number, nextError: () => Error | undefined) {
-  const { broker, config, facts, updater } = fixture;
-  const bus = broker.connect();
+  const bus = fixture.broker.connect();
   const bind = bus.bucket.bind(bus);
   bus.bucket = async (name) => {
     const bucket = await bind(name);
@@ -19,14 +31,7 @@ async function snapshotCheck(fixture: InProcessDevice, natsRetryWindowMs: number
     };
     return bucket;
   };
-  const { checks } = await selfTestRun({
-    facts,
-    clock: systemClock,
-    loadConfig: () => Promise.resolve({ ...config, bounds: { ...config.bounds, natsRetryWindowMs } }),
-    connector: () => () => Promise.resolve(bus),
-    updater: () => updaterClient(async (document) => await updater.answer(document)),
-    engine: () => null,
-  }, new AbortController().signal);
+  const checks = await checksOver(bus, fixture, natsRetryWindowMs);
   return checks.find(({ name }) => name === "snapshot");
 }
 
@@ -43,4 +48,26 @@ Deno.test("a self-test repeats a snapshot during which the server dropped the co
   InProcessDevice.use(async (fixture) => {
     const errors = [busError("E_BUS_SNAPSHOT_INCOMPLETE", "Cannot read"), busError("E_BUS_UNREACHABLE", "Cannot read")];
     assertEquals((await snapshotCheck(fixture, 60_000, () => errors.shift()))?.result, "ok");
+  }));
+
+Deno.test("a self-test outlasts a link that breaks while it opens the buckets, and while it reads its keys", () =>
+  InProcessDevice.use(async (fixture) => {
+    const bus = fixture.broker.connect();
+    const breaks = new Set(["bucket", "get"]);
+    const breakOnce = (step: string) => {
+      if (breaks.delete(step)) throw busError("E_BUS_UNREACHABLE", "Cannot read: not connected");
+    };
+    const bind = bus.bucket.bind(bus);
+    bus.bucket = async (name) => {
+      breakOnce("bucket");
+      const bucket = await bind(name);
+      const get = bucket.get.bind(bucket);
+      bucket.get = async (key) => {
+        breakOnce("get");
+        return await get(key);
+      };
+      return bucket;
+    };
+    const checks = await checksOver(bus, fixture, 60_000);
+    assertEquals([checks.filter(({ result }) => result === "failed"), breaks.size], [[], 0]);
   }));

@@ -1,8 +1,10 @@
 /** Real TLS, real sockets: what is resumed, and how often. */
 import { assertEquals, assertGreater, assertStringIncludes } from "@std/assert";
 import { systemClock } from "../../../lib/deadline.ts";
+import { HTTPS_REQUEST_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
 import { FETCH_PROGRESS_MIN_BYTES } from "../../../lib/fetch/transfer.ts";
-import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
+import { FETCH_OUTAGE_RESUMES_MAX, FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
@@ -180,4 +182,44 @@ Deno.test("tries without progress are counted, and progress resets the count", (
       const fetched = await fetchAll(world, url, { maxBytes: bytes.length });
       assertEquals(verdict(fetched), expected);
     }
+  }));
+
+Deno.test("a download that keeps arriving outlasts the time limit of a request many times", () =>
+  withWorld(async (world) => {
+    const skipping = new SkippingClock();
+    // Each pause after a break takes nearly the whole limit.
+    const clock = {
+      nowMs: () => skipping.nowMs(),
+      monotonicMs: () => skipping.monotonicMs(),
+      sleep: (ms: number, signal?: AbortSignal) => {
+        if (ms <= 1) skipping.skip(HTTPS_REQUEST_TIMEOUT_MS - 60_000);
+        return skipping.sleep(ms, signal);
+      },
+    };
+    const url = world.host.answer("/slow", { kind: "truncated", bytes: BYTES, afterBytes: 5_000, etag: '"1"' });
+    const startMs = clock.monotonicMs();
+    const fetched = await fetchAll(world, url, { clock });
+    assertEquals([verdict(fetched), fetched.bytes], ["fetched", BYTES]);
+    assertGreater(clock.monotonicMs() - startMs, 5 * HTTPS_REQUEST_TIMEOUT_MS);
+  }));
+
+Deno.test("a download that is under way outlasts a long outage, but not an endless one", () =>
+  withWorld(async (world) => {
+    const begun = { kind: "truncated", bytes: BYTES, afterBytes: 5_000, etag: '"1"' } as const;
+    const down = { kind: "status", status: 504 } as const;
+    const outage = Array.from({ length: 2 * FETCH_RESUMES_MAX }, () => down);
+    const back = { kind: "file", bytes: BYTES, etag: '"1"' } as const;
+    const passing = world.host.answer("/passing", { kind: "sequence", of: [begun, ...outage, back] });
+    assertEquals((await fetchAll(world, passing)).bytes, BYTES);
+    const lasting = world.host.answer("/lasting", { kind: "sequence", of: [begun, down] });
+    assertEquals(verdict(await fetchAll(world, lasting)), "E_FETCH_STATUS environment");
+    const requests = world.host.requests.filter(({ path }) => path === "/lasting");
+    assertEquals(requests.length, 2 + FETCH_OUTAGE_RESUMES_MAX);
+  }));
+
+Deno.test("a host without ranges that always breaks at the same byte is not asked for long", () =>
+  withWorld(async (world) => {
+    const url = world.host.answer("/again", { kind: "truncated", bytes: BYTES, afterBytes: 5_000 });
+    assertEquals(verdict(await fetchAll(world, url)), "E_FETCH_TRUNCATED environment");
+    assertEquals(world.host.requests.length, 2 + FETCH_RESUMES_MAX);
   }));

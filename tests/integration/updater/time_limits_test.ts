@@ -12,7 +12,7 @@ import {
 } from "../../../contracts/limits.ts";
 import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
-import { FETCH_STALL_TIMEOUT_MS, openFetchRun } from "../../../lib/http/fetch_run.ts";
+import { FETCH_OUTAGE_MAX_MS, FETCH_STALL_TIMEOUT_MS, openFetchRun } from "../../../lib/http/fetch_run.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import {
   createProcessRoot,
@@ -150,13 +150,27 @@ Deno.test("a silent body times out at its limit", () =>
     afterBytes: 0,
   }));
 
-Deno.test("a whole request times out at its limit, whatever its progress", async () => {
+Deno.test("a request that has brought nothing times out at its limit", async () => {
   const clock = new FakeClock();
   const bounds = { requestTimeoutMs: 2 * HTTPS_REQUEST_TIMEOUT_MS };
   const place = { shownUrl: "https://host/agent" };
   using run = await openFetchRun(place, { clock, bounds }, new AbortController().signal);
   await clock.advance(HTTPS_REQUEST_TIMEOUT_MS - 1);
   assertEquals(run.signal.aborted, false);
+  await clock.advance(1);
+  assert(run.signal.reason instanceof FleetError);
+  assertEquals(run.signal.reason.code, "E_FETCH_TIMEOUT");
+});
+
+Deno.test("a download has no time limit while bytes arrive, and ends when an outage has lasted too long", async () => {
+  const clock = new FakeClock();
+  const place = { shownUrl: "https://host/agent" };
+  using run = openFetchRun(place, { clock, followsProgress: true }, new AbortController().signal);
+  for (let outages = 0; outages < 3; outages++) {
+    run.noteProgress();
+    await clock.advance(FETCH_OUTAGE_MAX_MS - 1);
+    assertEquals(run.signal.aborted, false);
+  }
   await clock.advance(1);
   assert(run.signal.reason instanceof FleetError);
   assertEquals(run.signal.reason.code, "E_FETCH_TIMEOUT");

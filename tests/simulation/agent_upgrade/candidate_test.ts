@@ -103,20 +103,6 @@ Deno.test("a partial file that is not a prefix of the artifact is dropped, and t
   }
 });
 
-Deno.test("both tries share the time limit of one request", async () => {
-  const world = await newWorld();
-  await replaceFile(world.fs, PARTIAL, new Uint8Array(7_000), { mode: 0o755 });
-  world.serve();
-  const inner = world.fetcher.fetch.bind(world.fetcher);
-  world.fetcher.fetch = async function* (request, signal) {
-    await world.clock.advance(100_000);
-    yield* inner(request, signal);
-  };
-  await world.prepare();
-  const bounds = world.fetcher.requests.map(({ timeoutMs }) => timeoutMs);
-  assertEquals(bounds, [HTTPS_REQUEST_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS - 100_000]);
-});
-
 /** Runs something before each fetch, which is counted from 1. */
 function beforeFetch(world: World, run: (count: number) => void): void {
   const inner = world.fetcher.fetch.bind(world.fetcher);
@@ -191,16 +177,16 @@ Deno.test("a partial file that cannot be read is dropped, and the whole is fetch
   assertEquals(offsetsOf(world), [0, 0]);
 });
 
-Deno.test("no restart is tried once the request's time is used up", async () => {
+Deno.test("a download whose parts do not add up starts over, however long it has taken", async () => {
   const world = await newWorld();
-  world.serve(BYTES.subarray(0, 7_000), CHANGED);
+  await replaceFile(world.fs, PARTIAL, new Uint8Array(7_000), { mode: 0o755 });
+  world.serve();
   const inner = world.fetcher.fetch.bind(world.fetcher);
   world.fetcher.fetch = async function* (request, signal) {
-    await world.clock.advance(HTTPS_REQUEST_TIMEOUT_MS);
+    if (request.offsetBytes !== 0) await world.clock.advance(HTTPS_REQUEST_TIMEOUT_MS);
     yield* inner(request, signal);
   };
-  assertEquals(await codeOf(world.prepare()), "E_FETCH_RANGE");
-  assertEquals(world.fetcher.requests.length, 1);
+  assertEquals(await world.prepare(), { how: "fetched", sizeBytes: BYTES.length });
 });
 
 Deno.test("a partial file damaged by a power cut never ends up in the candidate", async () => {

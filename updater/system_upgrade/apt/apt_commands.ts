@@ -105,8 +105,11 @@ done
 shift
 exec "$@"`;
 
+/** Where apt keeps its index. */
+export const LISTS = "/var/lib/apt/lists";
+
 /** Refreshes the package index. Fails if any source cannot be fetched. */
-export function refreshCommand(lists = "/var/lib/apt/lists"): CommandWords {
+export function refreshCommand(lists = LISTS): CommandWords {
   return ["sh", "-c", REFRESH, "apt-get update", lists, "apt-get", "update", ...COMMON, "--error-on=any"];
 }
 
@@ -131,6 +134,11 @@ export const ARCHIVES = "/var/cache/apt/archives";
 
 export function downloadCommand(lockTimeoutS: number): CommandWords {
   return ["apt-get", "full-upgrade", ...COMMON, ...lockWait(lockTimeoutS), "--assume-yes", "--download-only"];
+}
+
+/** Prints the size and name of each file that apt has fetched into a folder, or begun to. Only root may see those. */
+export function fetchedFilesCommand(folder: string): CommandWords {
+  return ["sh", "-c", `exec find "$1" -maxdepth 2 -type f -printf '%s %f\\n'`, "find", folder];
 }
 
 /**

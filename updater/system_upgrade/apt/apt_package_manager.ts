@@ -11,6 +11,7 @@ import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { makeDirectoryDurably } from "../../../lib/durable/fsync.ts";
+import { FETCH_OUTAGE_MAX_MS } from "../../../lib/http/fetch_run.ts";
 import type { Logger } from "../../../lib/log.ts";
 import {
   APT_DOWNLOAD_TIMEOUT_MS,
@@ -42,6 +43,7 @@ import {
   downloadCommand,
   kernelsCommand,
   listArchivesCommand,
+  LISTS,
   refreshCommand,
   removeCommand,
   settleCommand,
@@ -51,14 +53,22 @@ import {
   writableCommand,
 } from "./apt_commands.ts";
 import { runChange } from "./change_unit.ts";
-import { type AptStep, type CommandFailure, failureOf, isWorthRepeating, onlyHooksFailed } from "./judge_failure.ts";
+import { FetchProgress } from "./fetch_progress.ts";
+import {
+  type AptStep,
+  type CommandFailure,
+  failureOf,
+  isWorthRepeating,
+  mayBeOutage,
+  onlyHooksFailed,
+} from "./judge_failure.ts";
 import { parseArchives, parseAudit, parseSimulation, parseUnmet, type PlannedArchive } from "./parse_output.ts";
 
 /** Timeout for a simulation, in ms: the slowest devices need a minute. */
 export const APT_SIMULATE_TIMEOUT_MS = 10 * 60_000;
 /** Timeout for removing old kernels, in ms: each one regenerates the boot menu, possibly on an SD card. */
 const KERNELS_TIMEOUT_MS = 20 * 60_000;
-/** Maximum number of fetch failures not caused by a lock: a syncing mirror is consistent again within a minute. */
+/** Maximum number of fetches in a row that bring nothing: a syncing mirror is consistent again within a minute. */
 export const APT_FETCH_TRIES_MAX = 4;
 
 interface AptPackageManagerOptions {
@@ -241,7 +251,10 @@ export class AptPackageManager implements PackageManager {
     if (!run.succeeded) this.#options.log.warn("fetched archives not removed", { lines: run.lines.slice(-1) });
   }
 
-  /** Fetches with retries. apt keeps what it has already downloaded. */
+  /**
+   * Fetches with retries. apt keeps what it has already downloaded, so a try that brings bytes is not counted, even if it
+   * ran out of time. After such a try, an outage is waited out.
+   */
   async #fetch(
     step: "refresh" | "download",
     words: CommandWords,
@@ -250,20 +263,32 @@ export class AptPackageManager implements PackageManager {
   ): Promise<StepResult> {
     const { bounds, clock, command, log } = this.#options;
     const pauseMs = loweredBound(APT_FETCH_RETRY_MS, bounds?.aptFetchRetryMs);
+    const progress = await FetchProgress.begin(command, step === "refresh" ? LISTS : ARCHIVES, signal);
     let lockEndMs: number | undefined;
-    for (let tries = 1;;) {
+    let outageEndMs = -Infinity;
+    for (let fruitless = 0;;) {
       const run = await command(words, timeoutMs, signal);
       if (run.succeeded || this.#succeededExceptForHooks(run)) return done(undefined);
       const failure = await this.#judge(step, run, signal);
-      if (failure.reason === "LockTimeout") {
+      const isLocked = failure.reason === "LockTimeout";
+      const isOutage = mayBeOutage(failure.reason, run.lines);
+      if (isLocked) {
         // No option makes apt wait for the index lock or the archives lock.
         lockEndMs ??= clock.monotonicMs() + this.#lockTimeoutMs;
         if (clock.monotonicMs() >= lockEndMs) return failed(failure);
-      } else if (!isWorthRepeating(failure.reason) || tries++ >= APT_FETCH_TRIES_MAX) return failed(failure);
+      } else if (!isWorthRepeating(failure.reason)) {
+        return failed(failure);
+      } else if (await progress.hasGrown(signal)) {
+        fruitless = 0;
+        lockEndMs = undefined;
+        outageEndMs = clock.monotonicMs() + FETCH_OUTAGE_MAX_MS;
+      } else if (!isOutage || clock.monotonicMs() >= outageEndMs) {
+        if (++fruitless >= APT_FETCH_TRIES_MAX) return failed(failure);
+      }
       log.state(`apt-${step}`, "packages cannot be fetched yet", { step, error: failure.error }, "warn");
       await clock.sleep(pauseMs, signal);
       // The mirror may have replaced an archive since the index was fetched.
-      if (step === "download" && failure.reason !== "LockTimeout") {
+      if (step === "download" && !isLocked && !isOutage) {
         await command(refreshCommand(), this.#refreshTimeoutMs, signal);
       }
     }

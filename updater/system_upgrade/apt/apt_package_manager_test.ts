@@ -1,5 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
+import { FETCH_OUTAGE_MAX_MS } from "../../../lib/http/fetch_run.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
@@ -11,13 +12,18 @@ import { APT_FETCH_TRIES_MAX, AptPackageManager } from "./apt_package_manager.ts
 /** How a command of the test ends: its exit code, and what it prints. */
 type Answer = readonly [exitCode: number, output: string];
 
-/** An apt whose commands end as a test says. */
+/** An apt whose commands end as a test says. `files` has the sizes of what it has fetched. */
 function scripted(answers: (name: string, times: number) => Answer, system: "running" | "stopping" = "running") {
   const clock = new FakeClock();
   const disk = new MemoryFileSystem();
   const calls: string[] = [];
   const starts: (readonly string[])[] = [];
+  const files = new Map<string, number>();
   const command = (words: CommandWords): Promise<UnitCommandRun> => {
+    if (commandName(words) === "find") {
+      const lines = [...files].map(([name, sizeBytes]) => `${sizeBytes} ${name}`);
+      return Promise.resolve({ command: "find", exitCode: 0, stdout: lines.join("\n"), lines, succeeded: true });
+    }
     const name = words.includes("--simulate")
       ? "simulate"
       : words.includes("--print-uris")
@@ -42,7 +48,7 @@ function scripted(answers: (name: string, times: number) => Answer, system: "run
     },
     command,
   });
-  return { clock, disk, calls, starts, packages };
+  return { clock, disk, calls, files, starts, packages };
 }
 
 const NEVER = new AbortController().signal;
@@ -135,6 +141,61 @@ Deno.test("refresh() retries a mirror that is down, but not an unsigned one", as
   const full = scripted(() => [100, "E: You don't have enough free space in /var/cache/apt/archives/.\n"]);
   await full.packages.download(NEVER);
   assertEquals(full.calls.length, 1);
+});
+
+const CUT = "E: Failed to fetch http://127.0.0.1/pool/lab_2_all.deb  Connection failed [IP: 127.0.0.1 80]\n";
+const DAY_MS = 24 * 3_600_000;
+
+/**
+ * Runs a step whose tries fail, until the one that `sizeAfter` has no size for.
+ *
+ * @param sizeAfter The size of the partial file after each try, counted from 1. It begins with 1,000 bytes
+ */
+async function fetchInParts(step: "refresh" | "download", sizeAfter: (tries: number) => number | null, output = CUT) {
+  const fetching = step === "refresh" ? "apt-get update" : "apt-get full-upgrade";
+  const { calls, clock, files, packages } = scripted((name, times) => {
+    const sizeBytes = name === fetching ? sizeAfter(times) : null;
+    if (sizeBytes === null) return [0, ""];
+    files.set("partial", sizeBytes);
+    return [100, output];
+  });
+  files.set("partial", 1_000);
+  const { ok } = await clock.advanceUntil(packages[step](NEVER), DAY_MS);
+  return { ok, calls, tries: calls.filter((name) => name === fetching).length };
+}
+
+for (const step of ["refresh", "download"] as const) {
+  Deno.test(`${step}() finishes on a link that keeps breaking, as long as its tries bring bytes`, async () => {
+    const { ok, tries } = await fetchInParts(step, (tries) => tries < 50 ? 1_000 + tries : null);
+    assertEquals([ok, tries], [true, 50]);
+  });
+
+  Deno.test(`${step}() waits out an outage once bytes have come, up to the limit`, async () => {
+    const outageTries = FETCH_OUTAGE_MAX_MS / APT_FETCH_RETRY_MS;
+    assertEquals((await fetchInParts(step, (tries) => tries <= outageTries ? 2_000 : null)).ok, true);
+    const lasting = await fetchInParts(step, () => 2_000);
+    assertEquals([lasting.ok, lasting.tries], [false, outageTries + APT_FETCH_TRIES_MAX]);
+  });
+
+  Deno.test(`${step}() takes neither an earlier run's file nor one that starts over for progress`, async () => {
+    for (const sizeAfter of [() => 1_000, (tries: number) => tries % 2 * 900]) {
+      const { ok, tries } = await fetchInParts(step, sizeAfter);
+      assertEquals([ok, tries], [false, APT_FETCH_TRIES_MAX]);
+    }
+  });
+}
+
+Deno.test("a source that answers shows that there is no outage to wait for", async () => {
+  const oneIsDead = `Hit:1 http://127.0.0.1 stable InRelease\n${CUT}`;
+  for (const [step, output] of [["refresh", oneIsDead], ["download", DOWN]] as const) {
+    const { ok, tries } = await fetchInParts(step, () => 2_000, output);
+    assertEquals([ok, tries], [false, 1 + APT_FETCH_TRIES_MAX], step);
+  }
+});
+
+Deno.test("download() spends nothing on the index when only the link has broken", async () => {
+  const { calls } = await fetchInParts("download", (tries) => tries < 3 ? 1_000 + tries : null);
+  assertEquals(calls.includes("apt-get update"), false);
 });
 
 Deno.test("simulate() does not trust incomplete output", async () => {

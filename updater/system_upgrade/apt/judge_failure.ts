@@ -113,6 +113,14 @@ export function isWorthRepeating(reason: string): boolean {
   return ["IndexRefreshFailed", "DownloadFailed", "HashMismatch", "OutOfMemory"].includes(reason);
 }
 
+/** A source has said that its index is unchanged, or has answered with an error status. */
+const ANSWER = /^Hit:|^E: Failed to fetch \S+ +[45]\d\d\b|(?:does not have|no longer has) a Release file/;
+
+/** Whether a fetch may have failed only because the link is down. */
+export function mayBeOutage(reason: string, lines: readonly string[]): boolean {
+  return ["IndexRefreshFailed", "DownloadFailed"].includes(reason) && !lines.some((line) => ANSWER.test(line));
+}
+
 /** Reports a failed command with as many of its last lines as fit. */
 export function commandReportOf(end: CommandEnd, linesMax: number): CommandReport {
   const { command, exitCode, signal, timedOut, durationMs, lines } = end;

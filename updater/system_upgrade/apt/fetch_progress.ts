@@ -1,0 +1,39 @@
+/**
+ * Tells from apt's files whether a fetch that failed has got any further. apt keeps a broken file, and resumes it.
+ *
+ * @module
+ */
+import { APT_LOOK_TIMEOUT_MS } from "../linux_host.ts";
+import type { UnitCommand } from "../ports.ts";
+import { fetchedFilesCommand } from "./apt_commands.ts";
+
+export class FetchProgress {
+  readonly #command: UnitCommand;
+  readonly #folder: string;
+  /** The largest size seen of each file, so that one that keeps starting over counts only until it gets no further. */
+  readonly #sizes = new Map<string, number>();
+
+  private constructor(command: UnitCommand, folder: string) {
+    this.#command = command;
+    this.#folder = folder;
+  }
+
+  /** What the folder holds by now is no progress. */
+  static async begin(command: UnitCommand, folder: string, signal: AbortSignal): Promise<FetchProgress> {
+    const progress = new FetchProgress(command, folder);
+    await progress.hasGrown(signal);
+    return progress;
+  }
+
+  /** Whether any file is larger than at every earlier look. */
+  async hasGrown(signal: AbortSignal): Promise<boolean> {
+    const { stdout } = await this.#command(fetchedFilesCommand(this.#folder), APT_LOOK_TIMEOUT_MS, signal);
+    let hasGrown = false;
+    for (const [, size, name = ""] of stdout.matchAll(/^(\d+) (.+)$/gm)) {
+      if (Number(size) <= (this.#sizes.get(name) ?? 0)) continue;
+      this.#sizes.set(name, Number(size));
+      hasGrown = true;
+    }
+    return hasGrown;
+  }
+}
