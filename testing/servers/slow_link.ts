@@ -1,10 +1,10 @@
 /**
- * A TCP relay on loopback that limits bandwidth, adds latency and can be cut. It models neither loss nor slow start, and
- * its queue has no limit, so a sender never has to wait.
+ * A TCP relay on loopback that limits bandwidth, adds latency, and can be cut or fall silent. It models neither loss nor
+ * slow start, and takes all that a sender writes, so a sender never has to wait.
  *
  * @module
  */
-import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 
 /** The payload of a packet, in bytes. */
 const PACKET_BYTES = 1_400;
@@ -14,16 +14,31 @@ const BURST_MS = 5;
 export interface Link {
   readonly bytesPerMs: number;
   readonly roundTripMs: number;
+  /** How much one connection may have on its way, like TCP's window. Default any amount, behind which the others queue. */
+  readonly windowBytes?: number;
 }
 
-export interface SlowLink extends AsyncDisposable {
+/** The way to one server. */
+export interface Relay {
   readonly port: number;
   /** The bytes that have reached the clients. */
   readonly receivedBytes: number;
   /** The connections that it has accepted. */
   readonly connections: number;
+}
+
+export interface SlowLink extends Relay, AsyncDisposable {
+  /** Puts another server behind the same link. */
+  relay(targetPort: number): Promise<Relay>;
   /** Ends every connection, and drops what is on its way. */
   cut(): void;
+  /** Like {@link cut}, but the clients get a reset. */
+  reset(): void;
+  /**
+   * Loses everything until the result is disposed, and tells nobody. The connections stay dead, as behind a NAT that has
+   * forgotten them: a client that sends again gets a reset, and one that only listens hears nothing.
+   */
+  fallSilent(): Disposable;
 }
 
 interface Packet {
@@ -46,7 +61,7 @@ class Line {
   send(sizeBytes: number, notBeforeMs: number, deliver: () => void): void {
     this.#freeAtMs = Math.max(this.#freeAtMs, notBeforeMs, performance.now()) + sizeBytes / this.#link.bytesPerMs;
     this.#queue.push({ dueMs: this.#freeAtMs + this.#link.roundTripMs / 2, deliver });
-    if (this.#timer === undefined) this.#deliverDue();
+    this.#awaitNext();
   }
 
   clear(): void {
@@ -57,11 +72,48 @@ class Line {
   }
 
   #deliverDue(): void {
-    this.#timer = undefined;
     while ((this.#queue[0]?.dueMs ?? Infinity) <= performance.now()) this.#queue.shift()?.deliver();
+    this.#timer = undefined;
+    this.#awaitNext();
+  }
+
+  #awaitNext(): void {
     const [next] = this.#queue;
-    if (next !== undefined) {
-      this.#timer = setTimeout(() => this.#deliverDue(), Math.max(1, next.dueMs - performance.now()));
+    if (next === undefined || this.#timer !== undefined) return;
+    this.#timer = setTimeout(() => this.#deliverDue(), Math.max(1, next.dueMs - performance.now()));
+  }
+}
+
+/** One direction of one connection. */
+class Flow {
+  readonly #line: Line;
+  readonly #link: Link;
+  readonly #openAtMs: number;
+  readonly #waiting: { readonly sizeBytes: number; readonly deliver: () => void }[] = [];
+  #onItsWayBytes = 0;
+
+  constructor(line: Line, link: Link) {
+    this.#line = line;
+    this.#link = link;
+    // The TCP handshake takes a round trip.
+    this.#openAtMs = performance.now() + link.roundTripMs;
+  }
+
+  send(sizeBytes: number, deliver: () => void): void {
+    this.#waiting.push({ sizeBytes, deliver });
+    this.#fillWindow();
+  }
+
+  #fillWindow(): void {
+    while (this.#onItsWayBytes < (this.#link.windowBytes ?? Infinity)) {
+      const next = this.#waiting.shift();
+      if (next === undefined) return;
+      this.#onItsWayBytes += next.sizeBytes;
+      this.#line.send(next.sizeBytes, this.#openAtMs, () => {
+        this.#onItsWayBytes -= next.sizeBytes;
+        next.deliver();
+        this.#fillWindow();
+      });
     }
   }
 }
@@ -69,44 +121,65 @@ class Line {
 export async function startSlowLink(targetPort: number, link: Link): Promise<SlowLink> {
   const [up, down] = [new Line(link), new Line(link)];
   const packetBytes = Math.max(PACKET_BYTES, Math.round(link.bytesPerMs * BURST_MS));
+  const servers: Server[] = [];
   const sockets = new Set<Socket>();
-  const counts = { receivedBytes: 0, connections: 0 };
-  const forward = (from: Socket, to: Socket, line: Line, openAtMs: number) => {
+  /** Those that an outage has cut off. */
+  const dead = new WeakSet<Socket>();
+  let isSilent = false;
+  const forward = (from: Socket, to: Socket, line: Line, onDelivered = (_sizeBytes: number) => {}) => {
+    const flow = new Flow(line, link);
     sockets.add(from);
+    if (isSilent) dead.add(from);
     from.setNoDelay().on("error", () => {}).on("data", (bytes: Uint8Array) => {
+      if (dead.has(from)) {
+        if (line === up && !isSilent) from.resetAndDestroy();
+        return;
+      }
       for (let at = 0; at < bytes.length; at += packetBytes) {
         const packet = bytes.subarray(at, at + packetBytes);
-        line.send(packet.length, openAtMs, () => {
+        flow.send(packet.length, () => {
           if (!to.writable) return;
-          if (line === down) counts.receivedBytes += packet.length;
+          onDelivered(packet.length);
           to.write(packet);
         });
       }
     }).on("close", () => {
-      if (sockets.delete(from)) line.send(0, openAtMs, () => to.end());
+      if (sockets.delete(from) && !dead.has(from)) flow.send(0, () => to.end());
     });
   };
-  const server = createServer((client) => {
-    counts.connections++;
-    const target = connect(targetPort, "127.0.0.1");
-    // The TCP handshake takes a round trip.
-    forward(client, target, up, performance.now() + link.roundTripMs);
-    forward(target, client, down, performance.now() + link.roundTripMs);
-  });
-  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  const cut = async () => {
+  const relay = async (port: number) => {
+    const counts = { receivedBytes: 0, connections: 0 };
+    const server = createServer((client) => {
+      counts.connections++;
+      const target = connect(port, "127.0.0.1");
+      forward(client, target, up);
+      forward(target, client, down, (sizeBytes) => counts.receivedBytes += sizeBytes);
+    });
+    servers.push(server);
+    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+    return Object.assign(counts, { port: (server.address() as AddressInfo).port });
+  };
+  const endAll = async (end: (socket: Socket) => Socket) => {
     const open = [...sockets];
     sockets.clear();
     for (const line of [up, down]) line.clear();
-    await Promise.all(open.map((socket) => new Promise((resolve) => socket.destroy().on("close", resolve))));
+    await Promise.all(open.map((socket) => new Promise((resolve) => end(socket).on("close", resolve))));
   };
-  return Object.assign(counts, {
-    port: (server.address() as AddressInfo).port,
+  const cut = () => endAll((socket) => socket.destroy());
+  return Object.assign(await relay(targetPort), {
+    relay,
     cut: () => void cut(),
+    reset: () => void endAll((socket) => socket.connecting ? socket.destroy() : socket.resetAndDestroy()),
+    fallSilent() {
+      isSilent = true;
+      for (const socket of sockets) dead.add(socket);
+      for (const line of [up, down]) line.clear();
+      return { [Symbol.dispose]: () => void (isSilent = false) };
+    },
     async [Symbol.asyncDispose]() {
-      const closed = new Promise((resolve) => server.close(resolve));
+      const closed = servers.map((server) => new Promise((resolve) => server.close(resolve)));
       await cut();
-      await closed;
+      await Promise.all(closed);
     },
   });
 }
