@@ -28,6 +28,8 @@ export interface LabPackage {
   readonly postinst?: string;
   /** Body of the script that runs when its files are gone. */
   readonly postrm?: string;
+  /** A line of its description in the index, for an index that must be large. */
+  readonly remark?: string;
   /** Bytes of a file of its own, for packages that must be large. */
   readonly payloadBytes?: number;
 }
@@ -73,7 +75,7 @@ export class AptRepository implements AsyncDisposable {
     this.#address = address;
     this.#server = Deno.serve(
       { hostname: "127.0.0.1", port: 0, signal: this.#closing.signal, onListen: () => {} },
-      (request) => this.#answer(new URL(request.url).pathname, request.headers.get("if-modified-since")),
+      (request) => this.#answer(new URL(request.url).pathname, request.headers),
     );
   }
 
@@ -102,9 +104,13 @@ export class AptRepository implements AsyncDisposable {
   /** Where a device finds its key. */
   readonly keyPath = "/etc/apt/keyrings/lab.asc";
 
+  get port(): number {
+    return this.#server.addr.port;
+  }
+
   /** The line of a device's sources. */
   get sourcesLine(): string {
-    return `deb [signed-by=${this.keyPath}] http://${this.#address}:${this.#server.addr.port} stable main\n`;
+    return `deb [signed-by=${this.keyPath}] http://${this.#address}:${this.port} stable main\n`;
   }
 
   /** Switches a fault on, or all of them off. */
@@ -135,6 +141,7 @@ export class AptRepository implements AsyncDisposable {
       ...(one.depends === undefined ? [] : [`Depends: ${one.depends}`]),
       ...(one.conflicts === undefined ? [] : [`Conflicts: ${one.conflicts}`]),
       "Description: a package of the lab",
+      ...(one.remark === undefined ? [] : [` ${one.remark}`]),
     ].join("\n");
     await Deno.writeTextFile(`${folder}/DEBIAN/control`, `${control}\n`);
     const files = { [`usr/share/${one.name}/version`]: `${one.version}\n`, ...one.files };
@@ -200,14 +207,18 @@ export class AptRepository implements AsyncDisposable {
     for (const { fileName, bytes } of this.#packages.values()) this.#files.set(`/pool/${fileName}`, bytes);
   }
 
-  #answer(path: string, knownSince: string | null): Response {
+  #answer(path: string, asked: Headers): Response {
     if (this.#fault === "down") return new Response("", { status: 503 });
     const found = this.#files.get(decodeURIComponent(path));
     if (found === undefined) return new Response("", { status: 404 });
     const changed = new Date(this.#changedMs).toUTCString();
-    if (knownSince === changed) return new Response(null, { status: 304 });
+    if (asked.get("if-modified-since") === changed) return new Response(null, { status: 304 });
     if (this.#fault !== "bad-archive" || !path.startsWith("/pool/")) {
-      return new Response(found, { headers: { "last-modified": changed } });
+      const from = Number(/^bytes=(\d+)-$/.exec(asked.get("range") ?? "")?.[1] ?? found.length);
+      const headers = { "last-modified": changed };
+      if (from >= found.length || asked.get("if-range") !== changed) return new Response(found, { headers });
+      const range = `bytes ${from}-${found.length - 1}/${found.length}`;
+      return new Response(found.subarray(from), { status: 206, headers: { ...headers, "content-range": range } });
     }
     const altered = found.slice();
     altered[altered.byteLength - 1] = (altered.at(-1) ?? 0) ^ 1;

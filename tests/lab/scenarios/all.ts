@@ -5,6 +5,7 @@
  */
 import type { Scenario } from "../scenario.ts";
 import { AGES } from "./ages.ts";
+import { BAD_LINK } from "./bad_link.ts";
 import { CANARIES } from "./canaries.ts";
 import { CANDIDATES } from "./candidates.ts";
 import { CLOCKS } from "./clock.ts";
@@ -46,6 +47,7 @@ export const SCENARIOS: readonly Scenario[] = [
   PRODUCTION_GUIDE,
   ...FLEET_UPGRADES,
   BEHIND_A_PROXY,
+  BAD_LINK,
   ONE_IMAGE,
   ...INTERRUPTIONS,
   ...FAULTS,
