@@ -1,4 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
+import { runProgram } from "../../../testing/run_program.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 import type { CommandWords } from "../ports.ts";
 import { parseKernels, removableKernels } from "../upgrade_plan.ts";
 import {
@@ -9,6 +11,7 @@ import {
   commandName,
   configureCommand,
   downloadCommand,
+  fetchedFilesCommand,
   kernelsCommand,
   listArchivesCommand,
   refreshCommand,
@@ -31,6 +34,7 @@ const ALL: readonly CommandWords[] = [
   configureCommand(600),
   settleCommand(),
   auditCommand(),
+  fetchedFilesCommand("/var/cache/apt/archives"),
   kernelsCommand(),
   unusedCommand(),
   removeCommand(600, ["linux-image-6.1.0-25-amd64"]),
@@ -178,6 +182,7 @@ Deno.test("commandName() returns the name that a person would use", () => {
     "dpkg --configure",
     "dpkg --set-selections",
     "dpkg-query --show",
+    "find",
     "dpkg-query --show",
     "apt-get autoremove",
     "dpkg --purge",
@@ -386,4 +391,16 @@ Deno.test("the write test names folders that are read-only, and a boot partition
   } finally {
     await Deno.remove(root, { recursive: true });
   }
+});
+
+Deno.test("fetched files are listed under the same name, whether they are whole or partial", async () => {
+  await using folder = await tempFolder();
+  await Deno.mkdir(`${folder.dir}/partial`);
+  await Deno.writeTextFile(`${folder.dir}/app_1%3a2_all.deb`, "whole");
+  await Deno.writeTextFile(`${folder.dir}/partial/base_2_all.deb`, "par");
+  const [program, ...args] = fetchedFilesCommand(folder.dir);
+  assertEquals((await runProgram(program, args)).trim().split("\n").sort(), [
+    "3 base_2_all.deb",
+    "5 app_1%3a2_all.deb",
+  ]);
 });
