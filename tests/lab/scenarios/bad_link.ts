@@ -17,7 +17,7 @@ import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { type Fleetctl, GROUP, runEnd, withOperator } from "../lab_operator.ts";
 import { appLayer, askPodman } from "../lab_podman.ts";
 import { assertSound, type NoteFigure, type Scenario } from "../scenario.ts";
-import { AptLab } from "../system_upgrade_lab.ts";
+import { AptLab, FAST_APT } from "../system_upgrade_lab.ts";
 
 const KIB = 1_024;
 /** 256 kbit/s. The window lets one download fill the link, and delays the others' packets by half a second. */
@@ -160,6 +160,10 @@ async function upgradeSystem({ breaks, fleetctl, lab, link }: Site, apt: AptLab)
     "/etc/apt/sources.list",
     repository.sourcesLine.replace(`:${repository.port}`, `:${relay.port}`),
   );
+  // The lab's containers have no control groups, so one of them can hold up a reboot for 90 seconds.
+  await lab.device.sh("mkdir -p /etc/systemd/system/user@.service.d");
+  await lab.device.write("/etc/systemd/system/user@.service.d/lab.conf", "[Service]\nTimeoutStopSec=5s\n");
+  await lab.device.sh("systemctl daemon-reload");
   await repository.add(
     { ...APP, version: "2.0", payloadBytes: PACKAGE_BYTES },
     { name: "lab-other", version: "1.0", remark: randomBytes(INDEX_BYTES).toString("base64") },
@@ -186,7 +190,8 @@ export const BAD_LINK: Scenario = {
     setupOptions: "--podman",
     startTimeoutSec: SERVICE_START_TIMEOUT_MS / 1_000,
     agentBounds: { heartbeatIntervalMs: 5_000, containerProvenMs: 2_000 },
-    updaterBounds: { aptFetchRetryMs: 2_000 },
+    // Each try of apt runs out of time after six seconds, as one of a large upgrade does after hours.
+    updaterBounds: { ...FAST_APT, aptRefreshTimeoutMs: 6_000, aptDownloadTimeoutMs: 6_000 - FAST_APT.aptLockTimeoutMs },
   },
   async run(lab, note) {
     await using apt = await AptLab.start(lab, APP);
