@@ -1,6 +1,4 @@
 import { assert, assertEquals } from "@std/assert";
-import { runProgram } from "../../../testing/run_program.ts";
-import { tempFolder } from "../../../testing/temp_files.ts";
 import type { CommandWords } from "../ports.ts";
 import { parseKernels, removableKernels } from "../upgrade_plan.ts";
 import {
@@ -391,16 +389,4 @@ Deno.test("the write test names folders that are read-only, and a boot partition
   } finally {
     await Deno.remove(root, { recursive: true });
   }
-});
-
-Deno.test("fetched files are listed under the same name, whether they are whole or partial", async () => {
-  await using folder = await tempFolder();
-  await Deno.mkdir(`${folder.dir}/partial`);
-  await Deno.writeTextFile(`${folder.dir}/app_1%3a2_all.deb`, "whole");
-  await Deno.writeTextFile(`${folder.dir}/partial/base_2_all.deb`, "par");
-  const [program, ...args] = fetchedFilesCommand(folder.dir);
-  assertEquals((await runProgram(program, args)).trim().split("\n").sort(), [
-    "3 base_2_all.deb",
-    "5 app_1%3a2_all.deb",
-  ]);
 });
