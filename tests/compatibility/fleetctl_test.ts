@@ -6,7 +6,8 @@ import { succeeds } from "../../testing/fleetctl/run_command.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { nameOf } from "../../testing/builds/earlier_release.ts";
-import { FIRST_RELEASE, testWithRelease } from "./kept_releases.ts";
+import { importTestSupport } from "./earlier_test_support.ts";
+import { FIRST_RELEASE, OLDEST_RELEASES, testWithRelease } from "./kept_releases.ts";
 import { operatorLogin, runWell } from "./mixed_fleet.ts";
 import { PUBLISHED_RELEASES, StoredRelease } from "./stored_release.ts";
 
@@ -178,14 +179,20 @@ Deno.test("fleetctl exits with the exit codes of the earlier release", async () 
 
 testWithRelease(
   "fleetctl's machine-readable output keeps everything that the earlier one printed",
-  async ({ name, programs }) => {
+  async (release) => {
+    const { name, programs } = release;
     await using fleet = await Fleet.start({ deviceIds: [] });
     await new StoredRelease(name).putInto(fleet.bus);
     const earlier = await FleetctlProgram.create({ ...operatorLogin(fleet), program: programs.fleetctl.path });
+    // Where the release can run its fleetctl in this process, that saves the start of a program for each line.
+    const inProcess: typeof succeeds | undefined = OLDEST_RELEASES.map(nameOf).includes(name)
+      ? undefined
+      : (await importTestSupport(release, "run_command.ts")).succeeds;
     for (const line of [...READINGS, ...name === nameOf(FIRST_RELEASE) ? [] : LATER_READINGS]) {
+      const whole = `--config ${earlier.configFile} ${line} --output json`;
       const [now, before] = await Promise.all([
-        succeeds(`--config ${earlier.configFile} ${line} --output json`),
-        runWell(earlier, [...line.split(" "), "--output", "json"]),
+        succeeds(whole),
+        inProcess?.(whole) ?? runWell(earlier, whole.split(" ")),
       ]);
       assertObjectMatch(read(now), read(before), line);
     }
