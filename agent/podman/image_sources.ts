@@ -47,23 +47,30 @@ function sourceOf(reference: string, isInsecure: boolean): ImageSource {
   return { registry, repository, target, isInsecure };
 }
 
+function ruleFor(reference: string, rules: readonly RegistryRule[]): RegistryRule | undefined {
+  const matching = rules.filter(({ Prefix }) => coveredChars(reference, Prefix) > 0);
+  return matching.sort((a, b) => b.Prefix.length - a.Prefix.length)[0];
+}
+
 /**
- * The mirrors of an image and then its registry, in the order in which Podman tries them. None if it is blocked.
+ * The mirrors of an image and then its registry, in the order in which Podman tries them, without the blocked ones.
  *
  * @param image With a tag or a digest, but not both
  */
 export function imageSources(image: string, rules: readonly RegistryRule[]): ImageSource[] {
   const reference = normalized(image);
-  const [rule] = rules.filter(({ Prefix }) => coveredChars(reference, Prefix) > 0)
-    .sort((a, b) => b.Prefix.length - a.Prefix.length);
+  const rule = ruleFor(reference, rules);
   if (rule === undefined) return [sourceOf(reference, false)];
-  if (rule.Blocked) return [];
   const isByDigest = reference.includes("@");
   const mirrors = (rule.Mirrors ?? []).filter(({ PullFromMirror }) =>
     isByDigest ? PullFromMirror !== "tag-only" : PullFromMirror !== "digest-only" && !rule.MirrorByDigestOnly
   );
   const rest = reference.slice(coveredChars(reference, rule.Prefix));
-  return [...mirrors, rule].map(({ Insecure, Location }) => sourceOf(Location ? Location + rest : reference, Insecure));
+  const endpoints = rule.Blocked ? mirrors : [...mirrors, rule];
+  return endpoints.flatMap(({ Insecure, Location }) => {
+    const rewritten = Location ? Location + rest : reference;
+    return ruleFor(rewritten, rules)?.Blocked ? [] : [sourceOf(rewritten, Insecure)];
+  });
 }
 
 /** A repository's name and those of the namespaces above it, down to the registry. */

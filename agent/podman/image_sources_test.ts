@@ -46,6 +46,13 @@ pure("mirrors come first, each for the kind of reference that it serves", () => 
   assertEquals(hosts("r.example/app:1", { Mirrors: Mirrors.slice(0, 1), MirrorByDigestOnly: true }), ["r"]);
 });
 
+pure("a blocked mirror is skipped, and a blocked registry keeps its mirrors", () => {
+  const Mirrors = [{ Location: "m.example", Insecure: false }];
+  const blockedMirror = rule("m.example", { Blocked: true });
+  assertEquals(sources("r.example/app:1", rule("r.example", { Mirrors }), blockedMirror), ["r.example app 1"]);
+  assertEquals(sources("r.example/app:1", rule("r.example", { Mirrors, Blocked: true })), ["m.example app 1"]);
+});
+
 pure("the most specific scope of a signature policy decides whether it rejects an image", () => {
   const [reject, signed] = [[{ type: "reject" }], [{ type: "signedBy" }]];
   const docker = { "r.example/shop": signed, "r.example/shop/app:bad": reject, "*.site.example": signed };
