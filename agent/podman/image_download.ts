@@ -54,12 +54,8 @@ export interface FoundImage {
 
 type Route = Omit<FoundImage, "manifest">;
 
-function openRun(
-  { bounds = {}, clock, image, signal }: DownloadContext,
-  { access }: Route,
-  onReceived?: (sizeBytes: number) => void,
-): FetchRun & Disposable {
-  const options = { bounds, clock, onReceived, tls: access.tls, limitMs: Infinity, userAgent: "harmony-fleet-agent" };
+function openRun({ bounds = {}, clock, image, signal }: DownloadContext, { access }: Route): FetchRun & Disposable {
+  const options = { bounds, clock, tls: access.tls, limitMs: Infinity, userAgent: "harmony-fleet-agent" };
   return openFetchRun({ action: "pull", shownUrl: image }, options, signal);
 }
 
@@ -139,14 +135,16 @@ async function* remainder(
   const silent = fetchError(subject, "E_FETCH_TIMEOUT", `no data within ${BLOB_IDLE_MAX_MS} ms`, "environment");
   using idle = new IdleLimit(context.clock, BLOB_IDLE_MAX_MS, silent);
   let [heldBytes, repeatedBytes] = [offsetBytes, 0];
-  using run = openRun({ ...context, signal: AbortSignal.any([context.signal, idle.signal]) }, found, (sizeBytes) => {
+  using run = openRun({ ...context, signal: AbortSignal.any([context.signal, idle.signal]) }, found);
+  const session = openSession(run, found);
+  // Only the transfer reports its bytes. The session's tokens are neither progress nor a repeated part of the blob.
+  const onReceived = (sizeBytes: number) => {
     repeatedBytes += sizeBytes;
     idle.renew();
-  });
-  const session = openSession(run, found);
+  };
   const isLost = () => repeatedBytes > BLOB_REPEATED_MAX_BYTES;
   const source: TransferSource = {
-    run,
+    run: { ...run, onReceived },
     offsetBytes,
     maxBytes: size,
     chunkBytes: BLOB_CHUNK_BYTES,

@@ -1,0 +1,44 @@
+import { assertEquals } from "@std/assert";
+import { sha256Hex } from "../../contracts/digest.ts";
+import { systemClock } from "../../lib/deadline.ts";
+import { tempFolder } from "../../testing/temp_files.ts";
+import { DownloadFolder } from "./download_folder.ts";
+import { downloadBlob } from "./image_download.ts";
+
+/** Sends one byte of a blob for each connection, and wants a new token of 60 KB for each. */
+function forgetfulRegistry(blob: Uint8Array): Deno.HttpServer<Deno.NetAddr> {
+  let hasToken = false;
+  return Deno.serve({ hostname: "127.0.0.1", port: 0, onListen: () => {} }, ({ headers, url }) => {
+    const realm = new URL("/token", url).href;
+    const wasAllowed = hasToken;
+    hasToken = url.startsWith(realm);
+    if (hasToken) return Response.json({ token: "t", padding: "x".repeat(60_000) });
+    if (!wasAllowed) {
+      return new Response(null, { status: 401, headers: { "www-authenticate": `Bearer realm="${realm}"` } });
+    }
+    const start = Number(/\d+/.exec(headers.get("range") ?? "0"));
+    const range = { "content-range": `bytes ${start}-${blob.length - 1}/${blob.length}` };
+    const init = { status: start === 0 ? 200 : 206, headers: { ...range, "content-length": `${blob.length - start}` } };
+    return new Response(ReadableStream.from([blob.slice(start, start + 1)]), init);
+  });
+}
+
+Deno.test("the tokens of a long download do not count as bytes that arrived twice", async () => {
+  const bytes = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
+  await using server = forgetfulRegistry(bytes);
+  await using temp = await tempFolder();
+  const blob = { mediaType: "application/octet-stream", digest: `sha256:${sha256Hex(bytes)}`, size: bytes.length };
+  const source = { registry: `127.0.0.1:${server.addr.port}`, repository: "app", target: "1", isInsecure: true };
+  const path = await downloadBlob({
+    image: "r.example/app:1",
+    folder: new DownloadFolder(temp.dir, systemClock),
+    clock: systemClock,
+    bounds: { resumeMinMs: 1, resumeMaxMs: 1 },
+    signal: AbortSignal.timeout(30_000),
+  }, {
+    manifest: { mediaType: "", config: blob, layers: [] },
+    access: { ...source, login: undefined, tls: { caCerts: [] } },
+    isPlainHttp: true,
+  }, blob);
+  assertEquals(await Deno.readFile(path), bytes);
+});
