@@ -136,6 +136,18 @@ Deno.test("on a full disk the agent frees unused images, then the previous workl
   });
 });
 
+Deno.test("downloads that cannot be removed do not keep the unused images", async () => {
+  await WorkloadWorld.use(async (world) => {
+    world.engine.discardDownloads = () => Promise.reject(engineError("E_ENGINE_REFUSED", "Cannot remove the image"));
+    world.begin();
+    for (const version of [1, 2, 3, 4, 5, 6]) {
+      await deploy(world, version);
+      await world.clock.advance(11 * 60_000);
+    }
+    assertEquals(versionsOn(world), "4,5,6");
+  });
+});
+
 Deno.test("an image that does not fit is downloaded again only hours apart, on a retry, or when space is freed", async () => {
   await WorkloadWorld.use(async (world) => {
     world.begin();

@@ -310,12 +310,14 @@ export class WorkloadLoop {
 
   async #prune(containers: readonly EngineContainer[]): Promise<void> {
     try {
+      if (this.#mustPrune) {
+        this.#mustPrune = false;
+        await this.#images.prune(containers);
+        // A workload that comes back gets its network anew.
+        await this.#options.engine.networking.prune({ [LABELS.device]: this.#options.deviceId });
+      }
+      // This comes last, so that a folder of downloads that cannot be cleaned does not keep the unused images too.
       if (this.#puller.isIdle) await this.#images.discardDownloads();
-      if (!this.#mustPrune) return;
-      this.#mustPrune = false;
-      await this.#images.prune(containers);
-      // A workload that comes back gets its network anew.
-      await this.#options.engine.networking.prune({ [LABELS.device]: this.#options.deviceId });
     } catch (error) {
       if (!isFleetError(error)) throw error;
       this.#mustPrune = true;
