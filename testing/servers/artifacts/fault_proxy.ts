@@ -93,6 +93,8 @@ export function startFaultProxy(target: FaultTarget): FaultProxy {
   const accepting = (async () => {
     for await (const conn of listener) {
       open.add(conn);
+      // Otherwise each TLS handshake waits 40 ms for a delayed acknowledgement.
+      conn.setNoDelay(true);
       const conversation = converse(conn).catch(() => closeQuietly(conn)).finally(() =>
         conversations.delete(conversation)
       );
