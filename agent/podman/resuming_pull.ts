@@ -5,7 +5,7 @@
  * @module
  */
 import { decodeBytes, type Decoded } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText, type FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
 import { registryOf } from "../../contracts/secrets.ts";
 import type { Clock } from "../../lib/deadline.ts";
@@ -36,6 +36,10 @@ import { engineReference } from "./spec_generator.ts";
 
 /** Maximum size of an image's configuration, in bytes. Podman has the same limit. */
 const IMAGE_CONFIG_MAX_BYTES = 4 * 1_024 * 1_024;
+/** Timeout for reading Podman's settings, in ms. Podman also searches the installed packages, which is slow on a card. */
+const PODMAN_SETTINGS_TIMEOUT_MS = 5 * 60_000;
+/** How often Podman may try while the agent cannot reach a registry that it has reached before, in ms. */
+const OUTAGE_DOUBT_MS = 60 * 60_000;
 
 export interface DownloadSettings {
   /** Keeps what has arrived. Nothing else may be in it. */
@@ -69,6 +73,8 @@ export class ResumingPull {
   readonly #settings: DownloadSettings;
   readonly #storage: LayerStorage;
   readonly #folder: DownloadFolder;
+  /** By image: when the outage of its registry began, or Podman last tried during it, in monotonic ms. */
+  readonly #outages = new Map<string, number>();
 
   constructor(settings: DownloadSettings, storage: LayerStorage) {
     this.#settings = settings;
@@ -93,12 +99,12 @@ export class ResumingPull {
 
   /** Undefined if Podman does not say: the request also probes the host, and can fail for unrelated reasons. */
   async #podmanSettings(signal: AbortSignal): Promise<Pull["podman"] | undefined> {
-    const request = { what: "read Podman's settings", path: "/libpod/info" };
+    const request = { what: "read Podman's settings", path: "/libpod/info", timeoutMs: PODMAN_SETTINGS_TIMEOUT_MS };
     try {
       return await this.#storage.api.get(request, pullSettings, signal);
     } catch (error) {
-      if (isFleetError(error, "E_ENGINE_REFUSED") || isFleetError(error, "E_ENGINE_ANSWER")) return undefined;
-      throw error;
+      if (signal.aborted || !isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
+      return undefined;
     }
   }
 
@@ -107,6 +113,7 @@ export class ResumingPull {
     const kept: PullRecord[] = [];
     for (const record of await this.#folder.records()) {
       if (!matches(record) || !await this.#storage.removeImage(record.id)) kept.push(record);
+      else this.#outages.delete(record.image);
     }
     await this.#folder.keepOnly(kept);
   }
@@ -115,7 +122,7 @@ export class ResumingPull {
     const { image, isWanted = () => true, signal } = pull;
     const found = await this.#find(pull);
     const carrier = await this.#carrierOf(pull, found);
-    // Podman has refused the image before, perhaps for its signature. It would remember the name of every further offer.
+    // Podman's own pull has failed since, perhaps for a signature. Each further offer would add to the carrier's history.
     const wasUnpacked = (await this.#folder.records()).some(({ id, isUnpacked }) => id === carrier.id && isUnpacked);
     if (wasUnpacked && await this.#storage.isIntact(carrier.id, signal)) return;
     const digests = [found.manifest.config, ...found.manifest.layers].map(({ digest }) => digest);
@@ -150,11 +157,38 @@ export class ResumingPull {
       };
     }));
     try {
-      return await findImage(pull, accesses, host.arch);
+      const found = await findImage(pull, accesses, host.arch);
+      this.#outages.delete(image);
+      return found;
     } catch (error) {
-      // If the agent has reached the registry before, this is an outage. Otherwise Podman may know another way there.
-      if ((await this.#folder.records()).some((record) => record.image === image)) throw error;
-      throw isFleetError(error) ? new LeftToPodman(error.message) : error;
+      if (!isFleetError(error) || await this.#isOutage(image)) throw error;
+      throw new LeftToPodman(error.message);
+    }
+  }
+
+  /**
+   * Whether to blame the link for a registry that the agent cannot reach. Podman may know another way there, so it gets
+   * a try if the agent has never reached the registry, and otherwise now and then.
+   */
+  async #isOutage(image: string): Promise<boolean> {
+    if (!(await this.#folder.records()).some((record) => record.image === image)) return false;
+    const nowMs = this.#settings.clock.monotonicMs();
+    const sinceMs = this.#outages.get(image) ?? nowMs;
+    const isDoubtful = nowMs - sinceMs >= OUTAGE_DOUBT_MS;
+    this.#outages.set(image, isDoubtful ? nowMs : sinceMs);
+    return !isDoubtful;
+  }
+
+  /** Blobs often come from another host than manifests, which perhaps only Podman can reach or trusts. */
+  async #downloadBlob(pull: Pull, found: FoundImage, blob: OciDescriptor, onKept?: (sizeBytes: number) => void) {
+    const heldBytes = await this.#folder.heldBytes(blob);
+    try {
+      return await downloadBlob(pull, found, blob, onKept);
+    } catch (error) {
+      if (!isInterruption(error) || await this.#folder.heldBytes(blob) > heldBytes) throw error;
+      // This throws if the link is down.
+      await this.#find(pull);
+      throw new LeftToPodman(`the registry answers, but sends none of ${blob.digest}: ${error.message}`);
     }
   }
 
@@ -162,7 +196,8 @@ export class ResumingPull {
     const { config } = found.manifest;
     if (config.size > IMAGE_CONFIG_MAX_BYTES) throw new LeftToPodman("its configuration is too large");
     await this.#folder.create();
-    const bytes = await osFileSystem.readFile(await downloadBlob(pull, found, config), IMAGE_CONFIG_MAX_BYTES);
+    const path = await this.#downloadBlob(pull, found, config);
+    const bytes = await osFileSystem.readFile(path, IMAGE_CONFIG_MAX_BYTES);
     const { rootfs } = decodeBytes(imageConfig, bytes ?? new Uint8Array(), IMAGE_CONFIG_MAX_BYTES);
     return carrierOf(pull.image, found.manifest, rootfs.diff_ids, pull.podman.host.arch);
   }
@@ -213,7 +248,7 @@ export class ResumingPull {
       pull.onProgress?.({ receivedBytes, totalBytes });
     };
     const paths = new Map<string, string>();
-    for (const layer of layers) paths.set(layer.digest, await downloadBlob(pull, found, layer, onKept));
+    for (const layer of layers) paths.set(layer.digest, await this.#downloadBlob(pull, found, layer, onKept));
     const unpackedBytes = sum(await Promise.all([...paths.values()].map(unpackedBytesOf)));
     const isTight = async () => fitsOnlyWithoutCopy(await this.#space(pull), totalBytes, unpackedBytes);
     if (await isTight()) await pull.makeRoom?.();
@@ -239,6 +274,10 @@ function sum(values: readonly number[]): number {
   return values.reduce((total, value) => total + value, 0);
 }
 
+function isInterruption(error: unknown): error is FleetError {
+  return isFleetError(error) && error.code.startsWith("E_FETCH_") && isRetryable(error);
+}
+
 /**
  * Podman would start from the first byte, so it gets no download that only the link has interrupted. It does get one that
  * fails in the agent, such as for want of a port or a writable folder.
@@ -246,5 +285,5 @@ function sum(values: readonly number[]): number {
 function throwUnlessPodmanMaySucceed(error: unknown): void {
   if (!isFleetError(error)) return;
   if (error.code.startsWith("E_ENGINE_")) throw error;
-  if (error.code.startsWith("E_FETCH_") && isRetryable(error)) throw engineError("E_ENGINE_PULL", error.message, error);
+  if (isInterruption(error)) throw engineError("E_ENGINE_PULL", error.message, error);
 }

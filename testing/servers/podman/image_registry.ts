@@ -24,6 +24,8 @@ export class ImageRegistry {
   heldLayer: Uint8Array | null = null;
   /** When set, a blob ends after so many bytes. This registry ignores ranges. */
   cutAfterBytes: number | null = null;
+  /** When it returns a response, that is the answer. */
+  intercept: (request: Request) => Response | undefined = () => undefined;
   readonly #address: string;
 
   /** @param address Where Podman reaches this machine's `127.0.0.1` */
@@ -83,6 +85,8 @@ export class ImageRegistry {
   async #answer(request: Request): Promise<Response> {
     const { pathname } = new URL(request.url);
     this.requests.push(`${request.method} ${pathname}`);
+    const intercepted = this.intercept(request);
+    if (intercepted !== undefined) return intercepted;
     if (this.login !== null && request.headers.get("authorization") !== `Basic ${btoa(this.login)}`) {
       const errors = [{ code: "UNAUTHORIZED", message: "authentication required" }];
       return Response.json({ errors }, { status: 401, headers: { "www-authenticate": 'Basic realm="images"' } });

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { gzipSync } from "node:zlib";
+import { gzipSync, zstdCompressSync } from "node:zlib";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/oci_artifact.ts";
 import { bytesOf } from "../../bytes.ts";
@@ -12,6 +12,7 @@ import { startDockerRegistry } from "../artifacts/docker_registry.ts";
 import type { FaultProxy } from "../artifacts/fault_proxy.ts";
 import { findServer } from "../artifacts/find_server.ts";
 import type { ServerProcess } from "../artifacts/server_process.ts";
+import { startTokenService, type TokenService } from "../artifacts/token_service.ts";
 import { createTestAuthority } from "../https/test_authority.ts";
 
 const ARCHITECTURE = Deno.build.arch === "aarch64" ? "arm64" : "amd64";
@@ -33,6 +34,8 @@ const MEDIA_TYPES = {
 interface PushOptions {
   /** Default `oci`. */
   readonly format?: keyof typeof MEDIA_TYPES;
+  /** Whether the layers are compressed with zstd, which only `oci` allows. */
+  readonly isZstd?: boolean;
   /** Whether the tag names an index, which lists another architecture first. */
   readonly isIndexed?: boolean;
   /** The image's `Cmd` and `Env`. */
@@ -65,6 +68,7 @@ export class RealRegistry implements AsyncDisposable {
     readonly host: string,
     readonly caCert: string,
     readonly password: string,
+    readonly tokens: TokenService | undefined,
   ) {
     this.#server = server;
   }
@@ -72,18 +76,27 @@ export class RealRegistry implements AsyncDisposable {
   /**
    * @param directory Where it keeps its files
    * @param address Where Podman reaches this machine's `127.0.0.1`
+   * @param hasTokens Whether the login goes to a token service instead of the registry
    */
-  static async start(directory: string, address = "127.0.0.1"): Promise<RealRegistry> {
+  static async start(directory: string, address = "127.0.0.1", hasTokens = false): Promise<RealRegistry> {
     const password = crypto.randomUUID();
     const hash = await runProgram("perl", ["-e", "print crypt(shift, shift)", password, `$2b$04$${".".repeat(22)}`]);
     const authority = await createTestAuthority();
+    const certificate = await authority.issue({ names: [address, "127.0.0.1", "localhost"] });
+    const { caCert } = authority;
+    const service = "images";
+    const tokens = hasTokens
+      ? startTokenService({ certificate, signer: await authority.issue(), service, user: "robot", password })
+      : undefined;
     const server = await startDockerRegistry({
       program: findServer("docker-registry") ?? "",
       directory,
-      certificate: await authority.issue({ names: [address, "127.0.0.1"] }),
-      htpasswd: `robot:${hash}\n`,
+      certificate,
+      ...tokens
+        ? { tokens: { realm: tokens.realm, issuer: tokens.issuer, service, caCert } }
+        : { htpasswd: `robot:${hash}\n` },
     });
-    return new RealRegistry(server, `${address}:${server.proxy.port}`, authority.caCert, password);
+    return new RealRegistry(server, `${address}:${server.proxy.port}`, caCert, password, tokens);
   }
 
   get link(): FaultProxy {
@@ -124,11 +137,14 @@ export class RealRegistry implements AsyncDisposable {
    * @param tars One uncompressed tar for each layer
    */
   async push(image: string, tars: readonly Uint8Array[], options: PushOptions = {}): Promise<PushedImage> {
-    const { config = { Cmd: ["/bin/sh"] }, format = "oci", isIndexed = false } = options;
+    const { config = { Cmd: ["/bin/sh"] }, format = "oci", isIndexed = false, isZstd = false } = options;
     const [name = "", tag = ""] = image.split(":");
     const types = MEDIA_TYPES[format];
     const layers: OciDescriptor[] = [];
-    for (const tar of tars) layers.push(await this.#pushBlob(name, types.layer, gzipSync(tar, { level: 2 })));
+    const layerType = isZstd ? types.layer.replace("gzip", "zstd") : types.layer;
+    for (const tar of tars) {
+      layers.push(await this.#pushBlob(name, layerType, isZstd ? zstdCompressSync(tar) : gzipSync(tar, { level: 2 })));
+    }
     const pushManifest = async (architecture: string, count: number) => {
       const rootfs = { type: "layers", diff_ids: tars.slice(0, count).map(digestOf) };
       const blob = await this.#pushBlob(name, types.config, bytesOf({ architecture, os: "linux", config, rootfs }));
@@ -159,15 +175,25 @@ export class RealRegistry implements AsyncDisposable {
   /** @returns the answer's `Location` */
   async #send(method: string, path: string, body?: Uint8Array, type = "application/octet-stream"): Promise<string> {
     using client = Deno.createHttpClient({ caCerts: [this.caCert] });
-    const headers = { "authorization": `Basic ${btoa(`${this.user}:${this.password}`)}`, "content-type": type };
     const url = new URL(path, `https://127.0.0.1:${this.link.port}/v2/`);
+    const headers = { "authorization": await this.#authorization(url, client), "content-type": type };
     const response = await fetch(url, { client, method, headers, body: body ? new Uint8Array(body) : null });
     const text = await response.text();
     if (!response.ok) throw new Error(`Cannot ${method} ${path}: ${response.status} ${text}`);
     return response.headers.get("location") ?? "";
   }
 
+  async #authorization({ pathname }: URL, client: Deno.HttpClient): Promise<string> {
+    const authorization = `Basic ${btoa(`${this.user}:${this.password}`)}`;
+    if (this.tokens === undefined) return authorization;
+    const name = pathname.replace(/^\/v2\/(.+)\/(?:blobs|manifests)\/.*$/, "$1");
+    const url = `${this.tokens.realm}?scope=repository:${name}:pull,push`;
+    const response = await fetch(url, { client, headers: { authorization } });
+    return `Bearer ${(await response.json()).token}`;
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
+    await this.tokens?.[Symbol.asyncDispose]();
     await this.#server[Symbol.asyncDispose]();
   }
 }

@@ -5,6 +5,8 @@ import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import type { PullOptions, PullProgress } from "../../../agent/podman/port.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
+import { runProgram } from "../../../testing/run_program.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
 import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
@@ -58,6 +60,25 @@ class World {
     return this.podman.writeUserFile("policy.json", JSON.stringify(policy));
   }
 
+  /** Signs an image with a new key, and has Podman require that signature. */
+  async requireSignature({ digest, reference }: PushedImage): Promise<void> {
+    const { directory, home } = this.podman;
+    const [, host = "", name] = /^([^/]+)\/([^:]+)/.exec(reference) ?? [];
+    const identity = { "docker-reference": reference };
+    const critical = { type: "atomic container signature", image: { "docker-manifest-digest": digest }, identity };
+    const folder = `signatures/${name}@${digest.replace(":", "=")}`;
+    await this.podman.writeUserFile(`${folder}/claim`, JSON.stringify({ critical, optional: {} }));
+    const script = `export GNUPGHOME="$0/gpg"; mkdir -m 700 "$GNUPGHOME"; trap 'gpgconf --kill gpg-agent' EXIT; cd "$1"
+      gpg --batch --passphrase '' --quick-generate-key signer ed25519
+      gpg --export >"$0/signer.gpg"
+      gpg --output signature-1 --sign claim`;
+    await runProgram("sh", ["-ec", script, directory, `${home}/.config/containers/${folder}`]);
+    const lookaside = `file://${home}/.config/containers/signatures`;
+    await this.podman.writeUserFile("registries.d/signed.yaml", JSON.stringify({ docker: { [host]: { lookaside } } }));
+    const signed = [{ type: "signedBy", keyType: "GPGKeys", keyPath: `${directory}/signer.gpg` }];
+    await this.setPolicy({ default: ACCEPT, transports: { docker: { [host]: signed } } });
+  }
+
   async setRegistries(text: string): Promise<void> {
     await Deno.writeTextFile(`${this.podman.directory}/registries.conf`, text);
     await this.podman.restart();
@@ -65,6 +86,12 @@ class World {
 }
 
 const ACCEPT = [{ type: "insecureAcceptAnything" }];
+
+/** Fails the agent's requests for the URLs that end so, but not Podman's. */
+function failForAgent({ headers, url }: Request, end: string): Response | undefined {
+  const isAgent = headers.get("user-agent") === "harmony-fleet-agent";
+  return isAgent && url.endsWith(end) ? new Response(null, { status: 502 }) : undefined;
+}
 
 const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
   async "a pull resumes after cuts, an outage and a power failure, and skips the layers that Podman has"(world) {
@@ -102,6 +129,44 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
       await world.pull(image);
       assertEquals(await described(), expected);
     }
+  },
+
+  async "a signed image with zstd layers resumes from a registry that wants tokens"(world) {
+    const { podman } = world;
+    await using registry = await RealRegistry.start(`${podman.directory}/t`, "127.0.0.1", true);
+    await podman.writeUserFile(`certs.d/${registry.host}/ca.crt`, registry.caCert);
+    registry.tokens?.closed.add("signed");
+    const image = await registry.push("signed:1", [await world.noise(1)], { isZstd: true });
+    await world.requireSignature(image);
+    registry.cutEvery(MIB / 2);
+    const id = await world.pull(image.reference, { login: registry });
+    assertEquals(await world.engine.imageId(image.reference), id);
+    assertLess(registry.link.sentBytes, MIB + OVERHEAD_BYTES);
+  },
+
+  async "Podman takes over if the registry answers the agent, but its layers do not reach it"(world) {
+    const { registry } = world.podman;
+    const layer = await world.noise(0);
+    const image = registry.add("stored-elsewhere", layer);
+    registry.intercept = (request) => failForAgent(request, sha256Hex(layer));
+    assertEquals(await world.pull(image), await world.engine.imageId(image));
+  },
+
+  async "Podman gets a try after an hour in which the agent has not reached the registry again"(world) {
+    const { downloads, registry, socket } = world.podman;
+    const clock = new SkippingClock();
+    const engine = new PodmanEngine(socket, { downloads: { ...downloads, clock } });
+    const image = registry.add("moved", await world.noise(0));
+    const pull = (signal = AbortSignal.timeout(60_000)) => engine.pull(image, signal);
+    const begun = new AbortController();
+    registry.intercept = () => void (world.downloads().some((path) => path.endsWith(".json")) && begun.abort());
+    await assertRejects(() => pull(begun.signal));
+    registry.intercept = (request) => failForAgent(request, "");
+    await assertRejects(() => pull(), FleetError, "status 502");
+    clock.skip(59 * 60_000);
+    await assertRejects(() => pull(), FleetError, "status 502");
+    clock.skip(60_000);
+    assertEquals(await pull(), await engine.imageId(image));
   },
 
   async "layers come through the device's proxy"(world) {
@@ -238,6 +303,7 @@ Deno.test({
     const world = new World(podman, registry);
     for (const [name, run] of Object.entries(STEPS)) {
       registry.link.plan = () => ({ kind: "none" });
+      podman.registry.intercept = () => undefined;
       await world.setPolicy({ default: ACCEPT });
       await t.step(name, () => run(world));
       await world.engine.discardDownloads(() => false);
