@@ -51,6 +51,21 @@ export const systemClock: Clock = {
   },
 };
 
+/** A timer that fires this much too late, in ms, shows that the process was suspended. */
+const OVERSLEPT_MS = 1_000;
+/** The most time that work gets after a suspension, in ms. */
+const RESUME_GRACE_MS = 10_000;
+
+/**
+ * Waits for a time limit to run out. When a suspended process resumes, its overdue timers fire before it has read the
+ * answers that came meanwhile. So a limit that ran out during a suspension is extended, once.
+ */
+export async function untilTimeout(clock: Clock, timeoutMs: number, signal: AbortSignal): Promise<void> {
+  const dueMs = clock.monotonicMs() + timeoutMs;
+  await clock.sleep(timeoutMs, signal);
+  if (clock.monotonicMs() - dueMs > OVERSLEPT_MS) await clock.sleep(Math.min(timeoutMs, RESUME_GRACE_MS), signal);
+}
+
 /** Options of {@link withDeadline}. */
 export interface DeadlineOptions {
   /** Default {@link systemClock}. */
@@ -65,7 +80,7 @@ export interface DeadlineOptions {
 
 /**
  * Runs work with a time limit. At the deadline its signal aborts and the call rejects at once, even if the work ignores
- * the signal; any later result is discarded.
+ * the signal; any later result is discarded. A deadline that passes while the process is suspended is extended by up to 10 s.
  *
  * @param timeoutMs How long it may take
  * @param what What is bounded, for the message: "connect to the registry"
@@ -90,7 +105,7 @@ export async function withDeadline<T>(
     working.signal.addEventListener("abort", () => reject(working.signal.reason), { once: true });
   });
   ended.catch(() => {});
-  clock.sleep(timeoutMs, waiting.signal).then(() => {
+  untilTimeout(clock, timeoutMs, waiting.signal).then(() => {
     const message = `Cannot ${what}: not done within ${timeoutMs} ms`;
     working.abort(new FleetError(message, { code, retry: "transient", failureClass }));
   }, () => {});

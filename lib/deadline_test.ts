@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/assert";
 import { FleetError } from "../contracts/errors.ts";
-import { FakeClock } from "../testing/fakes/fake_clock.ts";
+import { FakeClock, settle } from "../testing/fakes/fake_clock.ts";
+import { SkippingClock } from "../testing/fakes/skipping_clock.ts";
 import { backoffMs, systemClock, TIMER_MAX_MS, withDeadline } from "./deadline.ts";
 
 Deno.test("withDeadline() returns the work's result and leaves no timer", async () => {
@@ -40,6 +41,26 @@ for (const [elapsedMs, expired] of [[99, false], [100, true], [101, true]] as co
     } else assertEquals(await result, "answer");
   });
 }
+
+Deno.test("withDeadline() takes a result that is read just after a suspension", async () => {
+  const clock = new SkippingClock();
+  const result = withDeadline(60_000, "wait", () => settle().then(() => "answer"), { clock });
+  clock.skip(600_000);
+  assertEquals(await result, "answer");
+});
+
+Deno.test("withDeadline() grants extra time only once", async () => {
+  const clock = new SkippingClock();
+  let hasEnded = false;
+  const result = withDeadline(60_000, "wait", () => new Promise(() => {}), { clock }).finally(() => hasEnded = true);
+  const rejected = assertRejects(() => result, FleetError, "not done within 60000 ms");
+  for (const expected of [false, true]) {
+    clock.skip(600_000);
+    await settle();
+    assertEquals(hasEnded, expected);
+  }
+  await rejected;
+});
 
 Deno.test("withDeadline() ends with the outer signal's reason, and ignores what the work does after that", async () => {
   const clock = new FakeClock();

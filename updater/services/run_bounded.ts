@@ -8,7 +8,7 @@ import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contracts/limits.ts";
 import { onAbort, pause } from "../../lib/async.ts";
-import type { Clock } from "../../lib/deadline.ts";
+import { type Clock, untilTimeout } from "../../lib/deadline.ts";
 import type { AgentCommand } from "./agent_command.ts";
 import { KILL_GRACE_MS, markedProcesses, sendSignal, signalGroup } from "./processes.ts";
 
@@ -111,7 +111,7 @@ export async function runBounded(command: AgentCommand, bounds: RunBounds): Prom
   const timer = new AbortController();
   {
     using _ = onAbort(signal, () => reach("canceled"));
-    clock.sleep(timeoutMs, timer.signal).then(() => reach("timeout"), () => {});
+    untilTimeout(clock, timeoutMs, timer.signal).then(() => reach("timeout"), () => {});
     await Promise.race([ended, limited.promise]);
     timer.abort();
   }

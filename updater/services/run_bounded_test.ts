@@ -1,6 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contracts/limits.ts";
-import { lastLines } from "./run_bounded.ts";
+import { SkippingClock } from "../../testing/fakes/skipping_clock.ts";
+import { lastLines, runBounded } from "./run_bounded.ts";
 
 function of(text: string): string[] {
   return lastLines(new TextEncoder().encode(text));
@@ -32,4 +33,13 @@ Deno.test("lastLines() leaves out colours, empty lines and control characters", 
 
 Deno.test("lastLines() accepts binary output", () => {
   assertEquals(lastLines(new Uint8Array([0xff, 0x41, 0x0a])), ["\ufffdA"]);
+});
+
+Deno.test("runBounded() does not blame a command for the time that the updater was suspended", async () => {
+  const clock = new SkippingClock();
+  const bounds = { clock, timeoutMs: 60_000, maxOutputBytes: 100, signal: new AbortController().signal };
+  const running = runBounded({ program: "/bin/sh", args: ["-c", "exit 3"], environment: {} }, bounds);
+  clock.skip(600_000);
+  const { end, exitCode } = await running;
+  assertEquals([end, exitCode], ["exit", 3]);
 });

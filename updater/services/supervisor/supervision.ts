@@ -7,7 +7,7 @@
 import { defined } from "../../../contracts/defined.ts";
 import { errorText } from "../../../contracts/errors.ts";
 import { onAbort, pause } from "../../../lib/async.ts";
-import type { Clock } from "../../../lib/deadline.ts";
+import { type Clock, untilTimeout } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { Termination } from "../processes.ts";
 import { lastLines } from "../run_bounded.ts";
@@ -140,7 +140,7 @@ export class Supervision {
     this.#run = run;
     log.info("agent started", { pid: run.process.pid, invocationId: run.invocationId });
     const event = await this.#firstEvent(run, {
-      timeout: (signal) => clock.sleep(startTimeoutMs, signal),
+      timeout: (signal) => untilTimeout(clock, startTimeoutMs, signal),
       ready: run.ready,
     });
     if (event.kind === "ended") return null;
