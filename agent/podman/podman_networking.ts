@@ -141,9 +141,11 @@ export class PodmanNetworking implements Networking {
     const { HostConfig, ResolvConfPath: own } = await this.#api.get(request, inspectedFiles);
     if (!own) return false;
     const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
-    // A file that is newer than the device's would come out the same again.
+    // A file that is newer than the device's would come out the same again. One that is dated in the future only seems
+    // newer, because the clock has been set back.
+    const isOlder = (writtenMs: number) => writtenMs <= device.writtenMs || Math.floor(writtenMs) > Date.now();
     return this.#resolvConfs(paths).some(({ servers, writtenMs }) =>
-      writtenMs <= device.writtenMs && !device.servers.some((server) => servers.includes(server)) &&
+      isOlder(writtenMs) && !device.servers.some((server) => servers.includes(server)) &&
       (servers.length === 0 || servers.includes(FALLBACK_NAME_SERVER))
     );
   }

@@ -56,6 +56,17 @@ for (const [condition, lacks, files] of CASES) {
   });
 }
 
+Deno.test("a container lacks name servers although the clock was set back before the device got one", async () => {
+  await using folder = await tempFolder();
+  for (const [name, text, aheadMs] of [[OWN, "", 3_600_000], [DEVICE, "nameserver 192.0.2.1\n", 0]] as const) {
+    const [path, written] = [folder.dir + name, new Date(Date.now() + aheadMs)];
+    await Deno.mkdir(dirname(path), { recursive: true });
+    await Deno.writeTextFile(path, text);
+    await Deno.utime(path, written, written);
+  }
+  assertEquals(await new PodmanNetworking(new OneContainer(""), folder.dir).lacksNameServers("1"), true);
+});
+
 /** Podman 4.3 with room for the one container that the probe needs. It lacks the image `missing`. */
 class OldPodman extends PodmanApi {
   hasProbe = false;
