@@ -10,7 +10,8 @@ const { NATS_USER: user, NATS_PASSWORD: pass } = process.env;
 const connection = await connect({ servers: process.argv[2], user, pass });
 const bucket = await new Kvm(connection).open(BUCKETS.deviceHeartbeat);
 
-for await (const entry of await bucket.watch({ ignoreDeletes: true })) {
+// Keys with a dot belong to the operator.
+for await (const entry of await bucket.watch({ key: "*", ignoreDeletes: true })) {
   try {
     const { agentVersion, sequence } = decodeBytes(heartbeat, entry.value, DEVICE_DOCUMENT_MAX_BYTES);
     console.log(`${entry.key} runs ${agentVersion}, heartbeat ${sequence}`);
