@@ -93,7 +93,7 @@ export class Devices implements DeviceAccess {
       onDelete: (id, how) => this.#onDeviceGone(id, how),
     });
     this.#stepMarker = new StepMarker(context);
-    context.time.onStep(() => this.#heartbeatsLostAtMs = 0);
+    context.time.onStep(({ byMs }) => this.#heartbeatsLostAtMs &&= this.#heartbeatsLostAtMs + byMs);
     for (const name of DEVICE_BUCKETS) {
       inform(this.#documents.source(name), {
         cachedKeys: () => fleet.idsWhere(({ documents }) => documents[name] !== null),

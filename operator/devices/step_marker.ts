@@ -22,7 +22,9 @@ export class StepMarker {
   constructor(context: OperatorContext) {
     const { bucket, fleet, inform, queue, time } = this.#context = context;
     this.#queue = queue(NAME, () => this.#write());
-    time.onStep(() => this.#mark());
+    time.onStep(({ isSmall }) => {
+      if (!isSmall) this.#mark();
+    });
     inform(bucketSource(NAME, () => bucket(BUCKETS.deviceHeartbeat), CLOCK_STEP_KEY), {
       cachedKeys: () => new Set([CLOCK_STEP_KEY]),
       onPut: ({ receivedAtMs, revision }) => fleet.clockStep = { receivedAtMs, revision },
@@ -31,14 +33,14 @@ export class StepMarker {
   }
 
   /**
-   * Marks a step back that happened while no operator ran, if this heartbeat shows one by lying far ahead. It does so
-   * only once, because in a cluster whose clocks disagree every heartbeat may lie ahead.
+   * Marks a step back that happened while no operator ran, if this heartbeat or the last mark shows one by lying far ahead.
+   * It does so only once, because in a cluster whose clocks disagree every heartbeat may lie ahead.
    */
   checkHeartbeat(heartbeat: Position | null, toleranceMs: number): void {
     const { fleet, time } = this.#context;
     if (heartbeat === null || this.#hasMarked) return;
     const atMs = steppedAtMs(heartbeat, fleet.clockStep) ?? heartbeat.receivedAtMs;
-    if (atMs > time.nowMs() + toleranceMs) this.#mark();
+    if (Math.max(atMs, fleet.clockStep?.receivedAtMs ?? 0) > time.nowMs() + toleranceMs) this.#mark();
   }
 
   /** The cached heartbeats must not count until the mark is written, so the cache gets a provisional one. */
@@ -56,6 +58,8 @@ export class StepMarker {
   async #write(): Promise<null> {
     const { bucket, fleet } = this.#context;
     const revision = await (await bucket(BUCKETS.deviceHeartbeat)).put(CLOCK_STEP_KEY, documentBytes({}));
+    // An operator that only observes has written nothing, and gets revision 0.
+    if (revision === 0) return null;
     // The server may have restarted, and its new bucket counts from 1 again.
     fleet.clockStep &&= { ...fleet.clockStep, revision };
     return null;

@@ -1,9 +1,9 @@
 /**
  * The broker's clock, as the operator follows it, and since when the operator has watched the fleet without a break.
  *
- * An outage breaks the watch. So does a step of the broker's clock, and a long time without an answer from the broker,
- * as when either process was suspended. If the operator's machine was suspended, its monotonic clock has stood still,
- * which looks like a step forward.
+ * An outage breaks the watch. So does a large step of the broker's clock, and a long time without an answer from the
+ * broker, as when either process was suspended. If the operator's machine was suspended, its monotonic clock has stood
+ * still, which looks like a step forward.
  *
  * @module
  */
@@ -17,11 +17,15 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 export const BROKER_CLOCK_POLL_MS = 5_000;
 /** With a short limit on silence, this many measurements fit into the longest gap. */
 const POLLS_PER_GAP = 4;
+/** A step is small if this many fit into the limit on silence. That limit has room for such an error. */
+const SMALL_STEPS_PER_SILENCE = 8;
 
 /** A jump of the broker's clock. */
 export interface ClockStep {
   /** Negative if the clock was set back. */
   readonly byMs: number;
+  /** A small step does not break the watch. Otherwise a clock that jumps every minute would hide every dead device. */
+  readonly isSmall: boolean;
   /** Whether a receive time, which was known when the step was noticed, is from before the step. */
   cameAfter(receivedAtMs: number): boolean;
 }
@@ -36,7 +40,7 @@ export interface WatchedTime {
    * Asks the broker for its time. A verdict that rests on elapsed time needs this before it is written, because a step
    * may not have been noticed yet.
    *
-   * @returns whether the watch that began at `watchedSinceMs` is still unbroken
+   * @returns false if the watch that began at `watchedSinceMs` was broken, or the clock has stepped
    */
   confirm(watchedSinceMs: number | null): Promise<boolean>;
   /** The listener is called once `nowMs` shows the new time. */
@@ -56,12 +60,13 @@ export class BrokerTime implements WatchedTime {
   readonly #clock: Clock;
   /** The longest time without a measurement that does not break the watch. */
   readonly #gapMaxMs: number;
+  readonly #smallStepMaxMs: number;
   readonly #listeners: ((step: ClockStep) => void)[] = [];
   #measurement: Measurement | null = null;
   #measuring: Promise<boolean> | undefined;
   /** When the last measurement was made, by the monotonic clock. */
   #measuredMs = 0;
-  /** Whether the broker has reported its time on this connection. If it never does, no gap is seen. */
+  /** Whether the broker reports its time on this connection. While it does not, no gap is seen. */
   #reportsTime = false;
   #watchedSinceMs: number | null = null;
 
@@ -73,6 +78,7 @@ export class BrokerTime implements WatchedTime {
     this.#bus = bus;
     this.#clock = clock;
     this.#gapMaxMs = staleAfterMs / 2;
+    this.#smallStepMaxMs = staleAfterMs / SMALL_STEPS_PER_SILENCE;
   }
 
   get watchedSinceMs(): number | null {
@@ -87,7 +93,7 @@ export class BrokerTime implements WatchedTime {
   }
 
   async confirm(watchedSinceMs: number | null): Promise<boolean> {
-    await this.measure();
+    if (this.#reportsTime) await this.measure();
     return this.watchedSinceMs === watchedSinceMs;
   }
 
@@ -117,6 +123,16 @@ export class BrokerTime implements WatchedTime {
     this.#reportsTime = false;
   }
 
+  /**
+   * Ends a gap although the broker has not reported its time. Call it when the broker answers other requests: a gap that
+   * never ends would hide dead devices and stop every rollout.
+   */
+  endGap(): void {
+    if (!this.#isInGap()) return;
+    this.#reportsTime = false;
+    if (this.#watchedSinceMs !== null) this.begin();
+  }
+
   #isInGap(): boolean {
     return this.#reportsTime && this.#clock.monotonicMs() - this.#measuredMs > this.#gapMaxMs;
   }
@@ -129,19 +145,15 @@ export class BrokerTime implements WatchedTime {
     const answeredMs = this.#clock.monotonicMs();
     const measured = { offsetMs: askedAtMs - skewMs - askedMs, errorMs: (answeredMs - askedMs) / 2 };
     const step = this.#stepTo(measured, answeredMs);
-    const isBroken = step !== undefined || this.#isInGap();
-    if (this.#isImprovedBy(measured)) this.#measurement = measured;
+    const isBroken = step?.isSmall === false || this.#isInGap();
+    this.#measurement = step === undefined ? refined(this.#measurement, measured) : measured;
     this.#measuredMs = answeredMs;
     this.#reportsTime = true;
-    if (isBroken && this.#watchedSinceMs !== null) this.begin();
+    if (this.#watchedSinceMs !== null) {
+      this.#watchedSinceMs = isBroken ? this.nowMs() : this.#watchedSinceMs + (step?.byMs ?? 0);
+    }
     if (step !== undefined) { for (const listener of this.#listeners) listener(step); }
     return true;
-  }
-
-  /** A slow answer is imprecise, and counts only if it rules out the present measurement. */
-  #isImprovedBy({ errorMs, offsetMs }: Measurement): boolean {
-    const known = this.#measurement;
-    return known === null || errorMs <= known.errorMs || Math.abs(offsetMs - known.offsetMs) > errorMs;
   }
 
   #stepTo({ errorMs, offsetMs }: Measurement, answeredMs: number): ClockStep | undefined {
@@ -152,6 +164,14 @@ export class BrokerTime implements WatchedTime {
     // The step came after the last measurement, which leaves a short span for the times of the new clock.
     const newFromMs = Math.min(offsetMs + this.#measuredMs, known.offsetMs + answeredMs);
     const newUntilMs = offsetMs + answeredMs + errorMs + 1;
-    return { byMs, cameAfter: (receivedAtMs) => receivedAtMs <= newFromMs || receivedAtMs > newUntilMs };
+    const isSmall = Math.abs(byMs) <= this.#smallStepMaxMs;
+    return { byMs, isSmall, cameAfter: (receivedAtMs) => receivedAtMs <= newFromMs || receivedAtMs > newUntilMs };
   }
+}
+
+/** A slow answer is imprecise, so it moves the known offset only as far as it proves that offset wrong. */
+function refined(known: Measurement | null, measured: Measurement): Measurement {
+  if (known === null || measured.errorMs <= known.errorMs) return measured;
+  const { errorMs, offsetMs } = measured;
+  return { ...known, offsetMs: Math.min(Math.max(known.offsetMs, offsetMs - errorMs), offsetMs + errorMs) };
 }

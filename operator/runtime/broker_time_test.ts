@@ -34,9 +34,10 @@ Deno.test("a watch counts as continuous from its start until it is interrupted",
 /** A watched broker whose clock starts at 1,000,000, and whose answers take as long as a test says. */
 async function watchedBroker() {
   const clock = new FakeClock();
-  const broker = { offsetMs: 1_000_000, answerMs: 0 };
+  const broker = { offsetMs: 1_000_000, answerMs: 0, readsAtShare: 0.5 };
   const clockSkewMs = async () => {
-    const skewMs = clock.nowMs() - (broker.offsetMs + clock.monotonicMs() + broker.answerMs / 2);
+    const readMs = broker.offsetMs + clock.monotonicMs() + broker.answerMs * broker.readsAtShare;
+    const skewMs = clock.nowMs() + broker.answerMs / 2 - readMs;
     if (broker.answerMs > 0) await clock.sleep(broker.answerMs);
     return skewMs;
   };
@@ -48,14 +49,30 @@ async function watchedBroker() {
   return { broker, clock, steps, time };
 }
 
-Deno.test("a step of the broker's clock begins a new watch, and drift does not", async () => {
-  for (const byMs of [CLOCK_STEP_MIN_MS + 1, -CLOCK_STEP_MIN_MS - 1]) {
+Deno.test("a large step of the broker's clock begins a new watch, and drift does not", async () => {
+  for (const byMs of [15_001, -15_001]) {
     const { broker, steps, time } = await watchedBroker();
     broker.offsetMs += CLOCK_STEP_MIN_MS;
     assertEquals([await time.confirm(1_000_000), time.nowMs()], [true, broker.offsetMs]);
     broker.offsetMs += byMs;
     assertEquals([await time.confirm(1_000_000), time.watchedSinceMs, steps], [false, broker.offsetMs, [byMs]]);
   }
+});
+
+Deno.test("a small step moves the watch with the clock, so it keeps its length", async () => {
+  for (const byMs of [CLOCK_STEP_MIN_MS + 1, -15_000]) {
+    const { broker, clock, steps, time } = await watchedBroker();
+    await clock.advance(30_000);
+    broker.offsetMs += byMs;
+    assertEquals([await time.confirm(1_000_000), time.watchedSinceMs, steps], [false, 1_000_000 + byMs, [byMs]]);
+  }
+});
+
+Deno.test("an answer that lay unread moves the time only as far as it proves", async () => {
+  const { broker, clock, time } = await watchedBroker();
+  Object.assign(broker, { offsetMs: broker.offsetMs - 1, answerMs: 40_000, readsAtShare: 0 });
+  await clock.advanceUntil(time.measure(), 40_000);
+  assertEquals(time.nowMs(), 1_039_999);
 });
 
 Deno.test("neither a slow answer nor a step of the local clock during it counts as a step", async () => {

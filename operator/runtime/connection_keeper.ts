@@ -92,6 +92,7 @@ export class ConnectionKeeper {
       await ensureBuckets();
       if (!await time.measure() && bus.connected) {
         log.state("broker clock", "the broker does not report its time, using the local clock", {}, "warn");
+        time.endGap();
       }
     } catch (error) {
       const code = isFleetError(error) ? error.code : undefined;

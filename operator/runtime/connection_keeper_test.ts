@@ -114,3 +114,13 @@ Deno.test("the operator works with a broker that does not report its time", () =
     await clock.advance(100);
     assertEquals(told, ["ensure", "ready"]);
   }));
+
+Deno.test("a broker that stops reporting its time, but answers otherwise, does not break the watch for ever", () =>
+  withKeeper(async ({ bus, clock, time }) => {
+    bus.clockSkewMs = () => Promise.resolve(null);
+    await clock.advance(2 * BROKER_CLOCK_REFRESH_MS);
+    const { watchedSinceMs } = time;
+    assertEquals(watchedSinceMs, clock.nowMs());
+    await clock.advance(2 * BROKER_CLOCK_REFRESH_MS);
+    assertEquals(await time.confirm(watchedSinceMs), true);
+  }));

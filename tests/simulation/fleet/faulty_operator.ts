@@ -31,10 +31,12 @@ interface Setting {
   readonly fleetSize: number;
   readonly statusWriteIntervalMs: number;
   readonly storeOptions?: EmbeddedStoreOptions;
+  /** Makes the operator take its store for a Kubernetes namespace. */
+  readonly namespace?: string | undefined;
 }
 
 export async function startOperator(
-  { broker, clock, fleetSize, storeOptions, ...timings }: Setting,
+  { broker, clock, fleetSize, namespace, storeOptions, ...timings }: Setting,
   { diesAt = Infinity, lagMs, latencyMs }: OperatorFaults,
 ) {
   const stopping = new AbortController();
@@ -62,7 +64,7 @@ export async function startOperator(
     ...timings,
     bus,
     buckets: { specs: BUCKET_SPECS, fleetSize, replicas: 1 },
-    store: new EmbeddedStore(await bus.bucket(BUCKETS.resources), storeOptions),
+    store: Object.assign(new EmbeddedStore(await bus.bucket(BUCKETS.resources), storeOptions), { namespace }),
     groups: deviceSpecGroups,
     foreignWriteSettleMs: 2_000,
     log: silentLogger,

@@ -189,3 +189,45 @@ test("a step back while no operator runs neither ends a soak nor stalls it", asy
   await world.operator();
   assert(await secondsUntilReached(world, 2) >= 4);
 });
+
+test("a clock that keeps jumping by seconds hides no dead device", async (world) => {
+  const [dead] = [await world.add("dead"), await world.add("healthy")];
+  await world.operator({ staleAfterMs: 32_000 });
+  await world.run(2);
+  dead.isOnline = false;
+  for (const byMs of [3_000, -3_000, 3_000, -3_000]) {
+    step(world, byMs);
+    await world.run(9);
+  }
+  assertEquals(await livenessDuring(world, 1), { dead: "Stale", healthy: "Online" });
+});
+
+test("a deferring device loses its place although the last step was undone while no operator ran", async (world) => {
+  await world.addMany(10, { defers: true });
+  const { stop } = await world.operator();
+  await world.run(2);
+  step(world, 2 * HOUR_MS);
+  await world.run(2);
+  await stop();
+  step(world, -2 * HOUR_MS);
+  await world.run(2);
+  await world.operator();
+  await world.apply({ soakSeconds: 0 });
+  await world.run(5);
+  await world.add("willing");
+  await secondsUntilReached(world, 1);
+});
+
+for (const byMs of [0, HOUR_MS, -HOUR_MS]) {
+  test(`on Kubernetes, a step of ${byMs} ms does not prolong the wait for the canaries' labels`, async (world) => {
+    await world.add("c1");
+    await world.add("d1");
+    await world.operator({ namespace: "fleet" });
+    await world.run(2);
+    await world.apply({ soakSeconds: 0 });
+    await world.run(1);
+    assertEquals(world.reached, []);
+    step(world, byMs);
+    assert(await secondsUntilReached(world, 2) <= 10);
+  });
+}

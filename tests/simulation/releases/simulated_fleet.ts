@@ -170,9 +170,11 @@ export class SimulatedFleet implements AsyncDisposable {
     assert((await this.store.replace("Device", { name, labels, spec: { groups } }, version)).ok);
   }
 
-  async operator(faults: OperatorFaults = {}) {
+  async operator(options: OperatorFaults & { staleAfterMs?: number; namespace?: string } = {}) {
     const { broker, clock } = this;
-    const setting = { broker, clock, bounds: BOUNDS, fleetSize: 100, statusWriteIntervalMs: 500 };
+    const { namespace, staleAfterMs = BOUNDS.staleAfterMs, ...faults } = options;
+    const bounds = { ...BOUNDS, staleAfterMs };
+    const setting = { broker, clock, bounds, namespace, fleetSize: 100, statusWriteIntervalMs: 500 };
     const operator = await startOperator(setting, faults);
     this.#stack.defer(operator.stop);
     return operator;
