@@ -341,6 +341,11 @@ for (const [ageMs, expected] of [[-1, "Upgrading"], [0, "Pending write"], [1, "P
   });
 }
 
+Deno.test("a completion that lies ahead, because the clock was set back, does not prolong that delay", () => {
+  const state = { intent: intent(), upgrade: upgrade("complete", { receivedAtMs: NOW + 3_600_000 }) };
+  assertEquals(decided(state), "Pending write");
+});
+
 Deno.test("an attempt is written once, and not again while it is in place", () => {
   const first = decideAttempt(facts());
   assert(first.write !== null);

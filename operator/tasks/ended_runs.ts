@@ -29,7 +29,7 @@ interface DrainingRun {
   readonly due: Set<string>;
   readonly finished: Set<string>;
   readonly late: { succeeded: number; failed: number };
-  /** When to next check for intents that have aged out, by the broker's clock. */
+  /** When to next check for intents that have aged out, by the monotonic clock. */
   ageCheckAtMs: number;
 }
 

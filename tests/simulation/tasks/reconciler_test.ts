@@ -10,8 +10,10 @@ import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
 import type { TaskContext } from "../../../operator/tasks/context.ts";
 import { RunReconciler } from "../../../operator/tasks/reconciler.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { systemSucceeded } from "../../../testing/samples/task_documents.ts";
 import { RUN_ID, runSpec, taskRun } from "../../../testing/samples/task_samples.ts";
 
 const SETTLE_MS = 1_000;
@@ -92,6 +94,23 @@ for (
     await close();
   });
 }
+
+Deno.test("deleted run: the search for aged intents is repeated after an hour, although the clock was set back", async () => {
+  const { bucket, clock, close, context: { intents }, reconciler } = await world();
+  const { deviceId } = systemSucceeded;
+  // The device is not back online yet, so it keeps its intent.
+  const busy = bytesOf({ ...systemSucceeded, firstHeartbeat: undefined });
+  await (await bucket(BUCKETS.systemUpgradeStatus)).put(systemUpgradeKey(deviceId, RUN_ID), busy);
+  const receivedAtMs = clock.nowMs() - systemUpgrade.intentMaxAgeMs + 2 * SETTLE_MS;
+  intents.put(systemUpgrade, { runId: RUN_ID, deviceId }, { revision: 1, receivedAtMs });
+  await reconciler.reconcile(RUN_ID);
+  await clock.advance(SETTLE_MS);
+  assertEquals(await reconciler.reconcile(RUN_ID), 3_600_000);
+  clock.setNowMs(clock.nowMs() - 60_000);
+  await clock.advance(3_600_000);
+  assertEquals([await reconciler.reconcile(RUN_ID), intents.of(RUN_ID).size], [null, 0]);
+  await close();
+});
 
 Deno.test("running run: keeps its phase and counts while a restarted operator cannot read its plan", async () => {
   const { close, context, store } = await world();
