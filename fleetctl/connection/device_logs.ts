@@ -82,7 +82,7 @@ export async function askForLogs(
     throw logsError(
       device,
       "E_DEVICE_OFFLINE",
-      `no answer in ${timeout / 1_000} s; it is offline, or its link is slow`,
+      `no answer in ${timeout / 1_000} s; it is offline, or its link is slow: lower --tail or raise --timeout`,
     );
   });
   if (message === null) throw logsError(device, "E_DEVICE_OFFLINE", "it is offline");
