@@ -10,6 +10,7 @@
 import { createInterface } from "node:readline";
 import process from "node:process";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { SILENT_SERVER } from "../../lib/bus/reconnector.ts";
 import { BusTransport } from "../../lib/bus/transport.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
@@ -69,7 +70,12 @@ const parts = countTraffic();
 const warnings: string[] = [];
 setSpeed(Number(speed));
 // On a fast clock, any pause of the machine makes the link look dead.
-if (Number(speed) > 1) BusTransport.prototype.end = () => {};
+if (Number(speed) > 1) {
+  const { end } = BusTransport.prototype;
+  BusTransport.prototype.end = function (reason) {
+    if (reason !== SILENT_SERVER) end.call(this, reason);
+  };
+}
 
 createInterface({ input: process.stdin }).on("close", () => Deno.exit()).on("line", (question) => {
   if (question === "real-time") setSpeed(1);

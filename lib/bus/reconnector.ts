@@ -18,6 +18,9 @@ import { type EndCause, ReconnectPace } from "./reconnect_pace.ts";
 import { untilStranded } from "./safety_net.ts";
 import { addressOf, type ServerPool } from "./server_pool.ts";
 
+/** The reason with which the keepalive ends a connection. */
+export const SILENT_SERVER = "the server has gone silent";
+
 /** What the first connection hands on to the later ones. */
 export interface FirstConnection {
   readonly connection: Connection;
@@ -51,7 +54,7 @@ export class Reconnector {
       heardAtMs: () => this.#connection.heardAtMs(),
       isMetered: () => owner.options.isMetered,
       ping: () => void this.#connection.ping(),
-      drop: () => this.#connection.transport.end("the server has gone silent"),
+      drop: () => this.#connection.transport.end(SILENT_SERVER),
     };
     this.keepalive = new Keepalive(link, owner.options.bounds, systemClock);
   }
