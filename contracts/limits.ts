@@ -16,7 +16,10 @@ const MIB = 1_024 * KIB;
 
 /** Timeout for connecting to the artifact's host, in ms. It does not include waiting for the response. */
 export const HTTPS_CONNECT_TIMEOUT_MS = 15 * SECOND_MS;
-/** Timeout for an artifact's first bytes, retries included, in ms. */
+/**
+ * Timeout for an artifact's first bytes, retries included, in ms. A download that takes longer goes on until another
+ * attempt replaces it.
+ */
 export const HTTPS_REQUEST_TIMEOUT_MS = 5 * MINUTE_MS;
 /** Maximum size of an artifact, in bytes; an attempt can only lower it. */
 export const ARTIFACT_MAX_BYTES = 100 * MIB;
@@ -186,7 +189,8 @@ export const HEARTBEAT_INTERVAL_MAX_MS: number = 60 * MINUTE_MS;
 export const STALE_AFTER_HEARTBEATS = 4;
 /**
  * Time in a non-terminal phase after which a silent device is `Lost`, in ms: the sum of an upgrade's timeouts (request,
- * probe, stop, start, and another stop and start for a rollback).
+ * probe, stop, start, and another stop and start for a rollback). A download may take longer, so during one this counts
+ * from the last heartbeat.
  */
 export const LOST_AFTER_MS: number = HTTPS_REQUEST_TIMEOUT_MS + PROBE_TIMEOUT_MS +
   2 * (UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS);

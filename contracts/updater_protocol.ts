@@ -77,7 +77,12 @@ export type UpdaterErrorCode = (typeof UPDATER_ERROR_CODES)[number];
 
 const REQUESTS = ["status", "upgrade", "system-upgrade"] as const;
 
-const statusRequest = object({ protocol: integer(1), request: oneOf(["status"]), knownDigest: optional(sha256Hex) });
+const statusRequest = object({
+  protocol: integer(1),
+  request: oneOf(["status"]),
+  knownDigest: optional(sha256Hex),
+  withdraw: optional(uuid),
+});
 const systemUpgradeRequest = object({
   protocol: integer(1),
   request: oneOf(["system-upgrade"]),
@@ -97,6 +102,8 @@ export type UpdaterRequest =
     readonly request: "status";
     /** Digest of the state that the client has. The response then waits for a change. */
     readonly knownDigest?: string;
+    /** UUID of an attempt that is no longer wanted. If that is still downloading, it ends as `Withdrawn`. */
+    readonly withdraw?: string;
   }
   | {
     readonly request: "upgrade";
@@ -118,8 +125,8 @@ export const updaterRequest: Decoder<UpdaterRequest> = (value: unknown, path: st
     throw decodeError("protocol", `is ${kind.protocol}, this updater speaks ${UPDATER_PROTOCOL}`);
   }
   if (kind.request === "status") {
-    const { request, knownDigest } = statusRequest(value, path);
-    return defined({ request, knownDigest });
+    const { request, knownDigest, withdraw } = statusRequest(value, path);
+    return defined({ request, knownDigest, withdraw });
   }
   if (kind.request === "system-upgrade") {
     const { request, attempt } = systemUpgradeRequest(value, path);

@@ -153,6 +153,15 @@ function lostTransaction(
   return { reason: "TransactionLost", failureClass: "internal", error };
 }
 
+/**
+ * Whether an intent has replaced the updater's attempt. Only an operator's attempt counts, because root may send one to
+ * the socket while an earlier intent stays in NATS.
+ */
+export function replaces(intent: AgentIntent, transaction: TransactionView): boolean {
+  const isOperators = transaction.status.releaseIdentity !== undefined;
+  return isOperators && intent.kind === "attempt" && intent.attemptId !== transaction.attemptId;
+}
+
 /** The free space that an attempt's binary needs. */
 export function installBytes({ artifact }: Pick<AgentUpgradeAttempt, "artifact">): number {
   return artifact.maxBytes + INSTALL_RESERVE_BYTES;

@@ -11,7 +11,12 @@ import {
 } from "../../contracts/agent_upgrade.ts";
 import { deviceKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { ARTIFACT_MAX_BYTES, SOCKET_UPGRADE_TIMEOUT_MS, STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import {
+  ARTIFACT_MAX_BYTES,
+  HTTPS_REQUEST_TIMEOUT_MS,
+  SOCKET_UPGRADE_TIMEOUT_MS,
+  STATUS_MAX_BYTES,
+} from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
@@ -36,6 +41,7 @@ import {
   preparingStatus,
   readIntent,
   rejectedStatus,
+  replaces,
   replayedStatus,
   type StatusAuthor,
   type ValidAgentIntent,
@@ -63,6 +69,8 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   readonly #options: AgentUpgradesOptions;
   #request: UpgradeRequest | null = null;
   #mustRefresh = false;
+  /** The attempt that the updater was last seen preparing, and since when in monotonic time. */
+  #preparation: { readonly attemptId: string; readonly sinceMs: number; isWithdrawn: boolean } | null = null;
 
   constructor(options: AgentUpgradesOptions) {
     const { buckets, clock, deviceId, rereads } = options;
@@ -120,13 +128,14 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
     return true;
   }
 
-  protected async publish(state: UpdaterState | null): Promise<boolean> {
+  protected async publish(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
     const { deviceId, wake } = this.#options;
     if (this.#mustRefresh || !this.intents.informer.hasSynced) {
       await this.intents.refresh(deviceKey(deviceId));
       this.#mustRefresh = false;
     }
     if (state !== null && !await this.mirror(state)) return false;
+    if (state !== null) await this.#withdrawIfReplaced(state, signal);
     if (this.#request?.answer === undefined) return true;
     if (await this.#settle(this.#request.intent, this.#request.answer, state)) {
       this.#request = null;
@@ -134,6 +143,26 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
     }
     // `state` may be older than the answer.
     return false;
+  }
+
+  /**
+   * A download may last for hours, and must then neither delay an undo nor install the release that was undone. One that
+   * ends within {@link HTTPS_REQUEST_TIMEOUT_MS} is left to finish.
+   */
+  async #withdrawIfReplaced({ transaction }: UpdaterState, signal: AbortSignal): Promise<void> {
+    if (transaction?.phase !== "preparing") return;
+    const { client, clock, log } = this.#options;
+    const { attemptId } = transaction;
+    if (this.#preparation?.attemptId !== attemptId) {
+      this.#preparation = { attemptId, sinceMs: clock.monotonicMs(), isWithdrawn: false };
+    }
+    const preparation = this.#preparation;
+    if (preparation.isWithdrawn || clock.monotonicMs() - preparation.sinceMs < HTTPS_REQUEST_TIMEOUT_MS) return;
+    const [intent] = this.intents.all;
+    if (intent === undefined || !replaces(intent, transaction) || !await this.intents.confirm(intent)) return;
+    await client.withdraw(attemptId, signal);
+    preparation.isWithdrawn = true;
+    log.info("asked the updater to end a replaced download", { attemptId, replacedBy: intent.attemptId });
   }
 
   /** @returns false if the answer has yet to be published */

@@ -186,7 +186,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
   /** Drops the statuses cached from NATS. */
   abstract invalidate(): void;
   /** Publishes what the updater has reported. @returns false if nothing may be decided in this pass */
-  protected abstract publish(state: UpdaterState | null): Promise<boolean>;
+  protected abstract publish(state: UpdaterState | null, signal: AbortSignal): Promise<boolean>;
   protected abstract decide(
     intent: Intent<Attempt, Reason>,
     state: UpdaterState | null,
@@ -220,7 +220,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
     const { bucket } = this.intents;
     if (!bus.connected || clock.monotonicMs() < this.#pausedUntilMs) return false;
     try {
-      const isSettled = await this.publish(state) && await this.#handleIntents(state, signal);
+      const isSettled = await this.publish(state, signal) && await this.#handleIntents(state, signal);
       log.state(`${bucket} status`, "upgrade status is up to date", { bucket }, "debug");
       return isSettled && this.isReady && this.intents.informer.hasSynced;
     } catch (error) {

@@ -44,6 +44,12 @@ export interface UpdaterClient {
    * @throws {FleetError} like {@link status}; the attempt may still run
    */
   upgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
+  /**
+   * Asks the updater to end an attempt that is still downloading. An older updater ignores that.
+   *
+   * @throws {FleetError} like {@link status}
+   */
+  withdraw(attemptId: string, signal: AbortSignal): Promise<void>;
   /** Like {@link upgrade}, but resolves as soon as the attempt is durably accepted. */
   systemUpgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
 }
@@ -79,6 +85,11 @@ export function updaterClient(exchange: Exchange, agentVersion?: string): Update
     async upgrade(document, timeoutMs, signal) {
       const request = { protocol: UPDATER_PROTOCOL, request: "upgrade", attempt: document, agentVersion };
       return updaterResponse(await exchange(request, timeoutMs, signal), "");
+    },
+    async withdraw(attemptId, signal) {
+      const request = { protocol: UPDATER_PROTOCOL, request: "status", withdraw: attemptId };
+      const response = updaterResponse(await exchange(request, SOCKET_STATUS_TIMEOUT_MS, signal), "");
+      if (!response.ok) throw refusalError(response.error);
     },
     async systemUpgrade(document, timeoutMs, signal) {
       const request = { protocol: UPDATER_PROTOCOL, request: "system-upgrade", attempt: document };

@@ -65,7 +65,7 @@ export function nextFailures(
     };
   }
   if (upgrade.phase !== "failed" && upgrade.phase !== "rollback-failed") return { failedIdentities, notRetried };
-  // The updater never saw the attempt, as when a hold overtakes it.
+  // The release was never tried: a hold or another attempt overtook it.
   if (upgrade.reason === "Withdrawn") return { failedIdentities, notRetried };
   const candidate = candidateOf(upgrade, revision);
   const failed = candidate === undefined || isFetchFailure(upgrade.reason) ? identity : candidate;

@@ -5,6 +5,7 @@
  * @module
  */
 import { type AgentUpgradeAttempt, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import { defined } from "../../contracts/defined.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { binaryPath, managedPaths } from "../../contracts/managed_paths.ts";
 import {
@@ -33,6 +34,8 @@ interface Waiting {
 export class ScriptedUpdater {
   /** UUIDs of the attempts that started, in order; a duplicate means that one ran twice. */
   readonly began: string[] = [];
+  /** UUIDs of the attempts that it was asked to withdraw. */
+  readonly withdrawn: string[] = [];
   /** How many upgrade requests came. */
   requests = 0;
   /** How many status requests came. */
@@ -71,6 +74,7 @@ export class ScriptedUpdater {
     const decoded = updaterRequest(request, "");
     if (decoded.request === "status") {
       this.polls++;
+      if (decoded.withdraw !== undefined) this.withdrawn.push(decoded.withdraw);
       return this.answerStatusWith ?? encodeUpdaterResponse({ ok: true, state: this.state });
     }
     if (decoded.request === "system-upgrade") throw new Error("the scripted updater makes no system upgrades");
@@ -138,9 +142,10 @@ export class ScriptedUpdater {
   #begin(attempt: AgentUpgradeAttempt, digest: string): void {
     const at = new Date(this.#nowMs()).toISOString();
     this.began.push(attempt.attemptId);
-    const times = { startedAt: at, updatedAt: at, attemptDigest: digest };
+    const { releaseIdentity } = attempt;
+    const known = defined({ startedAt: at, updatedAt: at, attemptDigest: digest, releaseIdentity });
     this.#transaction = {
-      ...viewOf(attempt, "preparing", { ...times, transitions: [{ phase: "preparing", at }] }),
+      ...viewOf(attempt, "preparing", { ...known, transitions: [{ phase: "preparing", at }] }),
       attemptDigest: digest,
       previousPath: binaryPath(PATHS, "1.0.0"),
     };

@@ -134,7 +134,7 @@ pure("limits: an agent reports that it cannot reach NATS before its callers time
   assertLess(NATS_REQUEST_TIMEOUT_MS, SNAPSHOT_STALL_TIMEOUT_MS);
 });
 
-pure("limits: the slowest upgrade, its rollback included, is answered within the socket's bound", () => {
+pure("limits: an upgrade with a short download, its rollback included, is answered within the socket's bound", () => {
   const slowest = HTTPS_REQUEST_TIMEOUT_MS + PROBE_TIMEOUT_MS +
     2 * (UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS);
   assertEquals(slowest, LOST_AFTER_MS);

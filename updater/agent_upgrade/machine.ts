@@ -36,6 +36,12 @@ import type { Prober } from "./probe.ts";
 import { type AgentEffect, type AgentEvent, recover, transition } from "./transitions.ts";
 import { judgeStart, judgeStop } from "./verdict.ts";
 
+const WITHDRAWN: Failure = {
+  reason: "Withdrawn",
+  failureClass: "policy",
+  error: "the attempt was withdrawn during its download",
+};
+
 interface EffectContext {
   readonly fs: FileSystem;
   readonly paths: ManagedPaths;
@@ -60,6 +66,8 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   readonly #backoff: Backoff;
   /** By the current preparation. */
   #downloadedBytes = 0;
+  /** Aborts the latest download. */
+  #withdrawal = new AbortController();
 
   constructor(options: AgentMachineOptions) {
     const { clock, bounds } = options.context;
@@ -88,6 +96,11 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
       // A start that is waiting for READY ends only when it times out or the service is stopped.
       return this.#context.services.stop();
     });
+  }
+
+  /** Fails an attempt that is still downloading, and keeps what has arrived. Later steps are short, and run on. */
+  withdraw(attemptId: string): void {
+    if (this.record.transaction?.attempt.attemptId === attemptId) this.#withdrawal.abort();
   }
 
   /** Waits until no transaction is active, the signal aborts or the machine stops. */
@@ -173,16 +186,21 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   async #prepare(attempt: AgentUpgradeAttempt, targetPath: string, signal: AbortSignal): Promise<AgentEvent> {
     const { log } = this.#context;
     this.#downloadedBytes = 0;
+    this.#withdrawal = new AbortController();
+    const withdrawn = this.#withdrawal.signal;
+    const ended = AbortSignal.any([signal, withdrawn]);
     try {
-      const prepared = await prepareCandidate(this.#context, attempt, targetPath, signal, {
+      const prepared = await prepareCandidate(this.#context, attempt, targetPath, ended, {
         runningPath: this.record.transaction?.previousPath,
         onReceived: (sizeBytes) => this.#downloadedBytes += sizeBytes,
         onFallback: (why) => log.info("downloading the whole artifact", { why }),
       });
       log.info("candidate prepared", { ...prepared, downloadedBytes: this.#downloadedBytes, targetPath });
+      withdrawn.throwIfAborted();
       return { kind: "CandidatePrepared" };
     } catch (error) {
-      return { kind: "PreparationFailed", failure: failureOf(error), downloadedBytes: this.#downloadedBytes };
+      const failure = withdrawn.aborted ? WITHDRAWN : failureOf(error);
+      return { kind: "PreparationFailed", failure, downloadedBytes: this.#downloadedBytes };
     }
   }
 

@@ -108,6 +108,10 @@ export class UpgradeService implements UpdaterHandlers {
     return { ok: false, error: refuse("E_STOPPING", message, "environment") };
   }
 
+  withdraw(attemptId: string): void {
+    this.#options.machine.withdraw(attemptId);
+  }
+
   async systemUpgrade(attempt: SystemUpgradeAttempt, document: unknown): Promise<UpdaterResponse> {
     const answer = await this.#options.systemUpgrades.request(attempt, document);
     if (!answer.ok) return { ok: false, error: answer.refusal };

@@ -50,6 +50,8 @@ export interface UpdaterHandlers {
     signal: AbortSignal,
     agentVersion?: string,
   ): Promise<UpdaterResponse>;
+  /** Ends an attempt if it is still downloading, and otherwise does nothing. */
+  withdraw(attemptId: string): void;
   /** Answers as soon as the attempt is durable. */
   systemUpgrade(attempt: SystemUpgradeAttempt, document: unknown): Promise<UpdaterResponse>;
 }
@@ -91,6 +93,7 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
   async function handle(request: UpdaterRequest, deadline: AbortSignal): Promise<UpdaterResponse> {
     switch (request.request) {
       case "status":
+        if (request.withdraw !== undefined) handlers.withdraw(request.withdraw);
         return { ok: true, state: await watch.read() };
       case "upgrade":
         return await handlers.upgrade(request.attempt, request.document, deadline, request.agentVersion);

@@ -55,6 +55,7 @@ interface WorldOptions {
 const IDLE: UpdaterHandlers = {
   status: () => Promise.resolve(STATE),
   upgrade: () => Promise.resolve(BUSY),
+  withdraw() {},
   systemUpgrade: () => Promise.resolve(BUSY),
 };
 
@@ -237,8 +238,8 @@ Deno.test("clients that disconnect at any moment do no harm", async () => {
 Deno.test("late answers become refusals, and the wait for an upgrade is canceled", () => {
   const ended: unknown[] = [];
   const handlers: UpdaterHandlers = {
+    ...IDLE,
     status: () => new Promise(() => {}),
-    systemUpgrade: () => Promise.resolve(BUSY),
     upgrade: (_attempt, _document, signal) =>
       new Promise(() => signal.addEventListener("abort", () => ended.push(signal.reason))),
   };

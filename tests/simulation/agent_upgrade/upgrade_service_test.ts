@@ -271,3 +271,23 @@ Deno.test("the journal remembers attempts up to its limit, and never reruns thos
   assertEquals(summary(await updater.service.upgrade(second, second, NEVER)), "complete");
   assertEquals(updater.machine.record, before);
 });
+
+Deno.test("a withdrawn attempt never replaces the agent, and withdrawing another one changes nothing", async () => {
+  const attempt = attemptWith();
+  const cases = [[attempt.attemptId, "failed", "Withdrawn", "1.0.0"], [
+    uuidOf(7),
+    "complete",
+    undefined,
+    "2.0.0",
+  ]] as const;
+  for (const [withdrawn, ...expected] of cases) {
+    const { fetches, process, release, service } = await openUpdater(true);
+    const upgrading = service.upgrade(attempt, attempt, NEVER);
+    await waitUntil("the fetch", () => fetches() === 1);
+    service.withdraw(withdrawn);
+    release();
+    const response = await upgrading;
+    assert(response.ok);
+    assertEquals([response.outcome?.phase, response.outcome?.reason, process.running?.version], expected);
+  }
+});
