@@ -59,7 +59,7 @@ export interface LivenessFacts extends Pace {
   readonly steppedAtMs?: number | undefined;
   /** When it was last sent a change that it has not answered. A device that gets one returns to the usual pace. */
   readonly toldAtMs?: number | undefined;
-  /** When the upgrade status arrived, if its phase is not terminal. */
+  /** From when an unfinished upgrade's timeouts count; null if there is none. */
   readonly openPhaseAtMs: number | null;
   /** From the stored status. */
   readonly previous: { readonly liveness: Liveness; readonly sinceMs: number } | null;

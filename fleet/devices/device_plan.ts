@@ -146,7 +146,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     steppedAtMs: facts.steppedAtMs,
     heartbeatIntervalMs: vitals.heartbeatIntervalMs,
     toldAtMs: Math.max(intentAtMs ?? 0, facts.entryAtMs ?? 0),
-    openPhaseAtMs: upgrade === null || isTerminalPhase(upgrade.phase) ? null : upgrade.receivedAtMs,
+    openPhaseAtMs: openPhaseAtMs(facts),
     previous: previous === undefined
       ? null
       : { liveness: previous.liveness, sinceMs: Date.parse(previous.livenessSince) },
@@ -207,6 +207,13 @@ function awaitingRepairReport(decision: AttemptDecision, replacedAtMs: number | 
   const isOver = replacedAtMs === null || Math.abs(nowMs - replacedAtMs) >= DEVICE_INFO_SETTLE_MS;
   if (decision.write === null || isOver) return decision;
   return { ...decision, write: null, recheckAtMs: replacedAtMs + DEVICE_INFO_SETTLE_MS };
+}
+
+/** A download may take hours, so the time that a preparation has left counts from the device's last heartbeat. */
+function openPhaseAtMs({ heartbeat, upgrade }: DeviceFacts): number | null {
+  if (upgrade === null || isTerminalPhase(upgrade.phase)) return null;
+  if (upgrade.phase !== "preparing") return upgrade.receivedAtMs;
+  return Math.max(upgrade.receivedAtMs, heartbeat?.receivedAtMs ?? 0);
 }
 
 /** Null while the device's groups are unknown. */

@@ -1,8 +1,11 @@
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
+import type { UpgradePhase } from "../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { holdDocument } from "../../operator/cache/device_documents.ts";
 import { Interner } from "../../operator/runtime/documents.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
+import { attemptOf, statusOf } from "../../testing/samples/agent_samples.ts";
 import { planDevice } from "./device_plan.ts";
 
 const NOW_MS = Date.parse("2026-11-30T08:00:00.000Z");
@@ -19,19 +22,34 @@ const DEVICE = {
   spec: { groups: [] },
 } as const;
 
+const BOUNDS = { heartbeatIntervalMs: 30_000, staleAfterMs: 90_000, lostAfterMs: 900_000 };
+
+function entryOf(document: unknown, receivedAtMs: number) {
+  return { key: "d1", value: bytesOf(document), revision: 1, receivedAtMs, deleted: false };
+}
+
+function heartbeatAt(receivedAtMs: number, vitals: Record<string, unknown> = {}) {
+  const beat = sampleHeartbeat("d1", { vitals: { freeBytes: {}, ...vitals } });
+  const held = holdDocument(BUCKETS.deviceHeartbeat, entryOf(beat, receivedAtMs), new Interner());
+  return { ...held.value, receivedAtMs };
+}
+
+function upgradeAt(receivedAtMs: number, phase: UpgradePhase) {
+  const status = statusOf(attemptOf(1, { deviceId: "d1" }), phase);
+  const { value } = holdDocument(BUCKETS.upgradeStatus, entryOf(status, receivedAtMs), new Interner());
+  assert(value);
+  return { ...value, receivedAtMs };
+}
+
 /** Conditions of a device that has sent a heartbeat with these vitals. */
 function conditions(vitals: Record<string, unknown>): string[] | undefined {
-  const beat = sampleHeartbeat("d1", { vitals: { freeBytes: {}, ...vitals } });
-  const value = new TextEncoder().encode(JSON.stringify(beat));
-  const entry = { key: "d1", value, revision: 1, receivedAtMs: NOW_MS, deleted: false };
-  const held = holdDocument(BUCKETS.deviceHeartbeat, entry, new Interner());
   const { status } = planDevice(
     {
       nowMs: NOW_MS,
       watchedSinceMs: NOW_MS,
       device: { ...DEVICE, spec: { groups: [] } },
       info: null,
-      heartbeat: { ...held.value, receivedAtMs: NOW_MS },
+      heartbeat: heartbeatAt(NOW_MS, vitals),
       intent: null,
       upgrade: null,
       malformed: [],
@@ -39,7 +57,7 @@ function conditions(vitals: Record<string, unknown>): string[] | undefined {
       groups: [],
     },
     { releases: [], unreadable: new Set() },
-    { heartbeatIntervalMs: 30_000, staleAfterMs: 90_000, lostAfterMs: 900_000 },
+    BOUNDS,
   );
   return status.conditions?.map(({ type, status, reason, message }) => `${type} ${status} ${reason}: ${message}`);
 }
@@ -50,4 +68,25 @@ Deno.test("planDevice() shows an unencrypted login as a condition, while the dev
   assertEquals(conditions({ loginInClear: true }), [
     "LoginInClear True NoTls: the device's login is sent to NATS unencrypted, so anyone on the network path can steal it",
   ]);
+});
+
+Deno.test("a device that falls silent late in a long download is Stale, and Lost only after the usual time", () => {
+  const livenessAfter = (silenceMs: number, phase: UpgradePhase) => {
+    const facts = {
+      nowMs: NOW_MS,
+      watchedSinceMs: 0,
+      device: { ...DEVICE, spec: { groups: [] } },
+      info: null,
+      heartbeat: heartbeatAt(NOW_MS - silenceMs),
+      intent: null,
+      upgrade: upgradeAt(NOW_MS - 10 * BOUNDS.lostAfterMs, phase),
+      malformed: [],
+      idIsShared: false,
+      groups: [],
+    };
+    return planDevice(facts, { releases: [], unreadable: new Set() }, BOUNDS).status.liveness;
+  };
+  assertEquals(livenessAfter(BOUNDS.lostAfterMs, "preparing"), "Stale");
+  assertEquals(livenessAfter(BOUNDS.lostAfterMs + 1, "preparing"), "Lost");
+  assertEquals(livenessAfter(BOUNDS.lostAfterMs, "starting"), "Lost");
 });
