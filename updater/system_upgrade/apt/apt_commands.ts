@@ -136,9 +136,9 @@ export function downloadCommand(lockTimeoutS: number): CommandWords {
   return ["apt-get", "full-upgrade", ...COMMON, ...lockWait(lockTimeoutS), "--assume-yes", "--download-only"];
 }
 
-/** Prints the size and name of each file that apt has fetched into a folder, or begun to. Only root may see those. */
+/** Prints the size and path of each file that apt has fetched into a folder, or begun to. Only root may see those. */
 export function fetchedFilesCommand(folder: string): CommandWords {
-  return ["sh", "-c", `exec find "$1" -maxdepth 2 -type f -printf '%s %f\\n'`, "find", folder];
+  return ["sh", "-c", `exec find "$1" -maxdepth 2 -type f -printf '%s %P\\n'`, "find", folder];
 }
 
 /**

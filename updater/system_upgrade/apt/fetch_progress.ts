@@ -29,9 +29,9 @@ export class FetchProgress {
   async hasGrown(signal: AbortSignal): Promise<boolean> {
     const { stdout } = await this.#command(fetchedFilesCommand(this.#folder), APT_LOOK_TIMEOUT_MS, signal);
     let hasGrown = false;
-    for (const [, size, name = ""] of stdout.matchAll(/^(\d+) (.+)$/gm)) {
-      if (Number(size) <= (this.#sizes.get(name) ?? 0)) continue;
-      this.#sizes.set(name, Number(size));
+    for (const [, size, path = ""] of stdout.matchAll(/^(\d+) (.+)$/gm)) {
+      if (Number(size) <= (this.#sizes.get(path) ?? 0)) continue;
+      this.#sizes.set(path, Number(size));
       hasGrown = true;
     }
     return hasGrown;

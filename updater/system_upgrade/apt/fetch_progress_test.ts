@@ -10,7 +10,7 @@ const command: UnitCommand = async ([program, ...args]) => {
   return { command: program, stdout: await runProgram(program, args), lines: [], succeeded: true };
 };
 
-Deno.test("a file counts as progress when it grows, whether it is still partial or has been moved", async () => {
+Deno.test("a file counts as progress when it grows, and when it is whole", async () => {
   await using folder = await tempFolder();
   const [partial, whole] = [`${folder.dir}/partial/app_1%3a2_all.deb`, `${folder.dir}/app_1%3a2_all.deb`];
   await Deno.mkdir(`${folder.dir}/partial`);
@@ -20,7 +20,14 @@ Deno.test("a file counts as progress when it grows, whether it is still partial 
   await Deno.writeTextFile(partial, "ab");
   assertEquals(await progress.hasGrown(NEVER), true);
   await Deno.rename(partial, whole);
-  assertEquals(await progress.hasGrown(NEVER), false);
-  await Deno.writeTextFile(whole, "abc");
+  assertEquals([await progress.hasGrown(NEVER), await progress.hasGrown(NEVER)], [true, false]);
+});
+
+Deno.test("the last run's index does not hide the progress of the one that will replace it", async () => {
+  await using folder = await tempFolder();
+  await Deno.mkdir(`${folder.dir}/partial`);
+  await Deno.writeTextFile(`${folder.dir}/stable_InRelease`, "the earlier index");
+  const progress = await FetchProgress.begin(command, folder.dir, NEVER);
+  await Deno.writeTextFile(`${folder.dir}/partial/stable_InRelease`, "the ne");
   assertEquals(await progress.hasGrown(NEVER), true);
 });
