@@ -9,13 +9,15 @@ import type { Clock } from "../../lib/deadline.ts";
 export class IdleLimit implements Disposable {
   readonly #clock: Clock;
   readonly #ended = new AbortController();
+  #limitMs: number;
   #activeAtMs: number;
 
   /** @param error The reason with which {@link signal} aborts */
   constructor(clock: Clock, limitMs: number, error: Error) {
     this.#clock = clock;
+    this.#limitMs = limitMs;
     this.#activeAtMs = clock.monotonicMs();
-    void this.#watch(limitMs, error);
+    void this.#watch(error);
   }
 
   get signal(): AbortSignal {
@@ -26,9 +28,14 @@ export class IdleLimit implements Disposable {
     this.#activeAtMs = this.#clock.monotonicMs();
   }
 
-  async #watch(limitMs: number, error: Error): Promise<void> {
+  /** Allows a longer silence from now on. */
+  raiseTo(limitMs: number): void {
+    this.#limitMs = Math.max(this.#limitMs, limitMs);
+  }
+
+  async #watch(error: Error): Promise<void> {
     while (!this.signal.aborted) {
-      const leftMs = this.#activeAtMs + limitMs - this.#clock.monotonicMs();
+      const leftMs = this.#activeAtMs + this.#limitMs - this.#clock.monotonicMs();
       if (leftMs <= 0) return this.#ended.abort(error);
       await pause(this.#clock, leftMs, this.signal);
     }

@@ -250,8 +250,9 @@ export class PodmanEngine implements ContainerEngine {
   async pull(image: string, signal: AbortSignal, options: PullOptions = {}): Promise<string> {
     await this.#removeStrayLayers(signal);
     const login = options.login ?? await storedLogin(this.#registryAuthFile, image);
-    await this.#resuming?.fetchLayers(image, signal, { ...options, login });
-    const id = await pullImage(this.#api, { image, login, signal }, this.#pullTimeoutMs);
+    const id = this.#resuming === undefined
+      ? await pullImage(this.#api, { image, login, signal }, { timeoutMs: this.#pullTimeoutMs })
+      : await this.#resuming.pull(image, signal, { ...options, login });
     await this.#syncImage(image, signal);
     // The image is there even if this fails, and the rest goes when it is no longer wanted.
     await this.#resuming?.discard((record) => record.image === image).catch(() => {});

@@ -16,8 +16,16 @@ import { engineReference } from "./spec_generator.ts";
 
 /** Maximum size of one line of the progress of a pull, in bytes. */
 const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
-/** How long a download of Podman's may report nothing, in ms. It is also silent while it unpacks a layer. */
-const PODMAN_PULL_IDLE_MAX_MS = 30 * 60_000;
+/**
+ * How long Podman may take for a manifest, a configuration and signatures, in ms: 700 kB at 32 kbit/s. Podman itself
+ * waits for ever on a connection that stays open and carries nothing.
+ */
+export const PODMAN_METADATA_IDLE_MAX_MS = 3 * 60_000;
+/**
+ * How long Podman may report nothing once it downloads layers, in ms. It is also silent while it unpacks one, and giving
+ * up loses the download.
+ */
+export const PODMAN_LAYERS_IDLE_MAX_MS = 30 * 60_000;
 
 export interface PodmanPull {
   readonly image: string;
@@ -25,14 +33,22 @@ export interface PodmanPull {
   readonly signal: AbortSignal;
 }
 
+interface PullImageOptions {
+  readonly timeoutMs: number;
+  /** A reference on the loopback interface, to pull in the image's place. */
+  readonly from?: string;
+  /** Called whenever Podman begins another step. */
+  readonly onStep?: (isAtLayers: boolean) => void;
+}
+
 /**
- * Pulls an image whose layers are present or on this device. This request shows no progress, so it has a time limit.
+ * Pulls an image whose layers are present or on this device. This request shows its steps, but no bytes.
  *
- * @param from A reference on the loopback interface, to pull in the image's place
  * @returns the image's ID
  */
-export async function pullImage(api: PodmanApi, pull: PodmanPull, timeoutMs: number, from?: string): Promise<string> {
+export async function pullImage(api: PodmanApi, pull: PodmanPull, options: PullImageOptions): Promise<string> {
   const { image, login, signal } = pull;
+  const { from, onStep, timeoutMs } = options;
   const source = from === undefined ? { reference: engineReference(image) } : { reference: from, tlsVerify: "false" };
   const request = {
     what: `pull ${image}`,
@@ -47,13 +63,42 @@ export async function pullImage(api: PodmanApi, pull: PodmanPull, timeoutMs: num
   let isAtLayers = false;
   const status = await api.lines(request, (line) => {
     const said = pullLine(line);
-    if (said.stream !== undefined) isAtLayers = said.stream.startsWith("Copying blob");
+    if (said.stream !== undefined) {
+      isAtLayers = said.stream.startsWith("Copying blob");
+      onStep?.(isAtLayers);
+    }
     if (said.error !== undefined || said.id !== undefined) end = said;
   }, PODMAN_PULL_LINE_MAX_BYTES);
   if (end.error !== undefined) throw pullFailure(image, end.error, isAtLayers);
   if (end.id === undefined) throw pullFailure(image, "Podman's response ended without a result");
   if (status !== 200) throw engineError("E_ENGINE_PULL", `Cannot pull ${image}: Podman returned ${status}`);
   return end.id;
+}
+
+/**
+ * Pulls an image whose layers Podman should have, and gives up on a silent registry.
+ *
+ * @returns the image's ID; undefined if the time ran out because Podman was downloading a layer after all
+ */
+export async function confirmPull(api: PodmanApi, pull: PodmanPull, clock: Clock): Promise<string | undefined> {
+  const silence = silentRegistry(pull.image);
+  using idle = new IdleLimit(clock, PODMAN_METADATA_IDLE_MAX_MS, silence);
+  let isDownloading = false;
+  const onStep = (isAtLayers: boolean) => {
+    isDownloading = isAtLayers;
+    idle.renew();
+  };
+  const signal = AbortSignal.any([pull.signal, idle.signal]);
+  try {
+    return await pullImage(api, { ...pull, signal }, { timeoutMs: Infinity, onStep });
+  } catch (error) {
+    if (error === silence && isDownloading) return undefined;
+    throw error;
+  }
+}
+
+function silentRegistry(image: string): Error {
+  return pullFailure(image, `Podman got no answer from the registry within ${PODMAN_METADATA_IDLE_MAX_MS} ms`);
 }
 
 /** Lets Podman download an image, for as long as bytes arrive. Only its imitation of Docker's API reports them. */
@@ -63,8 +108,8 @@ export async function downloadWithPodman(
   clock: Clock,
   onProgress: PullOptions["onProgress"],
 ): Promise<void> {
-  const silence = `no data within ${PODMAN_PULL_IDLE_MAX_MS} ms`;
-  using idle = new IdleLimit(clock, PODMAN_PULL_IDLE_MAX_MS, new Error(silence));
+  const silence = silentRegistry(image);
+  using idle = new IdleLimit(clock, PODMAN_METADATA_IDLE_MAX_MS, silence);
   const request = {
     what: `pull ${image}`,
     method: "POST",
@@ -83,13 +128,14 @@ export async function downloadWithPodman(
     idle.renew();
     failure ??= error;
     hasBegun ||= status === "Pulling fs layer";
+    if (hasBegun) idle.raiseTo(PODMAN_LAYERS_IDLE_MAX_MS);
     if (receivedBytes <= (layers.get(id) ?? 0)) return;
     layers.set(id, receivedBytes);
     onProgress?.({ receivedBytes: [...layers.values()].reduce((sum, bytes) => sum + bytes) });
   };
   await api.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES).catch((error) => {
-    if (signal.aborted || !idle.signal.aborted) throw error;
-    failure = silence;
+    if (error !== silence || !hasBegun) throw error;
+    failure = `no data within ${PODMAN_LAYERS_IDLE_MAX_MS} ms`;
   });
   if (failure !== undefined) throw pullFailure(image, failure, hasBegun);
 }

@@ -16,12 +16,12 @@ import type { Logger } from "../../lib/log.ts";
 import { imageConfig } from "../../lib/oci/image_manifest.ts";
 import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles } from "./carrier_image.ts";
 import { DownloadFolder, type PullRecord } from "./download_folder.ts";
-import { engineError } from "./engine_error.ts";
+import { engineError, pullFailure } from "./engine_error.ts";
 import { downloadBlob, type DownloadContext, findImage, type FoundImage } from "./image_download.ts";
 import { imageSources, registryRule } from "./image_sources.ts";
 import { pullSettings } from "./podman_answers.ts";
 import type { PodmanApi } from "./podman_api.ts";
-import { downloadWithPodman, pullImage } from "./podman_pull.ts";
+import { confirmPull, downloadWithPodman, pullImage } from "./podman_pull.ts";
 import { isRejectedByPolicy, type PodmanUserFiles, registryTls, userLogin } from "./podman_user_files.ts";
 import type { PullOptions } from "./port.ts";
 import {
@@ -82,19 +82,37 @@ export class ResumingPull {
     this.#folder = new DownloadFolder(settings.folder, settings.clock);
   }
 
+  /** @returns the image's ID */
+  async pull(image: string, signal: AbortSignal, options: PullOptions): Promise<string> {
+    const confirm = () => confirmPull(this.#storage.api, { image, signal, login: options.login }, this.#settings.clock);
+    await this.#fetchLayers(image, signal, options);
+    let id = await confirm();
+    if (id !== undefined) return id;
+    // The tag has moved meanwhile, or Podman chooses another image than the agent. That could be so on every try.
+    await this.#leaveToPodman(image, signal, options, "Podman needs other layers than it has got");
+    id = await confirm();
+    if (id === undefined) throw pullFailure(image, "Podman still lacks a layer after its download", true);
+    return id;
+  }
+
   /** Gets Podman all layers of an image. Podman downloads them itself if the agent cannot do so by Podman's rules. */
-  async fetchLayers(image: string, signal: AbortSignal, options: PullOptions): Promise<void> {
-    const { bounds, clock, log } = this.#settings;
+  async #fetchLayers(image: string, signal: AbortSignal, options: PullOptions): Promise<void> {
+    const { bounds, clock } = this.#settings;
     const podman = await this.#podmanSettings(signal);
-    if (podman === undefined) return;
+    if (podman === undefined) return await this.#leaveToPodman(image, signal, options, "Podman reports no settings");
     try {
       await this.#resume({ ...options, image, signal, bounds, clock, podman, folder: this.#folder });
     } catch (error) {
       signal.throwIfAborted();
       throwUnlessPodmanMaySucceed(error);
-      log.state("pull", "leaving a pull to Podman, which cannot resume it", { image, why: errorText(error) }, "warn");
-      await downloadWithPodman(this.#storage.api, { image, signal, login: options.login }, clock, options.onProgress);
+      await this.#leaveToPodman(image, signal, options, errorText(error));
     }
+  }
+
+  async #leaveToPodman(image: string, signal: AbortSignal, options: PullOptions, why: string): Promise<void> {
+    const { clock, log } = this.#settings;
+    log.state("pull", "leaving a pull to Podman, which cannot resume it", { image, why }, "warn");
+    await downloadWithPodman(this.#storage.api, { image, signal, login: options.login }, clock, options.onProgress);
   }
 
   /** Undefined if Podman does not say: the request also probes the host, and can fail for unrelated reasons. */
@@ -227,7 +245,7 @@ export class ResumingPull {
     const { api, unpackTimeoutMs } = this.#storage;
     await using registry = new CarrierRegistry(carrier, files);
     try {
-      await pullImage(api, { image, signal }, unpackTimeoutMs, registry.reference);
+      await pullImage(api, { image, signal }, { timeoutMs: unpackTimeoutMs, from: registry.reference });
     } catch (error) {
       if (!isFleetError(error, "E_ENGINE_PULL")) throw error;
       if (registry.lacking.length > 0) return registry.lacking;

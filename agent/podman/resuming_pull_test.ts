@@ -1,18 +1,68 @@
-import { assertEquals } from "@std/assert";
-import { systemClock } from "../../lib/deadline.ts";
+/** The time limits of the pulls that Podman makes itself. */
+import { assertEquals, assertRejects } from "@std/assert";
+import { FleetError } from "../../contracts/errors.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { engineError } from "./engine_error.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { engineError, LostDownloadError } from "./engine_error.ts";
+import type { PodmanRequest } from "./podman_http.ts";
+import { PODMAN_LAYERS_IDLE_MAX_MS, PODMAN_METADATA_IDLE_MAX_MS } from "./podman_pull.ts";
 import { podmanUserFiles } from "./podman_user_files.ts";
 import { type LayerStorage, ResumingPull } from "./resuming_pull.ts";
 
-Deno.test("a Podman that is too slow to report its settings is left to pull by itself", async () => {
+const DOWNLOAD = "/images/create";
+const CONFIRM = "/libpod/images/pull";
+const DAY_MS = 24 * 3_600_000;
+
+/** What Podman does in answer to one request: it sends each object as a line, and is silent for each number of ms. */
+type Answer = readonly (object | number)[];
+
+const LAYER_BEGINS = { status: "Pulling fs layer", id: "a" };
+const CONFIRMED: Answer = [{ id: "c0ffee" }];
+const SLOW_DOWNLOAD: Answer = [
+  LAYER_BEGINS,
+  ...Array.from({ length: 10 }).flatMap(() => [PODMAN_LAYERS_IDLE_MAX_MS - 1, { status: "Downloading", id: "a" }]),
+];
+
+/** Pulls with a Podman that is too slow to report its settings, and is therefore left to download by itself. */
+function pullWith(...answers: Answer[]) {
+  const clock = new FakeClock();
   const asked: string[] = [];
-  const get = ({ path }: { path: string }) => {
+  const get = () => Promise.reject(engineError("E_ENGINE_TIMEOUT", "Cannot read Podman's settings"));
+  const lines = async ({ path, signal, timeoutMs }: PodmanRequest, onLine: (line: string) => void) => {
+    assertEquals(timeoutMs, Infinity);
     asked.push(path);
-    return Promise.reject(engineError("E_ENGINE_TIMEOUT", "Cannot read Podman's settings: no response in time"));
+    for (const step of answers.shift() ?? []) {
+      if (typeof step === "number") await clock.sleep(step, signal);
+      else onLine(JSON.stringify(step));
+    }
+    return 200;
   };
-  const settings = { folder: "", userFiles: podmanUserFiles("", undefined, 0), clock: systemClock, log: silentLogger };
-  const pull = new ResumingPull(settings, { api: { get } } as unknown as LayerStorage);
-  await pull.fetchLayers("r.example/app:1", new AbortController().signal, {});
-  assertEquals(asked, ["/libpod/info"]);
+  const settings = { folder: "", userFiles: podmanUserFiles("", undefined, 0), clock, log: silentLogger };
+  const pull = new ResumingPull(settings, { api: { get, lines } } as unknown as LayerStorage);
+  const pulled = clock.advanceUntil(pull.pull("r.example/app:1", new AbortController().signal, {}), DAY_MS);
+  return { asked, clock, pulled };
+}
+
+Deno.test("a download of Podman's has no time limit while it progresses", async () => {
+  const { asked, pulled } = pullWith(SLOW_DOWNLOAD, CONFIRMED);
+  assertEquals([await pulled, asked], ["c0ffee", [DOWNLOAD, CONFIRM]]);
+});
+
+Deno.test("a silent registry ends Podman's pull, and soon unless that loses a download", async () => {
+  const cases: readonly [Answer[], number, boolean][] = [
+    [[[DAY_MS]], PODMAN_METADATA_IDLE_MAX_MS, false],
+    [[[LAYER_BEGINS, DAY_MS]], PODMAN_LAYERS_IDLE_MAX_MS, true],
+    [[[], [{ stream: "Trying to pull r.example/app:1...\n" }, DAY_MS]], PODMAN_METADATA_IDLE_MAX_MS, false],
+  ];
+  for (const [answers, afterMs, isLost] of cases) {
+    const { clock, pulled } = pullWith(...answers);
+    const error = await assertRejects(() => pulled, FleetError);
+    assertEquals([error.code, error instanceof LostDownloadError], ["E_ENGINE_PULL", isLost]);
+    assertEquals(clock.monotonicMs(), afterMs);
+  }
+});
+
+Deno.test("a final pull that turns out to need a layer becomes a download without a time limit", async () => {
+  const { asked, pulled } = pullWith([], [{ stream: "Copying blob sha256:a\n" }, DAY_MS], SLOW_DOWNLOAD, CONFIRMED);
+  assertEquals([await pulled, asked], ["c0ffee", [DOWNLOAD, CONFIRM, DOWNLOAD, CONFIRM]]);
 });

@@ -2,6 +2,7 @@
 import { assert, assertEquals, assertLess, assertRejects, assertStringIncludes } from "@std/assert";
 import { LostDownloadError } from "../../../agent/podman/engine_error.ts";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { PODMAN_METADATA_IDLE_MAX_MS } from "../../../agent/podman/podman_pull.ts";
 import type { PullOptions, PullProgress } from "../../../agent/podman/port.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FleetError } from "../../../contracts/errors.ts";
@@ -167,6 +168,29 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await assertRejects(() => pull(), FleetError, "status 502");
     clock.skip(60_000);
     assertEquals(await pull(), await engine.imageId(image));
+  },
+
+  async "a registry that falls silent during Podman's final pull fails it, and the next one downloads no layer"(world) {
+    const { downloads, registry, socket } = world.podman;
+    const clock = new SkippingClock();
+    const engine = new PodmanEngine(socket, { downloads: { ...downloads, clock } });
+    const layer = await world.noise(0);
+    const image = registry.add("silent", layer);
+    const pull = () => engine.pull(image, AbortSignal.timeout(60_000));
+    const asked = Promise.withResolvers<void>();
+    registry.intercept = ({ headers, url }) => {
+      if (headers.get("user-agent") === "harmony-fleet-agent" || !url.includes("/manifests/")) return undefined;
+      asked.resolve();
+      return new Response(new ReadableStream());
+    };
+    const failing = assertRejects(pull, FleetError, "no answer from the registry");
+    await asked.promise;
+    // A line that Podman has already sent can still renew the limit.
+    const skipping = setInterval(() => clock.skip(PODMAN_METADATA_IDLE_MAX_MS), 20);
+    assertEquals(await failing.finally(() => clearInterval(skipping)) instanceof LostDownloadError, false);
+    registry.intercept = () => undefined;
+    assertEquals(await pull(), await engine.imageId(image));
+    assertEquals(registry.requests.filter((request) => request.endsWith(sha256Hex(layer))).length, 1);
   },
 
   async "layers come through the device's proxy"(world) {
