@@ -15,6 +15,7 @@ export const PULL_REPORT_MAX_MS = 5 * 60_000;
 interface Report {
   latest: PullProgress;
   shown?: PullProgress;
+  /** The pause that follows the next report. */
   pauseMs: number;
   dueMs: number;
 }
@@ -39,13 +40,15 @@ export class PullReports {
   progressed(image: string, latest: PullProgress): void {
     const nowMs = this.#clock.monotonicMs();
     const report = this.#reports.get(image) ??
-      { latest, pauseMs: PULL_REPORT_MIN_MS, dueMs: nowMs + PULL_REPORT_MIN_MS };
+      { latest, pauseMs: 2 * PULL_REPORT_MIN_MS, dueMs: nowMs + PULL_REPORT_MIN_MS };
     this.#reports.set(image, report);
     report.latest = latest;
-    if (nowMs < report.dueMs) return;
+    // No more bytes follow, so an older figure would stay for as long as Podman unpacks and confirms the image.
+    const isLast = report.shown !== undefined && latest.receivedBytes === latest.totalBytes;
+    if (nowMs < report.dueMs && !isLast) return;
     report.shown = latest;
-    report.pauseMs = Math.min(PULL_REPORT_MAX_MS, 2 * report.pauseMs);
     report.dueMs = nowMs + report.pauseMs;
+    report.pauseMs = Math.min(PULL_REPORT_MAX_MS, 2 * report.pauseMs);
     this.#news.add(image);
     this.#onReport();
   }
@@ -57,12 +60,16 @@ export class PullReports {
     return news;
   }
 
-  /** The failure is reported anyway, so it gets the latest figures. The first bytes of the next try end it at once. */
+  /**
+   * The failure is reported anyway, so it gets the latest figures. The first bytes of the next try end it at once, and
+   * the reports begin at their quick pace again.
+   */
   failed(image: string): void {
     const report = this.#reports.get(image);
     if (report === undefined) return;
     report.shown = report.latest;
     report.dueMs = 0;
+    report.pauseMs = PULL_REPORT_MIN_MS;
   }
 
   /** Forgets every image that does not match. */

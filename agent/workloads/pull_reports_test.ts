@@ -1,11 +1,12 @@
 /** What a device reports of a long pull, and how it goes on when one breaks. */
 import { assertEquals, assertLess } from "@std/assert";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
 import { WORKLOAD_RETRY_MAX_MS, WORKLOAD_RETRY_MIN_MS } from "../config.ts";
 import { engineError, LostDownloadError } from "../podman/engine_error.ts";
 import type { PullOptions } from "../podman/port.ts";
-import { PULL_REPORT_MAX_MS } from "./pull_reports.ts";
+import { PULL_REPORT_MAX_MS, PULL_REPORT_MIN_MS, PullReports } from "./pull_reports.ts";
 
 const SLOW = "registry.example/app:slow";
 const HOUR_MS = 3_600_000;
@@ -47,6 +48,29 @@ Deno.test("a pull that progresses for hours is reported rarely, and never as fai
     await world.until("the new container", () => world.life.view("web-1")?.phase === "ready");
     assertEquals(shown(world), "undefined undefined");
   });
+});
+
+Deno.test("reports are quick again after a failure, and the last one shows that everything has arrived", async () => {
+  const clock = new FakeClock();
+  const seen: (number | undefined)[] = [];
+  const reports = new PullReports(clock, () => seen.push(reports.of(SLOW)?.receivedBytes));
+  const arrive = async (afterMs: number, receivedBytes: number) => {
+    await clock.advance(afterMs);
+    reports.progressed(SLOW, { receivedBytes, totalBytes: 20 });
+  };
+  for (let bytes = 1; bytes <= 10; bytes++) await arrive(PULL_REPORT_MAX_MS, bytes);
+  reports.failed(SLOW);
+  seen.length = 0;
+  await arrive(1, 11);
+  for (const bytes of [12, 13, 14]) await arrive(PULL_REPORT_MIN_MS, bytes);
+  await arrive(1, 20);
+  assertEquals(seen, [11, 12, 14, 20]);
+});
+
+Deno.test("a quick pull costs no report", () => {
+  const reports = new PullReports(new FakeClock(), () => {});
+  for (const receivedBytes of [1, 2]) reports.progressed(SLOW, { receivedBytes, totalBytes: 2 });
+  assertEquals([reports.of(SLOW), reports.takeNews().size], [undefined, 0]);
 });
 
 for (const isChange of [false, true]) {
