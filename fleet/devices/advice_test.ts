@@ -244,6 +244,11 @@ Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix"
       false,
     ],
     ["SecretMissing", "see whether it is set under another name or for another group: fleetctl secret list", true],
+    [
+      "ImageUnavailable",
+      "check the image's name in the manifest, and the device's login if the registry needs one",
+      true,
+    ],
     ["ContainerFailed", "on the device, as the agent's user: podman ps --all; podman logs NAME", false],
     ["StartFailed", "on the device, as the agent's user: podman ps --all; podman logs NAME", true],
   ];

@@ -34,6 +34,14 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   NotGranted: { steps: ["on the device, as root: run install.sh with those options", NOT_A_TARGET] },
   PackageMissing: { steps: ["on the device, as root: install those packages", NOT_A_TARGET] },
   HardwareMissing: { steps: ["plug the hardware in, or correct its path in the manifest"], retries: true },
+  ImageUnavailable: {
+    steps: [
+      "check the image's name in the manifest, and the device's login if the registry needs one",
+      "on the device: check that it reaches the registry and has free disk space",
+      "on the device: journalctl -u fleet-agent --since -1h",
+    ],
+    retries: true,
+  },
   LabelMissing: { steps: ["give the device that label, or the variable a default"] },
   UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
   InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
