@@ -117,10 +117,15 @@ export async function inspectArtifact(text: string, options: InspectOptions): Pr
   return await inspectReference(reference, options);
 }
 
+/** A person is waiting, so a download keeps its fixed time limit instead of sitting out an outage as a device does. */
+function attended({ fetching }: InspectOptions): FetchOptions {
+  return { ...fetching, followsProgress: false };
+}
+
 async function inspectFile(url: string, options: InspectOptions): Promise<Inspection> {
   let found: Fetched;
   try {
-    found = await fetchWhole(httpsFetcher(options.fetching), url, "", options);
+    found = await fetchWhole(httpsFetcher(attended(options)), url, "", options);
   } catch (error) {
     const problem = problemOf(error);
     return { kind: "file", agents: ARCHITECTURES.map((arch) => ({ arch, url, problem })) };
@@ -175,7 +180,7 @@ async function inspectAgent(
     version: manifest.annotations?.[OCI_VERSION_ANNOTATION],
   });
   try {
-    const { sha256, head } = await fetchWhole(ociFetcher({ arch, ...options.fetching }), url, known.sha256, options);
+    const { sha256, head } = await fetchWhole(ociFetcher({ arch, ...attended(options) }), url, known.sha256, options);
     if (sha256 !== known.sha256) return { ...known, problem: `its bytes have the SHA-256 ${sha256}` };
     return { ...known, ...kindProblem(head, arch) };
   } catch (error) {

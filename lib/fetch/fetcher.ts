@@ -119,7 +119,7 @@ function fetcherOver(schemes: readonly string[], options: FetchOptions, locator:
     const { url, maxBytes, onReceived } = request;
     const subject = { shownUrl: shownUrl(url) };
     const locate = locator({ ...request, maxBytes: Math.min(maxBytes, ARTIFACT_MAX_BYTES) }, subject);
-    return { locate, run: openFetchRun(subject, { ...options, onReceived, followsProgress: true }, signal) };
+    return { locate, run: openFetchRun(subject, { followsProgress: true, ...options, onReceived }, signal) };
   };
   return {
     schemes,

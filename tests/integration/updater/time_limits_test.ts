@@ -11,6 +11,7 @@ import {
   SOCKET_UPGRADE_TIMEOUT_MS,
 } from "../../../contracts/limits.ts";
 import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
+import { inspectArtifact } from "../../../fleetctl/artifacts/inspect_artifact.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { FETCH_OUTAGE_MAX_MS, FETCH_STALL_TIMEOUT_MS, openFetchRun } from "../../../lib/http/fetch_run.ts";
 import { silentLogger } from "../../../lib/log.ts";
@@ -160,6 +161,22 @@ Deno.test("a request that has brought nothing times out at its limit", async () 
   await clock.advance(1);
   assert(run.signal.reason instanceof FleetError);
   assertEquals(run.signal.reason.code, "E_FETCH_TIMEOUT");
+});
+
+Deno.test("an inspection by fleetctl does not sit out an outage as a device's download does", async () => {
+  const authority = await createTestAuthority();
+  await using host = startArtifactHost({ certificate: await authority.issue() });
+  const url = host.answer("/agent", { kind: "stall-in-body", bytes: new Uint8Array(20_000), afterBytes: 10_000 });
+  const clock = new FakeClock();
+  const fetching = { clock, tls: { caCerts: [authority.caCert] } };
+  const options = { fetching, report: () => {}, signal: new AbortController().signal };
+  const inspecting = watched(inspectArtifact(url, options));
+  await waitUntil("the request", () => host.requests.length === 1);
+  await waitUntil("the end", async () => {
+    await clock.advance(FETCH_STALL_TIMEOUT_MS / 2);
+    return inspecting.settled;
+  }, 60_000);
+  await assertRejects(() => inspecting.promise, FleetError, `not done within ${HTTPS_REQUEST_TIMEOUT_MS} ms`);
 });
 
 Deno.test("a download has no time limit while bytes arrive, and ends when an outage has lasted too long", async () => {
