@@ -270,6 +270,7 @@ Deno.test("an agent exits when one of its loops hits a bug", () =>
     let polls = 0;
     const life = fixture.start({
       client: {
+        withdraw: () => Promise.resolve(),
         status: () => polls++ === 0 ? Promise.resolve(fixture.updater.state) : Promise.reject(new RangeError("defect")),
         upgrade: () => Promise.reject(new RangeError("defect")),
         systemUpgrade: () => Promise.reject(new RangeError("defect")),

@@ -29,7 +29,7 @@ Deno.test("a waiting agent hears of a hold, its end, an attempt and a stop, but 
   let reads = 0;
   const busy = () => Promise.resolve({ ok: false, error: refuse("E_BUSY", "busy") } as const);
   const status = async () => defined({ ...IDLE, hold: await readHold(context).finally(() => reads++) });
-  const handlers = { status, upgrade: busy, systemUpgrade: busy };
+  const handlers = { withdraw() {}, status, upgrade: busy, systemUpgrade: busy };
   const path = paths.updaterSocket;
   const { finished } = serveUpdaterSocket({ path, mode: 0o600, handlers, log, clock, signal: stop.signal });
   undo.defer(() => (stop.abort(), finished));

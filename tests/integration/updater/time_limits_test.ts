@@ -167,15 +167,13 @@ Deno.test("an inspection by fleetctl does not sit out an outage as a device's do
   const authority = await createTestAuthority();
   await using host = startArtifactHost({ certificate: await authority.issue() });
   const url = host.answer("/agent", { kind: "stall-in-body", bytes: new Uint8Array(20_000), afterBytes: 10_000 });
-  const clock = new FakeClock();
+  const clock = new RecordingClock();
   const fetching = { clock, tls: { caCerts: [authority.caCert] } };
   const options = { fetching, report: () => {}, signal: new AbortController().signal };
   const inspecting = watched(inspectArtifact(url, options));
-  await waitUntil("the request", () => host.requests.length === 1);
-  await waitUntil("the end", async () => {
-    await clock.advance(FETCH_STALL_TIMEOUT_MS / 2);
-    return inspecting.settled;
-  }, 60_000);
+  await waitUntil("the body", () => clock.sleptMs.includes(FETCH_STALL_TIMEOUT_MS));
+  await clock.advance(HTTPS_REQUEST_TIMEOUT_MS);
+  await waitUntil("the end", () => inspecting.settled);
   await assertRejects(() => inspecting.promise, FleetError, `not done within ${HTTPS_REQUEST_TIMEOUT_MS} ms`);
 });
 
@@ -208,7 +206,7 @@ async function withSocket(test: (path: string, clock: FakeClock, asked: () => nu
     statusTimeoutMs: 2 * SOCKET_STATUS_TIMEOUT_MS,
     upgradeTimeoutMs: 2 * SOCKET_UPGRADE_TIMEOUT_MS,
   };
-  const handlers = { status: never, upgrade: never, systemUpgrade: never };
+  const handlers = { withdraw() {}, status: never, upgrade: never, systemUpgrade: never };
   const { finished } = serveUpdaterSocket({
     path,
     mode: 0o600,

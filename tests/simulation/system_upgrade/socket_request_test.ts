@@ -104,6 +104,7 @@ async function withUpdater(
     log,
     signal: stop.signal,
     handlers: {
+      withdraw() {},
       status: () => Promise.resolve(service.status()),
       upgrade: (attempt, document, signal) => service.upgrade(attempt, document, signal),
       systemUpgrade: (attempt, document) => service.systemUpgrade(attempt, document),
