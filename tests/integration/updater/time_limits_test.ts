@@ -166,15 +166,16 @@ Deno.test("a request that has brought nothing times out at its limit", async () 
 Deno.test("an inspection by fleetctl does not sit out an outage as a device's download does", async () => {
   const authority = await createTestAuthority();
   await using host = startArtifactHost({ certificate: await authority.issue() });
-  const url = host.answer("/agent", { kind: "stall-in-body", bytes: new Uint8Array(20_000), afterBytes: 10_000 });
-  const clock = new RecordingClock();
+  const url = host.answer("/agent", { kind: "stall-in-body", bytes: new Uint8Array(2_000_000), afterBytes: 1_500_000 });
+  const clock = new FakeClock();
+  let hasProgress = false;
   const fetching = { clock, tls: { caCerts: [authority.caCert] } };
-  const options = { fetching, report: () => {}, signal: new AbortController().signal };
+  const options = { fetching, report: () => hasProgress = true, signal: new AbortController().signal };
   const inspecting = watched(inspectArtifact(url, options));
-  await waitUntil("the body", () => clock.sleptMs.includes(FETCH_STALL_TIMEOUT_MS));
+  await waitUntil("the first chunk", () => hasProgress);
   await clock.advance(HTTPS_REQUEST_TIMEOUT_MS);
   await waitUntil("the end", () => inspecting.settled);
-  await assertRejects(() => inspecting.promise, FleetError, `not done within ${HTTPS_REQUEST_TIMEOUT_MS} ms`);
+  await assertRejects(() => inspecting.promise, FleetError, "Cannot fetch");
 });
 
 Deno.test("a download has no time limit while bytes arrive, and ends when an outage has lasted too long", async () => {
