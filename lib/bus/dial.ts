@@ -170,8 +170,7 @@ async function connectThrough(proxy: Proxy, hostAndPort: string, context: DialCo
   try {
     // The runtime cannot start TLS within TLS.
     if (!proxy.url.startsWith("http:")) throw new Error("only http:// proxies can carry wss://");
-    conn = await Deno.connect({ hostname, port, signal: context.signal });
-    conn.setNoDelay(true);
+    conn = await connectTcp(hostname, port, context.signal);
     using _ = onAbort(context.signal, () => closeQuietly(conn));
     await openTunnel(conn, new URL(proxy.url), hostAndPort);
     return conn;
@@ -216,11 +215,29 @@ async function resolveName(hostname: string, signal: AbortSignal): Promise<void>
   }
 }
 
-async function openTcp({ hostname, port }: DialTarget, signal: AbortSignal): Promise<Deno.TcpConn> {
+/**
+ * If the signal aborts just as the connection opens, the runtime calls `throwIfAborted` and loses the open socket. So it gets
+ * a signal on which that does nothing, and the socket is closed here.
+ */
+async function connectTcp(hostname: string, port: number, signal: AbortSignal): Promise<Deno.TcpConn> {
+  signal.throwIfAborted();
+  const canceling = new AbortController();
+  canceling.signal.throwIfAborted = () => {};
+  using _ = onAbort(signal, () => canceling.abort());
+  const conn = await Deno.connect({ hostname, port, signal: canceling.signal });
   try {
-    const conn = await Deno.connect({ hostname, port, signal });
+    signal.throwIfAborted();
     conn.setNoDelay(true);
     return conn;
+  } catch (error) {
+    closeQuietly(conn);
+    throw error;
+  }
+}
+
+async function openTcp({ hostname, port }: DialTarget, signal: AbortSignal): Promise<Deno.TcpConn> {
+  try {
+    return await connectTcp(hostname, port, signal);
   } catch (cause) {
     throw new BusConnectError("network", `Cannot connect to NATS at ${hostname}:${port}: ${errorText(cause)}`, {
       cause,

@@ -29,7 +29,7 @@ export class TestBus extends AdminBus {
     return jetstreamManager(this.core.connection, { checkAPI: false });
   }
 
-  /** For a client that will be kicked. It would keep dialing, and Deno leaks a socket that is aborted as it connects. */
+  /** For a client that will be kicked. It would keep dialing. */
   withoutReconnect(): this {
     this.onStatus(({ kind }) => kind === "disconnected" && void this.close());
     return this;

@@ -1,11 +1,14 @@
 /** What a connection outlasts, and what happens if the reconnect loop itself fails. */
-import { assertEquals } from "@std/assert";
+import { setImmediate } from "node:timers";
+import { assertEquals, assertRejects } from "@std/assert";
+import { connectBus } from "../../../lib/bus/connect.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus } from "../../../lib/bus/port.ts";
 import { TIMER_MAX_MS } from "../../../lib/deadline.ts";
 import { errorOf } from "../../../testing/assert/rejection.ts";
+import { saying, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
-import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { openTestBus, testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
 import { type Link, startSlowLink } from "../../../testing/servers/slow_link.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -30,6 +33,10 @@ async function connect(changes: Partial<BusOptions>, speed: Link = FAST) {
   return Object.assign(stack.move(), { ask, bus, link, seen, server });
 }
 
+function suspend(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
 /** With these, a period of the safety net is under a second. */
 const SHORT = { connectTimeoutMs: 40, reconnectMinMs: 5, reconnectMaxMs: 10, pingIntervalMs: 50 };
 
@@ -48,6 +55,20 @@ Deno.test("an outage that lasts many periods of the safety net closes nothing", 
   assertEquals(world.seen.includes("closed"), false);
 });
 
+// The sanitizer fails this test if a socket stays open.
+Deno.test("an attempt that is aborted just as its connection opens leaves no socket behind", async () => {
+  const peer = startFakePeer(saying(""));
+  for (let round = 0; round < 30; round++) {
+    const ending = new AbortController();
+    setTimeout(() => ending.abort(new Error("aborted")), 1 + round % 3);
+    const connecting = connectBus(testBusOptions(peer), ending.signal);
+    // The timer and the connection then become due together.
+    setImmediate(() => suspend(4));
+    await assertRejects(() => connecting, Error, "aborted");
+  }
+  await peer.stop();
+});
+
 for (const stepMs of [-HOUR_MS, HOUR_MS]) {
   Deno.test(`a step of the clock by ${stepMs} ms does not delay a reconnect`, async () => {
     await using world = await connect({});
@@ -62,7 +83,7 @@ for (const stepMs of [-HOUR_MS, HOUR_MS]) {
 Deno.test("a request of a process that is suspended for longer than its timeout still gets its answer", async () => {
   await using world = await connect({ bounds: { requestTimeoutMs: 1_000 } });
   const answer = world.ask("echo");
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_100);
+  suspend(1_100);
   assertEquals((await answer).string(), "ok");
 });
 
