@@ -49,6 +49,9 @@ Deno.test("an agent on a slow link", (t) =>
       const entry = await (await operator.bucket(BUCKETS.deviceHeartbeat)).get(DEVICE_ID);
       return entry && decodeBytes(heartbeat, entry.value, 65_536);
     };
+    /** In one packet: a listing that ended between the two writes would download the entry as the newest write. */
+    const writeChange = (entry: Record<string, unknown>) =>
+      Promise.all([writer.writeEntry(entry), writer.writeGeneration(2)]);
     const untilHeld = (generation: number) =>
       waitUntil(`generation ${generation}`, () => life.session()?.desired.held.generation === generation, WAIT_MS);
     /** How many entries arrive while `work` runs. All other traffic together is far smaller than one. */
@@ -70,8 +73,7 @@ Deno.test("an agent on a slow link", (t) =>
 
     await t.step("downloads only the new entry of a change, on the same connection", async () => {
       const change = async () => {
-        await writer.writeEntry(largeEntry(2));
-        await writer.writeGeneration(2);
+        await writeChange(largeEntry(2));
         await untilHeld(2);
       };
       assertEquals([await entriesDownloadedBy(change), link.connections], [1, 1]);
@@ -80,13 +82,11 @@ Deno.test("an agent on a slow link", (t) =>
     await t.step("downloads each write once if an entry changes while a snapshot is under way", async () => {
       const change = async () => {
         await life.stop();
-        await writer.writeEntry(largeEntry(1, 2));
-        await writer.writeGeneration(2);
+        await writeChange(largeEntry(1, 2));
         const before = link.receivedBytes;
         life = start();
         await waitUntil("the download", () => link.receivedBytes - before > ENTRY_BYTES / 10, WAIT_MS);
-        await writer.writeEntry(largeEntry(2, 2));
-        await writer.writeGeneration(2);
+        await writeChange(largeEntry(2, 2));
         await untilHeld(4);
       };
       assertEquals(await entriesDownloadedBy(change), 2);
@@ -109,8 +109,7 @@ Deno.test("an agent on a slow link", (t) =>
     });
 
     await t.step("reports an entry that never arrives whole, until it has", async () => {
-      await writer.writeEntry(largeEntry(1, 3));
-      await writer.writeGeneration(2);
+      await writeChange(largeEntry(1, 3));
       let cutAtBytes = link.receivedBytes;
       const blocked = await waitUntil("the report", async () => {
         if (link.receivedBytes - cutAtBytes > ENTRY_BYTES / 10) {
