@@ -65,10 +65,14 @@ function openSession(run: FetchRun, { access, isPlainHttp }: Route): RegistrySes
   return new RegistrySession(run, { host, repository }, { login, insecure: isInsecure ? { isPlainHttp } : undefined });
 }
 
+function isAnswer(error: FleetError): boolean {
+  return error.code === "E_FETCH_STATUS" || error.code === "E_FETCH_LOGIN";
+}
+
 /** Whether Podman would fail on this route too, and take the next. Otherwise that would bypass a mirror that works. */
 function failsForPodmanToo(error: unknown): error is FleetError {
   if (!isFleetError(error) || isCertificateError(error)) return false;
-  return isRetryable(error) || error.code === "E_FETCH_STATUS" || error.code === "E_FETCH_LOGIN";
+  return isRetryable(error) || isAnswer(error);
 }
 
 /**
@@ -85,15 +89,19 @@ export async function findImage(
     (access.isInsecure ? [false, true] : [false]).map((isPlainHttp) => ({ access, isPlainHttp }))
   );
   const { resumeMinMs: minMs = FETCH_RESUME_MIN_MS, resumeMaxMs: maxMs = FETCH_RESUME_MAX_MS } = context.bounds ?? {};
+  // Plain HTTP is for a registry without TLS. One that has answered over TLS must not get its login in the clear.
+  const speaksTls = new Set<SourceAccess>();
   for (let tries = 1;; tries++) {
     let failure: unknown;
     for (const route of routes) {
+      if (route.isPlainHttp && speaksTls.has(route.access)) continue;
       using run = openRun(context, route);
       try {
         const manifest = await readImageManifest(openSession(run, route), run, route.access.target, architecture);
         return { ...route, manifest };
       } catch (error) {
         if (!failsForPodmanToo(error)) throw error;
+        if (!route.isPlainHttp && isAnswer(error)) speaksTls.add(route.access);
         failure = error;
       }
     }

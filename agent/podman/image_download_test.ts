@@ -1,9 +1,12 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertRejects } from "@std/assert";
 import { sha256Hex } from "../../contracts/digest.ts";
+import { FleetError } from "../../contracts/errors.ts";
 import { systemClock } from "../../lib/deadline.ts";
+import { startScriptedRegistry } from "../../testing/servers/artifacts/scripted_registry.ts";
+import { createTestAuthority } from "../../testing/servers/https/test_authority.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { DownloadFolder } from "./download_folder.ts";
-import { downloadBlob } from "./image_download.ts";
+import { downloadBlob, findImage } from "./image_download.ts";
 
 /** Sends one byte of a blob for each connection, and wants a new token of 60 KB for each. */
 function forgetfulRegistry(blob: Uint8Array): Deno.HttpServer<Deno.NetAddr> {
@@ -41,4 +44,25 @@ Deno.test("the tokens of a long download do not count as bytes that arrived twic
     isPlainHttp: true,
   }, blob);
   assertEquals(await Deno.readFile(path), bytes);
+});
+
+Deno.test("an insecure registry that answers over TLS is not asked again over plain HTTP", async () => {
+  const authority = await createTestAuthority();
+  await using registry = startScriptedRegistry(await authority.issue());
+  await using temp = await tempFolder();
+  const context = {
+    image: "r.example/app:1",
+    folder: new DownloadFolder(temp.dir, systemClock),
+    clock: systemClock,
+    bounds: { resumeMinMs: 1, resumeMaxMs: 1 },
+    signal: AbortSignal.timeout(30_000),
+  };
+  const source = { registry: registry.host, repository: "app", target: "1", isInsecure: true };
+  const access = { ...source, login: undefined, tls: { caCerts: [authority.caCert] } };
+  for (const [status, code] of [[401, "E_FETCH_LOGIN"], [404, "E_FETCH_STATUS"]] as const) {
+    registry.answer("/v2/app/manifests/1", () => Response.json({}, { status }));
+    const error = await assertRejects(() => findImage(context, [access], "amd64"), FleetError);
+    assertEquals(error.code, code);
+  }
+  assertEquals(registry.requests.length, 2);
 });

@@ -73,6 +73,11 @@ export function imageSources(image: string, rules: readonly RegistryRule[]): Ima
   });
 }
 
+/** Whether a source is on the registry that the image's name gives. Any other must not get that registry's login. */
+export function isOwnRegistry(image: string, source: ImageSource): boolean {
+  return source.registry === registryOf(normalized(image));
+}
+
 /** A repository's name and those of the namespaces above it, down to the registry. */
 export function namespacesOf({ registry, repository }: Pick<ImageSource, "registry" | "repository">): string[] {
   const parts = [registry, ...repository.split("/")];

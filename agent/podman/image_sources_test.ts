@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { pure } from "../../testing/pure.ts";
-import { imageSources, isRejected, type RegistryRule } from "./image_sources.ts";
+import { imageSources, isOwnRegistry, isRejected, type RegistryRule } from "./image_sources.ts";
 
 const DIGEST = `sha256:${"a".repeat(64)}`;
 
@@ -19,6 +19,13 @@ pure("an image without a rule comes from its registry, and Docker Hub's short na
   assertEquals(sources("r.example:5000/a/b:1"), ["r.example:5000 a/b 1"]);
   assertEquals(sources(`docker.io/redis@${DIGEST}`), [`docker.io library/redis ${DIGEST}`]);
   assertEquals(sources("index.docker.io/shop/app:1"), ["docker.io shop/app 1"]);
+});
+
+pure("only an image's own registry gets its login, under either name of Docker Hub", () => {
+  const rules = [rule("docker.io", { Mirrors: [{ Location: "mirror.example", Insecure: false }] })];
+  for (const image of ["docker.io/shop/app:1", "index.docker.io/shop/app:1"]) {
+    assertEquals(imageSources(image, rules).map((source) => isOwnRegistry(image, source)), [false, true]);
+  }
 });
 
 pure("the longest prefix that ends at a separator decides where an image comes from", () => {

@@ -7,7 +7,6 @@
 import { decodeBytes, type Decoded } from "../../contracts/codec.ts";
 import { errorText, type FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
-import { registryOf } from "../../contracts/secrets.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { isRetryable } from "../../lib/http/fetch_error.ts";
@@ -18,7 +17,7 @@ import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles } from "./car
 import { DownloadFolder, type PullRecord } from "./download_folder.ts";
 import { engineError, pullFailure } from "./engine_error.ts";
 import { downloadBlob, type DownloadContext, findImage, type FoundImage } from "./image_download.ts";
-import { imageSources, registryRule } from "./image_sources.ts";
+import { imageSources, isOwnRegistry, registryRule } from "./image_sources.ts";
 import { pullSettings } from "./podman_answers.ts";
 import type { PodmanApi } from "./podman_api.ts";
 import { confirmPull, downloadWithPodman, pullImage } from "./podman_pull.ts";
@@ -166,8 +165,7 @@ export class ResumingPull {
     if (sources.length === 0) throw new LeftToPodman("registries.conf blocks the registry");
     if (await isRejectedByPolicy(userFiles, engineReference(image))) throw new LeftToPodman("policy.json rejects it");
     const accesses = await Promise.all(sources.map(async (source) => {
-      // A mirror on another host must not get the registry's login.
-      const given = source.registry === registryOf(image) ? pull.login : undefined;
+      const given = isOwnRegistry(image, source) ? pull.login : undefined;
       return {
         ...source,
         login: given ?? await userLogin(userFiles, source),
