@@ -57,13 +57,74 @@ const OVERSLEPT_MS = 1_000;
 const RESUME_GRACE_MS = 10_000;
 
 /**
- * Waits for a time limit to run out. When a suspended process resumes, its overdue timers fire before it has read the
- * answers that came meanwhile. So a limit that ran out during a suspension is extended, once.
+ * When a suspended process resumes, its overdue timers fire before it has read the answers that came meanwhile. So a sleep
+ * that ended during a suspension is extended, once, by no more than the limit that it serves.
  */
-export async function untilTimeout(clock: Clock, timeoutMs: number, signal: AbortSignal): Promise<void> {
-  const dueMs = clock.monotonicMs() + timeoutMs;
-  await clock.sleep(timeoutMs, signal);
-  if (clock.monotonicMs() - dueMs > OVERSLEPT_MS) await clock.sleep(Math.min(timeoutMs, RESUME_GRACE_MS), signal);
+async function sleepWithGrace(clock: Clock, ms: number, limitMs: number, signal: AbortSignal): Promise<void> {
+  const dueMs = clock.monotonicMs() + ms;
+  await clock.sleep(ms, signal);
+  if (clock.monotonicMs() - dueMs > OVERSLEPT_MS) await clock.sleep(Math.min(limitMs, RESUME_GRACE_MS), signal);
+}
+
+/** Waits for a time limit to run out. One that ran out during a suspension is extended, once. */
+export function untilTimeout(clock: Clock, timeoutMs: number, signal: AbortSignal): Promise<void> {
+  return sleepWithGrace(clock, timeoutMs, timeoutMs, signal);
+}
+
+/** A time limit that begins anew with every sign of progress. After a suspension it is extended as in {@link untilTimeout}. */
+export class IdleLimit {
+  readonly #clock: Clock;
+  readonly #expired = new AbortController();
+  readonly #disposed = new AbortController();
+  #limitMs: number;
+  #error: Error;
+  #activeAtMs: number;
+
+  /** @param error The reason with which {@link signal} aborts */
+  constructor(clock: Clock, limitMs: number, error: Error) {
+    this.#clock = clock;
+    this.#limitMs = limitMs;
+    this.#error = error;
+    this.#activeAtMs = clock.monotonicMs();
+    this.#untilExpired().then(() => this.#expired.abort(this.#error), () => {});
+  }
+
+  /** Aborts when the limit runs out, unless it has been disposed. */
+  get signal(): AbortSignal {
+    return this.#expired.signal;
+  }
+
+  /** When it runs out unless it is renewed, by the monotonic clock. */
+  get endsAtMs(): number {
+    return this.#activeAtMs + this.#limitMs;
+  }
+
+  renew(): void {
+    this.#activeAtMs = this.#clock.monotonicMs();
+  }
+
+  /** No time counts until the next {@link renew}. */
+  hold(): void {
+    this.#activeAtMs = Infinity;
+  }
+
+  /** Allows a longer silence from now on, which ends with another error. */
+  raiseTo(limitMs: number, error: Error): void {
+    this.#limitMs = Math.max(this.#limitMs, limitMs);
+    this.#error = error;
+  }
+
+  /** Renewing costs no timer: a sleep that ends too early is followed by another. */
+  async #untilExpired(): Promise<void> {
+    const { signal } = this.#disposed;
+    const leftMs = () => Math.min(this.#limitMs, this.endsAtMs - this.#clock.monotonicMs());
+    while (leftMs() > 0) await sleepWithGrace(this.#clock, leftMs(), this.#limitMs, signal);
+    signal.throwIfAborted();
+  }
+
+  [Symbol.dispose](): void {
+    this.#disposed.abort("the limit is no longer needed");
+  }
 }
 
 /** Options of {@link withDeadline}. */

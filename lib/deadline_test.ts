@@ -2,7 +2,7 @@ import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/as
 import { FleetError } from "../contracts/errors.ts";
 import { FakeClock, settle } from "../testing/fakes/fake_clock.ts";
 import { SkippingClock } from "../testing/fakes/skipping_clock.ts";
-import { backoffMs, systemClock, TIMER_MAX_MS, withDeadline } from "./deadline.ts";
+import { backoffMs, IdleLimit, systemClock, TIMER_MAX_MS, withDeadline } from "./deadline.ts";
 
 Deno.test("withDeadline() returns the work's result and leaves no timer", async () => {
   const clock = new FakeClock();
@@ -83,6 +83,54 @@ Deno.test("withDeadline() does not start the work when the outer signal has abor
   };
   await assertRejects(() => withDeadline(100, "wait", work, { signal: AbortSignal.abort(new Error("over")) }));
   assert(!started);
+});
+
+Deno.test("an idle limit ends only after a whole limit without progress", async () => {
+  const [clock, error] = [new FakeClock(), new Error("idle")];
+  using idle = new IdleLimit(clock, 1_000, error);
+  for (let step = 0; step < 10; step++) {
+    await clock.advance(999);
+    idle.renew();
+  }
+  await clock.advance(999);
+  assertEquals(idle.signal.aborted, false);
+  await clock.advance(1);
+  assertStrictEquals(idle.signal.reason, error);
+});
+
+Deno.test("an idle limit counts no time on hold, and ends with the error of its raise", async () => {
+  const [clock, error] = [new FakeClock(), new Error("idle for long")];
+  using idle = new IdleLimit(clock, 1_000, new Error("idle"));
+  idle.hold();
+  await clock.advance(5_500);
+  idle.renew();
+  idle.raiseTo(3_000, error);
+  await clock.advance(2_999);
+  assertEquals([idle.signal.aborted, idle.endsAtMs], [false, 8_500]);
+  await clock.advance(1);
+  assertStrictEquals(idle.signal.reason, error);
+});
+
+Deno.test("an idle limit that is disposed leaves no timer, and never ends", async () => {
+  const clock = new FakeClock();
+  const idle = new IdleLimit(clock, 1_000, new Error("idle"));
+  idle[Symbol.dispose]();
+  assertEquals(clock.sleeping, 0);
+  await clock.advance(1_000);
+  assertEquals(idle.signal.aborted, false);
+});
+
+Deno.test("an idle limit that ran out during a suspension waits once for the progress that came meanwhile", async () => {
+  const clock = new SkippingClock();
+  using renewed = new IdleLimit(clock, 60_000, new Error("idle"));
+  using silent = new IdleLimit(clock, 60_000, new Error("idle"));
+  clock.skip(600_000);
+  await settle();
+  assertEquals([renewed.signal.aborted, silent.signal.aborted], [false, false]);
+  renewed.renew();
+  clock.skip(20_000);
+  await settle();
+  assertEquals([renewed.signal.aborted, silent.signal.aborted], [false, true]);
 });
 
 Deno.test("systemClock.sleep() waits, and stops at an abort without leaving a timer", async () => {

@@ -5,7 +5,7 @@
  */
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
-import { backoffMs, type Clock } from "../../lib/deadline.ts";
+import { backoffMs, type Clock, IdleLimit } from "../../lib/deadline.ts";
 import { transfer, type TransferSource } from "../../lib/fetch/transfer.ts";
 import { fetchError, isCertificateError, isRetryable } from "../../lib/http/fetch_error.ts";
 import {
@@ -21,7 +21,6 @@ import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { RegistrySession } from "../../lib/oci/registry_session.ts";
 import { BLOB_CHUNK_BYTES, type DownloadFolder } from "./download_folder.ts";
 import { LostDownloadError } from "./engine_error.ts";
-import { IdleLimit } from "./idle_limit.ts";
 import type { ImageSource } from "./image_sources.ts";
 
 /** Tries to read a manifest from all of an image's sources. The workload loop retries with longer pauses. */

@@ -4,10 +4,9 @@
  *
  * @module
  */
-import type { Clock } from "../../lib/deadline.ts";
+import { type Clock, IdleLimit } from "../../lib/deadline.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { engineError, pullFailure } from "./engine_error.ts";
-import { IdleLimit } from "./idle_limit.ts";
 import { type PullLine, pullLine } from "./podman_answers.ts";
 import type { PodmanApi } from "./podman_api.ts";
 import type { PullOptions } from "./port.ts";
@@ -108,8 +107,8 @@ export async function downloadWithPodman(
   clock: Clock,
   onProgress: PullOptions["onProgress"],
 ): Promise<void> {
-  const silence = silentRegistry(image);
-  using idle = new IdleLimit(clock, PODMAN_METADATA_IDLE_MAX_MS, silence);
+  using idle = new IdleLimit(clock, PODMAN_METADATA_IDLE_MAX_MS, silentRegistry(image));
+  const stalled = pullFailure(image, `no data within ${PODMAN_LAYERS_IDLE_MAX_MS} ms`, true);
   const request = {
     what: `pull ${image}`,
     method: "POST",
@@ -128,14 +127,11 @@ export async function downloadWithPodman(
     idle.renew();
     failure ??= error;
     hasBegun ||= status === "Pulling fs layer";
-    if (hasBegun) idle.raiseTo(PODMAN_LAYERS_IDLE_MAX_MS);
+    if (hasBegun) idle.raiseTo(PODMAN_LAYERS_IDLE_MAX_MS, stalled);
     if (receivedBytes <= (layers.get(id) ?? 0)) return;
     layers.set(id, receivedBytes);
     onProgress?.({ receivedBytes: [...layers.values()].reduce((sum, bytes) => sum + bytes) });
   };
-  await api.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES).catch((error) => {
-    if (error !== silence || !hasBegun) throw error;
-    failure = `no data within ${PODMAN_LAYERS_IDLE_MAX_MS} ms`;
-  });
+  await api.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES);
   if (failure !== undefined) throw pullFailure(image, failure, hasBegun);
 }

@@ -7,8 +7,8 @@
  * @module
  */
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { onAbort, pause } from "../async.ts";
-import type { Clock } from "../deadline.ts";
+import { onAbort } from "../async.ts";
+import { IdleLimit } from "../deadline.ts";
 import { DIGEST_CHUNK_BYTES } from "../durable/file_system.ts";
 import {
   bodyError,
@@ -108,14 +108,15 @@ function mismatchedParts(subject: FetchSubject): FleetError {
   return fetchError(subject, "E_FETCH_RANGE", problem, "environment");
 }
 
-/** Reads a body and detects stalls. */
+/** Reads a body, and lets a limit run only while it waits for bytes. */
 class WatchedBody {
   readonly #reader: ReadableStreamBYOBReader;
   // Reusing one buffer costs half as much as letting the runtime allocate one per read.
   #buffer = new ArrayBuffer(FETCH_READ_BYTES);
-  #waitingSinceMs: number | null = null;
+  readonly #stall: IdleLimit;
 
-  constructor(body: ReadableStream<Uint8Array>, readonly clock: Clock) {
+  constructor(body: ReadableStream<Uint8Array>, stall: IdleLimit) {
+    this.#stall = stall;
     this.#reader = body.getReader({ mode: "byob" });
   }
 
@@ -129,22 +130,13 @@ class WatchedBody {
 
   /** Reads at least `min` bytes into `view`, whose buffer moves to the result. An error loses what had arrived. */
   async fill(view: Uint8Array<ArrayBuffer>, min = view.byteLength): Promise<Uint8Array<ArrayBuffer> | undefined> {
-    this.#waitingSinceMs = this.clock.monotonicMs();
+    this.#stall.renew();
     try {
       const { value, done } = await this.#reader.read(view, { min });
       return done ? undefined : value;
     } finally {
       // Time spent by the consumer, on a slow disk for example, is not a stall.
-      this.#waitingSinceMs = null;
-    }
-  }
-
-  /** Calls `onStall` once a read has waited too long; stops when `signal` aborts. */
-  async watch(timeoutMs: number, signal: AbortSignal, onStall: () => void): Promise<void> {
-    while (!signal.aborted) {
-      const waitedMs = this.#waitingSinceMs === null ? 0 : this.clock.monotonicMs() - this.#waitingSinceMs;
-      if (waitedMs >= timeoutMs) return onStall();
-      await pause(this.clock, timeoutMs - waitedMs, signal);
+      this.#stall.hold();
     }
   }
 }
@@ -182,10 +174,10 @@ async function* transferOnce(state: Transfer): AsyncGenerator<Uint8Array, string
     const [response, plan] = await openBody(state, connection);
     let endBytes = 0;
     if (response.body !== null) {
-      const body = new WatchedBody(response.body, clock);
       const stalled = fetchError(state, "E_FETCH_TIMEOUT", `no data within ${stallTimeoutMs} ms`, "environment");
-      void body.watch(stallTimeoutMs, connection.signal, () => connection.abort(stalled));
-      endBytes = yield* readChunks(state, plan, body);
+      using stall = new IdleLimit(clock, stallTimeoutMs, stalled);
+      onAbort(stall.signal, () => connection.abort(stalled));
+      endBytes = yield* readChunks(state, plan, new WatchedBody(response.body, stall));
     }
     // Without a length, truncation looks like the end. Believe it once two responses end at the same offset.
     const isEnd = plan.hasEnd || (before > 0 && endBytes === before);

@@ -5,9 +5,9 @@
  */
 import { errorText } from "../../contracts/errors.ts";
 import { HTTPS_CONNECT_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
-import { onAbort, pause } from "../async.ts";
+import { onAbort } from "../async.ts";
 import { loweredBound } from "../config/bounds.ts";
-import { backoffMs, type Clock, systemClock } from "../deadline.ts";
+import { backoffMs, type Clock, IdleLimit, systemClock } from "../deadline.ts";
 import { BusyError, busyPauseMs, fetchError, type FetchSubject, isRetryable } from "./fetch_error.ts";
 import { createClient } from "./proxy.ts";
 import { trustedAuthorities } from "./trusted_authorities.ts";
@@ -58,7 +58,7 @@ export interface FetchOptions {
   readonly clock?: Clock;
   /** Time limit of the whole run. Default {@link HTTPS_REQUEST_TIMEOUT_MS}. */
   readonly limitMs?: number;
-  /** Whether each progress replaces that limit by {@link FETCH_OUTAGE_MAX_MS} from then on. Default false. */
+  /** Whether progress renews that limit, and raises it to {@link FETCH_OUTAGE_MAX_MS}. Default false. */
   readonly followsProgress?: boolean;
   /** Default `harmony-fleet-updater`. */
   readonly userAgent?: string;
@@ -127,11 +127,13 @@ export function openFetchRun(
   const tls = { ...options.tls, caCerts: [...options.tls?.caCerts ?? [], ...authoritiesOf(subject, options.caFile)] };
   const clients = new Map<string, Deno.HttpClient>();
   const budget = new AbortController();
-  const done = new AbortController();
   const cancellation = onAbort(signal, () => {
     budget.abort(fetchError(subject, "E_FETCH_CANCELED", "the updater is stopping", "environment", signal.reason));
   });
-  let overdue = `not done within ${requestTimeoutMs} ms`;
+  const timeout = (problem: string) => fetchError(subject, "E_FETCH_TIMEOUT", problem, "environment");
+  const limit = new IdleLimit(clock, requestTimeoutMs, timeout(`not done within ${requestTimeoutMs} ms`));
+  const outage = timeout(`no progress within ${outageMs} ms`);
+  onAbort(limit.signal, () => budget.abort(limit.signal.reason));
   const run = {
     ...subject,
     clock,
@@ -140,14 +142,16 @@ export function openFetchRun(
     connectTimeoutMs: loweredBound(HTTPS_CONNECT_TIMEOUT_MS, bounds.connectTimeoutMs),
     stallTimeoutMs,
     headerTimeoutMs: stallTimeoutMs,
-    endsAtMs: clock.monotonicMs() + requestTimeoutMs,
+    get endsAtMs() {
+      return limit.endsAtMs;
+    },
     resumesMax: FETCH_RESUMES_MAX,
     noteProgress(isRepeated = false) {
       run.headerTimeoutMs = stallTimeoutMs;
       if (!options.followsProgress) return;
-      run.endsAtMs = clock.monotonicMs() + outageMs;
+      limit.renew();
+      limit.raiseTo(outageMs, outage);
       run.resumesMax = isRepeated ? FETCH_RESUMES_MAX : FETCH_OUTAGE_RESUMES_MAX;
-      overdue = `no progress within ${outageMs} ms`;
     },
     resumeMinMs: loweredBound(FETCH_RESUME_MIN_MS, bounds.resumeMinMs),
     resumeMaxMs: loweredBound(FETCH_RESUME_MAX_MS, bounds.resumeMaxMs),
@@ -160,20 +164,11 @@ export function openFetchRun(
     },
     [Symbol.dispose]() {
       cancellation[Symbol.dispose]();
-      done.abort();
+      limit[Symbol.dispose]();
       for (const client of clients.values()) client.close();
     },
   };
-  void untilDeadline(run, done.signal).then(() => {
-    if (!done.signal.aborted) budget.abort(fetchError(subject, "E_FETCH_TIMEOUT", overdue, "environment"));
-  });
   return run;
-}
-
-/** Resolves when the deadline has come, however often it has moved, or when the signal aborts. */
-async function untilDeadline(run: FetchRun, signal: AbortSignal): Promise<void> {
-  const leftMs = () => run.endsAtMs - run.clock.monotonicMs();
-  while (leftMs() > 0 && !signal.aborted) await pause(run.clock, leftMs(), signal);
 }
 
 /**
