@@ -1,4 +1,4 @@
-import { assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
@@ -17,6 +17,8 @@ class Fixture {
   readonly bus = this.broker.connect();
   readonly blockers = new Blockers();
   readonly ending = new AbortController();
+  /** The keys whose values have been read. */
+  readonly downloads: string[] = [];
   generation = 0;
   snapshots = 0;
   /** Snapshots come from a replica that has nothing yet. */
@@ -28,10 +30,20 @@ class Fixture {
 
   async follower(): Promise<DesiredStateFollower> {
     const bucket = await this.bus.bucket(BUCKETS.desiredState);
-    const snapshot = bucket.snapshot.bind(bucket);
-    bucket.snapshot = (...args) => {
-      this.snapshots++;
-      return this.isLagging ? Promise.resolve({ entries: 0, lastRevision: 0 }) : snapshot(...args);
+    const [last, withoutValues] = [bucket.last?.bind(bucket), bucket.withoutValues?.bind(bucket)];
+    assert(last !== undefined && withoutValues !== undefined);
+    bucket.last = (key = ">") => {
+      this.downloads.push(key);
+      return last(key);
+    };
+    bucket.withoutValues = (readAnnounced) => {
+      const keys = withoutValues(readAnnounced);
+      const snapshot = keys.snapshot.bind(keys);
+      keys.snapshot = (...args) => {
+        this.snapshots++;
+        return this.isLagging ? Promise.resolve({ entries: 0, lastRevision: 0 }) : snapshot(...args);
+      };
+      return keys;
     };
     return new DesiredStateFollower({
       deviceId: DEVICE_ID,
@@ -95,6 +107,20 @@ Deno.test("DesiredStateFollower follows additions and removals", () =>
     await fixture.desire(2);
     await fixture.clock.advance(1_000);
     assertEquals([held(), fixture.blockers.text()], ["2", undefined]);
+  }));
+
+Deno.test("DesiredStateFollower downloads each write once, also across an outage", () =>
+  following(async (fixture, held) => {
+    await fixture.desire(1, 2);
+    await fixture.clock.advance(1_000);
+    fixture.bus.disconnect();
+    await fixture.clock.advance(60_000);
+    fixture.bus.reconnect();
+    await fixture.remove(2);
+    await fixture.desire(1);
+    await fixture.clock.advance(60_000);
+    const countOf = (key: string) => fixture.downloads.filter((each) => each === `${DEVICE_ID}.${key}`).length;
+    assertEquals([held(), countOf(uuidOf(1)), countOf("_generation")], ["1", 2, 2]);
   }));
 
 Deno.test("DesiredStateFollower removes nothing when the bucket is recreated, says so, and recovers", () =>

@@ -92,7 +92,7 @@ export interface KvBucket {
   watch(filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent>;
   /**
    * The same bucket for a reader that downloads only the values that it lacks. Its snapshots and watches name each write,
-   * but may leave the value empty. Absent if no real server is behind the bus.
+   * but may leave the value empty. A wrapper of a bucket need not offer it.
    *
    * @param readAnnounced A device's watch verifies each notice by reading the key. It does that through this function, so
    *   the reader gets to keep the value.

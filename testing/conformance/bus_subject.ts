@@ -11,6 +11,8 @@ import type { Bus, BusAdmin, BusEntry, KvBucket, WatchEvent } from "../../lib/bu
 /** A broker with one connection, and the faults that both adapters can be put to. */
 export interface BusSubject {
   readonly bus: Bus & BusAdmin;
+  /** Another connection, with which a device follows its own keys. The caller closes it. */
+  connectDevice(deviceId: string): Promise<Bus>;
   /** Deletes a bucket behind the bus's back. */
   deleteBucket(name: BucketName): Promise<void>;
   /** Takes the broker away; returns when the bus has noticed. */

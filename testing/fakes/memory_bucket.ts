@@ -4,10 +4,11 @@
  * @module
  */
 import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { AbortableQueue } from "../../lib/bus/watch.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { checkFilter, checkKey, matchesFilter } from "../../lib/bus/key.ts";
-import type { BusEntry, BusStatus, KvBucket, WatchEvent, WriteResult } from "../../lib/bus/port.ts";
+import type { BusEntry, BusStatus, KvBucket, ReadAnnounced, WatchEvent, WriteResult } from "../../lib/bus/port.ts";
 import type { MemoryStream } from "./memory_stream.ts";
 
 const EMPTY = new Uint8Array(0);
@@ -32,12 +33,20 @@ export interface MemoryConnection {
   onBucketMade(listener: () => void): () => void;
 }
 
+/** How a bucket lists and watches: see `KvBucket.withoutValues`. */
+interface Reading {
+  readonly omitsValues: boolean;
+  readonly readAnnounced?: ReadAnnounced | undefined;
+}
+
 /** A bucket bound by a connection. */
 export class MemoryBucket implements KvBucket {
   readonly name: BucketName;
   readonly #bus: MemoryConnection;
+  readonly #reading: Reading;
 
-  constructor(bus: MemoryConnection, name: BucketName) {
+  constructor(bus: MemoryConnection, name: BucketName, reading: Reading = { omitsValues: false }) {
+    this.#reading = reading;
     this.#bus = bus;
     this.name = name;
   }
@@ -116,7 +125,7 @@ export class MemoryBucket implements KvBucket {
         entries++;
         live.add(entry.key);
       } else if (!live.delete(entry.key) && from === 0) return;
-      onEntry(copied(entry));
+      onEntry(this.#listed(entry));
       this.#afterSnapshotEntry(what);
     };
     const stream = await this.#bus.answer(what, "read", () => this.#bus.stream(this.name, what));
@@ -148,6 +157,28 @@ export class MemoryBucket implements KvBucket {
     return this.#follow(filter, AbortSignal.any([signal, this.#bus.closing]), onLoss);
   }
 
+  /** A watch with `readAnnounced` behaves as a device's does, since the fake knows no logins. */
+  withoutValues(readAnnounced?: ReadAnnounced): KvBucket {
+    return new MemoryBucket(this.#bus, this.name, { omitsValues: true, readAnnounced });
+  }
+
+  #listed(entry: BusEntry): BusEntry {
+    return this.#reading.omitsValues ? { ...entry, value: EMPTY } : copied(entry);
+  }
+
+  /** @returns null if the read fails or finds nothing, so that the watch must list again */
+  async #announced(write: BusEntry): Promise<BusEntry | null> {
+    const { readAnnounced } = this.#reading;
+    if (readAnnounced === undefined) return this.#listed(write);
+    const { key, receivedAtMs, revision } = write;
+    try {
+      return await readAnnounced(key, { revision, receivedAtMs });
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      return null;
+    }
+  }
+
   async *#follow(
     filter: string,
     ended: AbortSignal,
@@ -158,6 +189,7 @@ export class MemoryBucket implements KvBucket {
       const stream = await this.#untilThere(ended);
       if (stream === null) return;
       const existing = stream.matching(filter);
+      const yielded = new Map<string, number>();
       const endings = [
         stream.listen({
           onEntry: (entry) => {
@@ -173,14 +205,19 @@ export class MemoryBucket implements KvBucket {
         if (!isFirst) yield { kind: "restarted" };
         for (const entry of existing) {
           if (ended.aborted) return;
-          yield { kind: "entry", entry: copied(entry) };
+          yield { kind: "entry", entry: this.#listed(entry) };
         }
         if (ended.aborted) return;
         yield { kind: "current" };
         for (let item = await queue.take(); item?.kind !== "loss"; item = await queue.take()) {
           if (item === null) return;
           if (this.#bus.skipsReplaced && stream.newest(item.entry.key) !== item.entry) continue;
-          yield { kind: "entry", entry: copied(item.entry) };
+          const entry = await this.#announced(item.entry);
+          if (entry === null) break;
+          // A read may have found a write whose own notice is still in the queue.
+          if (entry.revision <= (yielded.get(entry.key) ?? 0)) continue;
+          yielded.set(entry.key, entry.revision);
+          yield { kind: "entry", entry };
         }
         onLoss?.();
       } finally {

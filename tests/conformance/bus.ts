@@ -20,6 +20,7 @@ import {
 } from "../../testing/conformance/bus_subject.ts";
 import { testBusFaults } from "./bus_faults.ts";
 import { testBusSpace } from "./bus_space.ts";
+import { testBusWithoutValues } from "./bus_without_values.ts";
 
 const FLEET_SIZE = 10;
 
@@ -46,6 +47,7 @@ export function testBus(adapter: string, open: () => Promise<BusSubject>): void 
   testBuckets(test);
   testBusFaults(test);
   testBusSpace(test);
+  testBusWithoutValues(test);
 }
 
 function infoBucket(world: BusSubject): Promise<KvBucket> {

@@ -13,6 +13,7 @@ export function openMemoryBusSubject({ skipsReplaced = false } = {}): Promise<Bu
   bus.skipsReplaced = skipsReplaced;
   return Promise.resolve({
     bus,
+    connectDevice: () => Promise.resolve(broker.connect()),
     deleteBucket: (name) => Promise.resolve(broker.deleteBucket(name)),
     beginOutage: () => Promise.resolve(bus.disconnect()),
     endOutage: () => Promise.resolve(bus.reconnect()),

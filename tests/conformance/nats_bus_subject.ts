@@ -19,6 +19,7 @@ export async function openNatsBusSubject(): Promise<BusSubject> {
   });
   return {
     bus,
+    connectDevice: (deviceId) => openTestBus(server, { bounds: STEADY_WATCH, deviceId }),
     async deleteBucket(name) {
       await behind.deleteBucket(name);
     },

@@ -24,11 +24,13 @@ async function snapshotCheck(fixture: InProcessDevice, natsRetryWindowMs: number
   const bind = bus.bucket.bind(bus);
   bus.bucket = async (name) => {
     const bucket = await bind(name);
-    const snapshot = bucket.snapshot.bind(bucket);
-    bucket.snapshot = (...how) => {
+    const keys = bucket.withoutValues?.() ?? bucket;
+    const snapshot = keys.snapshot.bind(keys);
+    keys.snapshot = (...how) => {
       const error = nextError();
       return error === undefined ? snapshot(...how) : Promise.reject(error);
     };
+    bucket.withoutValues = () => keys;
     return bucket;
   };
   const checks = await checksOver(bus, fixture, natsRetryWindowMs);
