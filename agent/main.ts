@@ -16,6 +16,7 @@ import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { acquireLock } from "../lib/durable/process_lock.ts";
 import { readServiceKey, requestToken } from "../lib/identity/token_request.ts";
 import { createLogger, type Logger, silentLogger } from "../lib/log.ts";
+import { trimMemory } from "../lib/memory_trim.ts";
 import { printableJsonLine } from "../lib/printable.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { type Notifier, notifierFromEnvironment } from "../lib/systemd/notify.ts";
@@ -127,7 +128,7 @@ function engineOf(config: AgentConfig, log: Logger, lastWords?: LastWords): Cont
   if (socket === null) return null;
   const folder = `${config.paths.agentStateDirectory}/downloads`;
   const userFiles = podmanUserFiles(config.root, Deno.env.get("HOME"), Deno.uid());
-  const downloads = { folder, userFiles, clock: systemClock, log };
+  const downloads = { folder, userFiles, clock: systemClock, log, onPullEnded: trimMemory };
   return new PodmanEngine(socket, { ...config.podman, lastWords, downloads });
 }
 

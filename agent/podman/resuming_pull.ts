@@ -46,6 +46,8 @@ export interface DownloadSettings {
   readonly userFiles: PodmanUserFiles;
   readonly clock: Clock;
   readonly log: Logger;
+  /** Called after a pull has succeeded or failed, but not after it was aborted: the agent may be about to exit. */
+  readonly onPullEnded?: () => void;
   /** Shorter timeouts, for tests. */
   readonly bounds?: FetchBounds;
 }
@@ -83,6 +85,14 @@ export class ResumingPull {
 
   /** @returns the image's ID */
   async pull(image: string, signal: AbortSignal, options: PullOptions): Promise<string> {
+    try {
+      return await this.#pull(image, signal, options);
+    } finally {
+      if (!signal.aborted) this.#settings.onPullEnded?.();
+    }
+  }
+
+  async #pull(image: string, signal: AbortSignal, options: PullOptions): Promise<string> {
     const confirm = () => confirmPull(this.#storage.api, { image, signal, login: options.login }, this.#settings.clock);
     await this.#fetchLayers(image, signal, options);
     let id = await confirm();

@@ -37,15 +37,25 @@ function pullWith(...answers: Answer[]) {
     }
     return 200;
   };
-  const settings = { folder: "", userFiles: podmanUserFiles("", undefined, 0), clock, log: silentLogger };
+  const ended: string[] = [];
+  const onPullEnded = () => void ended.push(...asked);
+  const settings = { folder: "", userFiles: podmanUserFiles("", undefined, 0), clock, log: silentLogger, onPullEnded };
   const pull = new ResumingPull(settings, { api: { get, lines } } as unknown as LayerStorage);
   const pulled = clock.advanceUntil(pull.pull("r.example/app:1", new AbortController().signal, {}), DAY_MS);
-  return { asked, clock, pulled };
+  return { asked, clock, ended, pulled };
 }
 
 Deno.test("a download of Podman's has no time limit while it progresses", async () => {
   const { asked, pulled } = pullWith(SLOW_DOWNLOAD, CONFIRMED);
   assertEquals([await pulled, asked], ["c0ffee", [DOWNLOAD, CONFIRM]]);
+});
+
+Deno.test("a pull reports its end once, after its last request, also if it fails", async () => {
+  const succeeding = pullWith([], CONFIRMED);
+  await succeeding.pulled;
+  const failing = pullWith([DAY_MS]);
+  await assertRejects(() => failing.pulled, FleetError);
+  assertEquals([succeeding.ended, failing.ended], [[DOWNLOAD, CONFIRM], [DOWNLOAD]]);
 });
 
 Deno.test("a silent registry ends Podman's pull, and soon unless that loses a download", async () => {

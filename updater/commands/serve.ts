@@ -14,6 +14,7 @@ import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { artifactFetcher } from "../../lib/fetch/fetcher.ts";
 import type { Logger } from "../../lib/log.ts";
+import { MEMORY_TRIM_ENVIRONMENT } from "../../lib/memory_trim.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { notifierFromEnvironment } from "../../lib/systemd/notify.ts";
 import { isActive, isQuarantined, JournalStore, type UpdaterRecord } from "../agent_upgrade/journal.ts";
@@ -151,9 +152,10 @@ async function recoverUpdater(
   const common = { fs: osFileSystem, clock: systemClock, paths, log, bounds };
   const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
 
+  const environment = defined({ FLEET_AGENT_BOOT_ID: bootId, ...MEMORY_TRIM_ENVIRONMENT });
   const services = underSystemd
     ? systemdService({ log, bounds })
-    : await openProcessService(defined({ ...common, user, environment: defined({ FLEET_AGENT_BOOT_ID: bootId }) }));
+    : await openProcessService(defined({ ...common, user, environment }));
   const fetcher = artifactFetcher({ arch, bounds, ...config.tls, ...config.oci });
   const prober = selfTestProber(defined({
     configPath: paths.agentConfig,
