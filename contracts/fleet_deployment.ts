@@ -149,6 +149,7 @@ const header = {
   deploymentId: uuid,
   name: resourceName,
   generation: integer(1),
+  version: optional(shortText),
   revision: optional(integer(1)),
   rollBack: optional(flag),
 };
@@ -163,6 +164,8 @@ export type DesiredEntry = {
   readonly name: string;
   /** Generation of the spec that brought this workload and revision. */
   readonly generation: number;
+  /** The digest of the workload, which the device repeats in its status. Earlier operators did not write it. */
+  readonly version?: string;
   /** Raised to let a device try again what it has rolled back. Default 1. */
   readonly revision?: number;
   /** Whether a workload that keeps crashing soon after a change is taken back. Default: unless it writes to a volume. */
@@ -187,6 +190,8 @@ export type DesiredDeployment = {
   readonly name: string;
   /** Generation of the spec that brought this workload and revision. */
   readonly generation: number;
+  /** The digest of the workload, which the device repeats in its status. Earlier operators did not write it. */
+  readonly version?: string;
   /** Raised to let a device try again what it has rolled back. Default 1. */
   readonly revision?: number;
   /** Whether a workload that keeps crashing soon after a change is taken back. Default: unless it writes to a volume. */
@@ -259,6 +264,8 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   deploymentId: uuid,
   name: optional(resourceName),
   generation: optional(integer(1)),
+  version: optional(shortText),
+  revision: optional(integer(1)),
   values: optional(shortText),
   phase: oneOf(DEPLOYMENT_PHASES),
   reason: optional(reason),
@@ -286,6 +293,9 @@ export type DeploymentStatus = {
   readonly name?: string;
   /** Generation of the desired-state entry that this status is about; absent where the entry cannot be read. */
   readonly generation?: number;
+  /** That entry's `version` and `revision`. Unlike a generation, they mean the same after a restore. */
+  readonly version?: string;
+  readonly revision?: number;
   /** The digest of that entry's `values`, if it has any. */
   readonly values?: string;
   readonly phase: DeploymentPhase;

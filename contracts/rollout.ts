@@ -45,6 +45,10 @@ export type RolloutHold = {
 };
 
 const shared = {
+  phase: described(
+    "From Observing on, the version is stable; once Succeeded, for good. Earlier operators did not record it.",
+    optional(oneOf(["Starting", "Canaries", "Waves", "Observing", "Succeeded"])),
+  ),
   identity: described("Digest of version, revision and artifact digests. A new one starts a new rollout.", sha256Hex),
   rule: described(
     "AllAtOnce means that there are no canaries; waves still apply. Unguarded means that an operator without rollouts began it.",
@@ -84,6 +88,7 @@ export const rolloutStatus: Decoder<RolloutStatus> = object({
 });
 /** The summary of a rollout in a release's status. */
 export type RolloutStatus = {
+  readonly phase?: "Starting" | "Canaries" | "Waves" | "Observing" | "Succeeded";
   readonly identity: string;
   readonly rule: "Undecided" | "CanariesFirst" | "AllAtOnce" | "Unguarded";
   readonly startedAt: string;
@@ -155,6 +160,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
 /** The state of a rollout that operators share. */
 export type RolloutRecord = {
   readonly schema: number;
+  readonly phase?: "Starting" | "Canaries" | "Waves" | "Observing" | "Succeeded";
   readonly identity: string;
   readonly rule: "Undecided" | "CanariesFirst" | "AllAtOnce" | "Unguarded";
   readonly startedAt: string;

@@ -348,6 +348,15 @@ spec:
                     - canaries
                     - canariesPassed
                   properties:
+                    phase:
+                      description: From Observing on, the version is stable; once Succeeded, for good. Earlier operators did not record it.
+                      type: string
+                      enum:
+                        - Starting
+                        - Canaries
+                        - Waves
+                        - Observing
+                        - Succeeded
                     identity:
                       description: Digest of version, revision and artifact digests. A new one starts a new rollout. A SHA-256 in lower-case
                         hexadecimal, up to 64 characters.
