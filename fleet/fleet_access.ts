@@ -19,6 +19,7 @@ import type {
 } from "../contracts/history.ts";
 import type { OperatorInfo } from "../contracts/operator_info.ts";
 import type { RolloutRecord } from "../contracts/rollout.ts";
+import type { StableVersion } from "../contracts/stable_versions.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import type { TaskHistoryRecord, TaskPlanManifest } from "../contracts/task_run.ts";
 import type { BucketUsage, BusEntry } from "../lib/bus/port.ts";
@@ -178,6 +179,11 @@ export interface FleetAccess {
   releaseChanges(name: string): Promise<History<ReleaseChangeRecord>>;
   /** What operators share about a resource's latest rollout. */
   rolloutRecord(kind: StagedKind, name: string): Promise<Reported<RolloutRecord>>;
+  /**
+   * A resource's stable versions, newest first. `found` is undefined if no list is stored for this UID, as under an
+   * earlier operator, or if `problem` says why it cannot be read.
+   */
+  stableVersions(kind: StagedKind, name: string, uid: string): Promise<Listing<readonly StableVersion[] | undefined>>;
   /** The rollouts of one deployment name, or of all, newest first. */
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** In no particular order. */

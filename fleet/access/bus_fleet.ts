@@ -34,6 +34,7 @@ import {
   readHeartbeatTimes,
   readHistory,
   readRollouts,
+  readStableVersions,
   readSystemUpgrades,
   readTask,
   readTaskHistory,
@@ -126,6 +127,7 @@ export function busFleet(
       deviceDocument(BUCKETS.releaseRollout, rolloutRecord, documentMaxBytes(BUCKETS.releaseRollout))(
         kind === "AgentRelease" ? name : DEPLOYMENT_ROLLOUT_PREFIX + name,
       ),
+    stableVersions: (kind, name, uid) => orUnavailable(readStableVersions(bus, kind, name, uid), { found: undefined }),
     deploymentRollouts: (name) =>
       orUnavailable(readRollouts(bus, name, "deployment-rollout"), { found: [], unreadable: [] }),
     deploymentChanges: (name) => orUnavailable(readDeploymentChanges(bus, name), { found: [], unreadable: [] }),

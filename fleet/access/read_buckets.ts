@@ -38,6 +38,7 @@ import {
   SYSTEM_STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/stable_versions.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord } from "../../contracts/task_run.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
@@ -61,6 +62,7 @@ import {
   type TaskPlan,
   type TaskTargetDocuments,
 } from "../fleet_access.ts";
+import type { StagedKind } from "../resource_store.ts";
 import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 
 /** Devices whose heartbeats `fleetctl` reads one by one; for more of them one snapshot of the bucket is cheaper. */
@@ -247,6 +249,16 @@ export async function readDeploymentChanges(bus: Bus, name: string) {
   const specs = await readHistory(bus, historyFilter("deployment-change", name), deploymentChangeRecord);
   const values = await readHistory(bus, historyFilter("deployment-values", name), deploymentChangeRecord);
   return { found: [...specs.found, ...values.found], unreadable: [...specs.unreadable, ...values.unreadable] };
+}
+
+export async function readStableVersions(bus: Bus, kind: StagedKind, name: string, uid: string) {
+  const entry = await (await bus.bucket(BUCKETS.releaseRollout)).get(STABLE_VERSIONS_PREFIX[kind] + name);
+  const stored = decodeEntry(entry, stableVersions, documentMaxBytes(BUCKETS.releaseRollout));
+  if (stored.kind === "unreadable") {
+    return { found: undefined, problem: `its list of stable versions is unreadable: ${stored.problem}` };
+  }
+  const list = reportedValue(stored);
+  return { found: list?.uid === uid ? list.versions : undefined };
 }
 
 export async function readGoodWorkloads(bus: Bus, name: string, uid: string) {

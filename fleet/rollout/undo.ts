@@ -1,5 +1,5 @@
 /**
- * Finds the rollout that an undo goes back to.
+ * Reads the stable versions off a history, for a resource whose rollouts an earlier operator ran, which kept no list.
  *
  * @module
  */
@@ -7,24 +7,26 @@ import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import { wentWell } from "./history.ts";
 
 /**
- * The last good rollout of another version than the present one.
+ * The latest good rollout of each version that is still on the way back, newest first.
  *
- * Returning to a version abandons those that came after it, however well they seemed to go, and whether an undo or a
- * reverted manifest did it. So a second undo goes further back, and never to what the first one left.
+ * Returning to a version abandons those that came after it, however well they seemed to go.
  *
  * @param records Those of one resource, in any order
  */
-export function lastGoodRollout(
-  records: readonly RolloutHistoryRecord[],
-  presentVersion: string,
-): RolloutHistoryRecord | undefined {
+export function stableFromHistory(records: readonly RolloutHistoryRecord[]): RolloutHistoryRecord[] {
   const oldestFirst = records.toSorted((a, b) => a.generation - b.generation);
   const path: string[] = [];
-  for (const version of [...oldestFirst.map(({ version }) => version), presentVersion]) {
+  for (const { version } of oldestFirst) {
     const known = path.indexOf(version);
     if (known === -1) path.push(version);
     else path.length = known + 1;
   }
   const good = new Map(oldestFirst.filter(wentWell).map((record) => [record.version, record]));
-  return path.slice(0, -1).map((version) => good.get(version)).findLast((record) => record !== undefined);
+  return path.flatMap((version) => good.get(version) ?? []).reverse();
+}
+
+/** The last good rollout of another version than the present one. */
+export function lastGoodRollout(records: readonly RolloutHistoryRecord[], present: string) {
+  const stable = stableFromHistory(records);
+  return stable[stable.findIndex(({ version }) => version === present) + 1];
 }
