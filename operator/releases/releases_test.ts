@@ -10,7 +10,8 @@ import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.t
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { deviceWith, release } from "../../testing/samples/operator_samples.ts";
 import type { TargetCounts } from "../../fleet/releases/release_counts.ts";
-import { type DeviceAccess, nextReleaseStatus, Releases, type ReleaseStatusFacts } from "./releases.ts";
+import { nextReleaseStatus, type ReleaseStatusFacts } from "./release_status.ts";
+import { type DeviceAccess, Releases } from "./releases.ts";
 
 const NOW = Date.UTC(2026, 5, 1);
 const NONE = { current: 0, upgrading: 0, failed: 0, rolledBack: 0, quarantined: 0, lost: 0, ineligible: 0, pending: 0 };

@@ -4,4 +4,4 @@
  * @module
  */
 export { type DeploymentStatusFacts, nextDeploymentStatus } from "../../operator/deployments/deployment_status.ts";
-export { nextReleaseStatus } from "../../operator/releases/releases.ts";
+export { nextReleaseStatus } from "../../operator/releases/release_status.ts";

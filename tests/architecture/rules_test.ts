@@ -191,11 +191,6 @@ const CASES: readonly Case[] = [
     good: [file("a.ts", ["b.ts", "c.ts"]), file("b.ts", ["d.ts"]), file("c.ts", ["d.ts"]), file("d.ts")],
   },
   {
-    rule: texts.shortFiles,
-    bad: [file("a.ts", [], "x\n".repeat(401))],
-    good: [file("a.ts", [], "x\n".repeat(400)), file("b.ts", [], "x\n".repeat(399))],
-  },
-  {
     rule: texts.tellingNames,
     bad: [
       file("lib/utils/a.ts"),

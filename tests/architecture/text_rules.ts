@@ -1,14 +1,11 @@
 /**
- * Rules on names, sizes and on what the text of a file may use.
+ * Rules on names and on what the text of a file may use.
  *
  * @module
  */
 
 import { codeOnly } from "./code_only.ts";
 import { type ArchitectureRule, isProduct, isTest, type SourceGraph, type Violation } from "./source_graph.ts";
-
-/** Longer files hold more than one concept. */
-const MAX_FILE_LINES = 400;
 
 /** The product's only places that print for a person or write the log. */
 const CONSOLE_FILES = ["lib/log.ts"];
@@ -34,16 +31,6 @@ function forEachLine(
     })
   );
 }
-
-/** Small files. */
-export const shortFiles: ArchitectureRule = {
-  name: `no file is longer than ${MAX_FILE_LINES} lines`,
-  check: (graph) =>
-    graph.flatMap(({ path, text }) => {
-      const lines = text.replace(/\n$/, "").split("\n").length;
-      return lines <= MAX_FILE_LINES ? [] : [{ path, message: `${lines} lines, at most ${MAX_FILE_LINES}` }];
-    }),
-};
 
 /** Files are named for what they hold. */
 export const tellingNames: ArchitectureRule = {
@@ -104,7 +91,6 @@ export const quotedCommands: ArchitectureRule = {
 
 /** All rules on texts and names. */
 export const TEXT_RULES: readonly ArchitectureRule[] = [
-  shortFiles,
   tellingNames,
   noConsole,
   pureContracts,

@@ -8,7 +8,7 @@ import type { HoldReason, RolloutStatus } from "../../../contracts/rollout.ts";
 import { type ConditionInput, CONDITIONS_OF_KIND, nextConditions } from "../../../fleet/conditions.ts";
 import { INITIAL_STATUSES } from "../../../fleet/stores/kubernetes/objects.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../../operator/deployments/deployment_status.ts";
-import { nextReleaseStatus, type ReleaseStatusFacts } from "../../../operator/releases/releases.ts";
+import { nextReleaseStatus, type ReleaseStatusFacts } from "../../../operator/releases/release_status.ts";
 import { findProgram } from "../../../testing/find_program.ts";
 import { deployment, release } from "../../../testing/samples/operator_samples.ts";
 import { sampleOf } from "../../../testing/samples/resource_corpus.ts";
