@@ -73,7 +73,7 @@ pure("FleetDeployment validates every field", () => {
   const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
   const waves = [{ cohort: "x86_64", number: 1, size: 10, started: 2, soaking: 1, succeeded: 1 }];
   const progress = { startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold, waves, soaking: 1, dying: 1 };
-  const rollout = { identity: "a".repeat(64), rule: "CanariesFirst", ...progress };
+  const rollout = { identity: "a".repeat(64), phase: "Waves", rule: "CanariesFirst", ...progress };
   assertStrictDecoder(fleetDeploymentStatus, {
     ...deployment.status,
     waiting: 1,
@@ -187,7 +187,7 @@ pure("a desired generation validates every field", () => {
 
 pure("a desired entry validates every field, whatever else its workload contains", () => {
   const document = sample("desired_entry");
-  assertStrictDecoder(desiredEntry, { ...document, revision: 2, rollBack: false });
+  assertStrictDecoder(desiredEntry, { ...document, version: "5f1c0a9e37b2", revision: 2, rollBack: false });
   desiredEntry({ ...document, podmanV0: { containers: [] } }, "");
 });
 

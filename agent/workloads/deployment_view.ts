@@ -18,6 +18,8 @@ export interface DeploymentView {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;
+  readonly version?: string;
+  readonly revision?: number;
   readonly values?: string;
   readonly phase: DeploymentPhase;
   readonly reason?: DeploymentReason;
@@ -74,9 +76,10 @@ export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: Slo
   return views;
 }
 
-/** Ties a status to its entry. */
-function identityOf({ deploymentId, generation, name, values }: HeldEntry) {
-  return defined({ deploymentId, name, generation, values: valuesDigest(values) });
+/** Ties a status to its entry. An earlier operator writes no `version`, and goes by the generation alone. */
+export function identityOf({ deploymentId, generation, name, revision, values, version }: HeldEntry) {
+  const named = version === undefined ? {} : { version, revision };
+  return defined({ deploymentId, name, generation, ...named, values: valuesDigest(values) });
 }
 
 function removal(slots: readonly SlotPlan[], facts: SlotFacts): Omit<DeploymentView, "deploymentId"> {

@@ -166,8 +166,7 @@ export class StatusPublisher {
     for (let tries = 0; tries < 2; tries++) {
       const present = await document.read();
       const at = new Date(clock.nowMs()).toISOString();
-      const isSame = present?.phase === view.phase && present.generation === view.generation;
-      const since = isSame && present.values === view.values ? present.since : at;
+      const since = present !== null && continues(present, view) ? present.since : at;
       const next = { schema: 1, deviceId, deploymentId, ...view, containers: [...view.containers], since };
       if (present !== null && canonicalJson(present) === canonicalJson({ ...next, updatedAt: present.updatedAt })) {
         return;
@@ -180,4 +179,13 @@ export class StatusPublisher {
       failureClass: "environment",
     });
   }
+}
+
+/** Whether both are about the same phase of the same entry. A restore can give one generation to two versions. */
+function continues(present: DeploymentStatus, view: Omit<DeploymentView, "deploymentId">): boolean {
+  if (present.phase !== view.phase || present.generation !== view.generation) return false;
+  if (present.values !== view.values) return false;
+  // An upgraded agent or operator adds the version to a status that is about the same workload as before.
+  if (present.version === undefined || view.version === undefined) return true;
+  return present.version === view.version && present.revision === view.revision;
 }

@@ -110,6 +110,23 @@ boardTest("writes each change once, and keeps the time at which the phase began"
   assert(still !== null && still.updatedAt > failed.updatedAt);
 });
 
+boardTest(
+  "a phase begins anew with another version or revision, but not when the first is added",
+  async (world, statuses) => {
+    const publish = async (named: Partial<DeploymentView>) => {
+      statuses.show([{ ...READY, ...named }], true);
+      await world.clock.advance(60_000);
+      const status = await world.status();
+      assertEquals([status?.version, status?.revision], [named.version, named.revision]);
+      return status?.since;
+    };
+    const first = await publish({});
+    assertEquals(await publish({ version: "a" }), first);
+    const later = [await publish({ version: "b" }), await publish({ version: "b", revision: 2 })];
+    assertEquals(new Set([first, ...later]).size, 3);
+  },
+);
+
 boardTest("counts a deployment as under way until it is ready or has failed", async (_, statuses) => {
   const phases = ["pending", "progressing", "ready", "failed"] as const;
   const underWay = phases.filter((phase) => {

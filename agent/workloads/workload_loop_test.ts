@@ -35,6 +35,33 @@ worldTest("a correct container is not touched, even after an agent restart", asy
   assertEquals(world.life.view("web-1")?.generation, 2);
 });
 
+worldTest(
+  "a new version, revision or generation of the same workload is reported, and restarts nothing",
+  async (world) => {
+    world.desire([{ ...entryOf(1, [APP]), revision: 2 }]);
+    const life = world.begin();
+    await world.until("ready", () => life.view("web-1")?.phase === "ready");
+    const changes = world.changes();
+    const reported = () => {
+      const { generation, phase, revision, version } = life.view("web-1") ?? {};
+      return { generation, phase, revision, version };
+    };
+    assertEquals(reported(), { generation: 1, phase: "ready", revision: undefined, version: undefined });
+    for (
+      const [generation, version, revision] of [[1, "a", 2], [1, "b", 2], [1, "b", 3], [7, "b", 3], [
+        4,
+        "b",
+        3,
+      ]] as const
+    ) {
+      world.desire([{ ...entryOf(1, [APP], generation), version, revision }]);
+      await world.clock.advance(2 * WORKLOAD_RESYNC_MS);
+      assertEquals(reported(), { generation, phase: "ready", revision, version });
+    }
+    assertEquals(world.changes(), changes);
+  },
+);
+
 worldTest("nothing is changed before the gate opens", async (world) => {
   world.desire([entryOf(1, [APP])]);
   const life = world.begin(false);

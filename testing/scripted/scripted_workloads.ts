@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { identityOf } from "../../agent/workloads/deployment_view.ts";
 import {
   applySnapshot,
   type HeldEntry,
@@ -12,9 +13,8 @@ import {
   readSnapshot,
 } from "../../agent/workloads/desired_state.ts";
 import { BUCKETS, deploymentStatusKey, desiredStateFilter } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/defined.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { valuesDigest } from "../../contracts/secrets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 
@@ -78,8 +78,8 @@ export class ScriptedWorkloads {
       await (await this.#bus.bucket(BUCKETS.deploymentStatus)).delete(deploymentStatusKey(this.id, token));
     }
     for (const [token, entry] of change.held.entries) {
-      const { generation, values } = before.entries.get(token) ?? {};
-      const isSame = generation === entry.generation && valuesDigest(values) === valuesDigest(entry.values);
+      const earlier = before.entries.get(token);
+      const isSame = earlier !== undefined && canonicalJson(identityOf(earlier)) === canonicalJson(identityOf(entry));
       if (!isSame) await this.#report(token, entry);
     }
   }
@@ -101,10 +101,11 @@ export class ScriptedWorkloads {
     await bucket.put(deploymentStatusKey(this.id, uid), new TextEncoder().encode(JSON.stringify(status)));
   }
 
-  async #report(uid: string, { name, generation, values }: HeldEntry) {
+  async #report(uid: string, entry: HeldEntry) {
+    const { name, generation } = entry;
     const outcome = this.#script.outcome?.(name, generation) ?? "ready";
     if (outcome === "silent") return;
     const failure = outcome === "failed" ? { reason: "ImageUnavailable", error: `app: no image for ${name}` } : {};
-    await this.publish(uid, outcome, defined({ name, generation, values: valuesDigest(values), ...failure }));
+    await this.publish(uid, outcome, { ...identityOf(entry), ...failure });
   }
 }
