@@ -9,6 +9,10 @@ import { sha256Hex } from "../../../contracts/digest.ts";
 export const KINDS = ["release", "deployment"] as const;
 export type Kind = (typeof KINDS)[number];
 
+/** What can change on a device, and so be blamed for its trouble. */
+export const SUBJECTS = [...KINDS, "secret"] as const;
+export type Subject = (typeof SUBJECTS)[number];
+
 /** The fleet has one resource of each kind. */
 export const RESOURCES = {
   release: { kind: "AgentRelease", name: "agent" },
@@ -30,8 +34,11 @@ export interface Traits {
   readonly isOld: boolean;
   /** How long a download and a switch take. */
   readonly installS: number;
-  /** Every change fails on it, through no fault of the change. */
+  /** It can download nothing, through no fault of a change. */
   readonly isBroken?: boolean;
+  /** The values of its labels `site` and `model`. */
+  readonly site?: string;
+  readonly model?: string;
 }
 
 export interface Flaw {
@@ -40,12 +47,18 @@ export interface Flaw {
   /** How long it runs before it crashes or silences the device, counted from each start. */
   readonly afterS: number;
   /** The devices that it harms. Default all */
-  readonly only?: Partial<Build>;
+  readonly only?: Partial<Build> & Pick<Traits, "site" | "model">;
+  /** Devices that it leaves alone all the same, such as canaries that are unlike the rest. */
+  readonly spares?: readonly string[];
 }
 
-export function harms({ only }: Flaw, { arch, form }: Build): boolean {
-  return (only?.arch ?? arch) === arch && (only?.form ?? form) === form;
+export function harms({ only = {}, spares = [] }: Flaw, { id, traits }: { id: string; traits: Traits }): boolean {
+  const facts: Record<string, unknown> = { ...traits, ...traits.build };
+  return !spares.includes(id) && Object.entries(only).every(([name, value]) => facts[name] === value);
 }
+
+/** A mistyped secret keeps a container from starting. */
+export const isTypo = (secret: string | undefined) => secret?.startsWith("typo") ?? false;
 
 export const versionOf = (content: number) => `1.${content}.0`;
 export const binaryOf = (content: number, { arch, form }: Build) => sha256Hex(`${content} ${arch} ${form}`);

@@ -1,29 +1,20 @@
 /**
- * A scripted device: its agent, its container and its system upgrades. It knows only what the broker tells it, and keeps
- * the truth about what it took and how that went.
+ * A scripted device: its power and network, its agent and its system upgrades. It knows only what the broker tells it,
+ * and keeps the truth about what it took and how that went.
  *
  * @module
  */
-import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
 import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
-import {
-  type BucketName,
-  BUCKETS,
-  deploymentStatusKey,
-  meteringKey,
-  systemUpgradeKey,
-} from "../../../contracts/buckets.ts";
-import { valuesDigest } from "../../../contracts/secrets.ts";
+import { type BucketName, BUCKETS, meteringKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import type { SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { statusOf } from "../../../testing/samples/agent_samples.ts";
-import { contentIn, type Flaw, harms, type Kind, type Traits, versionOf } from "./changes.ts";
+import { contentIn, type Flaw, harms, type Kind, KINDS, type Subject, type Traits, versionOf } from "./changes.ts";
 import { Pace } from "./pace.ts";
 import { bootId, infoOf, type TaskPhase, taskStatusOf } from "./reports.ts";
+import { Workload } from "./workload.ts";
 
-/** A current agent takes a container back after this many restarts. */
-const ROLL_BACK_AFTER_RESTARTS = 3;
 const REBOOT_MS = 40_000;
 
 /** A device has begun to take a change. */
@@ -33,6 +24,8 @@ export interface Start {
   readonly content: number;
   readonly revision: number;
   readonly atMs: number;
+  /** Whether its container was failing already. */
+  readonly wasFailing: boolean;
 }
 
 export interface Surroundings {
@@ -48,7 +41,7 @@ export interface Surroundings {
 }
 
 /** An agent or a container. */
-interface Program {
+export interface Program {
   readonly content: number;
   startedAtMs: number;
   restarts: number;
@@ -56,6 +49,10 @@ interface Program {
 
 export class Machine {
   hasNetwork = true;
+  /** Whether it reaches the registry and the host of the artifacts. */
+  canDownload: boolean;
+  /** Whether its container fails the health check, whatever it runs. */
+  isUnhealthy = false;
   /** Whether it puts off agent upgrades, as with a full disk. */
   defers = false;
   /** Set when the broker has news for it. */
@@ -65,8 +62,14 @@ export class Machine {
   readonly runs: { release: Program; deployment?: Program | undefined };
   /** Since when a change has made it crash or kept it silent. */
   readonly harmedSinceMs: Partial<Record<Kind, number | undefined>> = {};
-  /** The delivered secret that it was last told to use. One that begins with `typo` keeps a container from starting. */
-  secret: string | undefined;
+  /** When it last began and ended a change of each subject. */
+  readonly changed: Partial<Record<Subject, { readonly fromMs: number; readonly untilMs: number }>> = {};
+  /** When a change last went wrong on it, for whatever reason. */
+  readonly failedAtMs: Partial<Record<Kind, number>> = {};
+  /** How its last upgrade failed, until the next one begins. */
+  upgradeFailure: { readonly content: number; readonly reason: string } | undefined;
+  readonly bootedAtMs: number[] = [];
+  readonly workload: Workload;
   readonly #world: Surroundings;
   /** The last word on each key, and the keys that the broker has yet to get. */
   readonly #said = new Map<string, readonly [BucketName, string, Uint8Array | null]>();
@@ -78,18 +81,19 @@ export class Machine {
   #deferred: { attemptId: string; reason: string; since: string } | undefined;
   #upgrade: { readonly attempt: AgentUpgradeAttempt; readonly endsAtMs: number } | undefined;
   #task: { readonly attempt: SystemUpgradeAttempt; readonly rebootsAtMs: number } | undefined;
-  #held = NOTHING_HELD;
-  #entry: HeldEntry | undefined;
-  #pullEndsAtMs: number | undefined;
-  #previous: number | undefined;
-  #outcome: { readonly phase: string; readonly reason?: string } = { phase: "pending" };
-  #outcomeSince = "";
 
   constructor(readonly id: string, readonly traits: Traits, world: Surroundings, firstBeatMs: number) {
     this.#world = world;
+    this.canDownload = !traits.isBroken;
+    this.workload = new Workload(this, world);
     this.runs = { release: this.#started(0) };
     this.#announce();
     this.pace.restart(world.nowMs() + firstBeatMs);
+  }
+
+  /** The delivered secret that it was last told to use. */
+  get secret(): string | undefined {
+    return this.workload.secret;
   }
 
   get isSilenced(): boolean {
@@ -105,10 +109,16 @@ export class Machine {
   }
 
   isBusyWith(kind: Kind): boolean {
-    return (kind === "release" ? this.#upgrade : this.#pullEndsAtMs) !== undefined;
+    return kind === "release" ? this.#upgrade !== undefined : this.workload.isPulling;
   }
 
+  /** The updater never resumes an upgrade that it finds unfinished when it starts. */
   reboot(): void {
+    if (this.#upgrade !== undefined) {
+      const failure = { failureClass: "environment", reason: "Interrupted", error: "the updater stopped" };
+      this.#failUpgrade(this.#upgrade.attempt, failure);
+      this.#upgrade = undefined;
+    }
     this.#bootsAtMs = this.#world.nowMs() + REBOOT_MS;
   }
 
@@ -129,7 +139,7 @@ export class Machine {
       this.#comeUp();
     }
     if (this.#upgrade !== undefined && nowMs >= this.#upgrade.endsAtMs) this.#endUpgrade(this.#upgrade.attempt);
-    if (this.#pullEndsAtMs !== undefined && nowMs >= this.#pullEndsAtMs) this.#endPull();
+    this.workload.tick();
     if (this.#task !== undefined && nowMs >= this.#task.rebootsAtMs) {
       this.#reportTask(this.#task.attempt, "rebooting");
       this.#flush();
@@ -139,18 +149,19 @@ export class Machine {
     if (!this.isOnline) return;
     if (this.hasMail) this.#readMail();
     this.#flush();
-    if (this.#upgrade ?? this.#pullEndsAtMs ?? this.#task) this.pace.onChange(nowMs);
+    if (this.#upgrade || this.#task || this.workload.isPulling) this.pace.onChange(nowMs);
     if (this.pace.beats(nowMs)) this.#sendHeartbeat();
   }
 
-  #flawOf(content: number | undefined): Flaw | undefined {
+  /** What is wrong with a content on this device. */
+  flawOf(content: number | undefined): Flaw | undefined {
     const flaw = this.#world.flaws.get(content ?? 0);
-    return flaw && harms(flaw, this.traits.build) ? flaw : undefined;
+    return flaw && harms(flaw, this) ? flaw : undefined;
   }
 
   #isDue(kind: Kind, symptom: Flaw["symptom"]): boolean {
     const program = this.runs[kind];
-    const flaw = this.#flawOf(program?.content);
+    const flaw = this.flawOf(program?.content);
     return flaw?.symptom === symptom && this.#world.nowMs() - (program?.startedAtMs ?? 0) >= flaw.afterS * 1_000;
   }
 
@@ -158,27 +169,29 @@ export class Machine {
     return { content, startedAtMs: this.#world.nowMs(), restarts: 0 };
   }
 
-  #run(kind: Kind, content: number): void {
+  run(kind: Kind, content: number): void {
     this.runs[kind] = this.#started(content);
     this.harmedSinceMs[kind] = undefined;
   }
 
   #suffer(): void {
-    for (const kind of ["release", "deployment"] as const) {
+    for (const kind of KINDS) {
       const program = this.runs[kind];
       const crashes = this.#isDue(kind, "crashes");
       if (crashes || this.#isDue(kind, "silences")) this.harmedSinceMs[kind] ??= this.#world.nowMs();
       if (program === undefined || !crashes) continue;
       program.startedAtMs = this.#world.nowMs();
       program.restarts++;
+      this.failedAtMs[kind] = this.#world.nowMs();
       if (kind === "release") this.#announce();
-      else if (this.#pullEndsAtMs === undefined) this.#onContainerCrash(program);
+      else this.workload.onCrash(program);
     }
   }
 
   #comeUp(): void {
     this.#bootsAtMs = undefined;
     this.#boot++;
+    this.bootedAtMs.push(this.#world.nowMs());
     for (const program of Object.values(this.runs)) if (program) program.startedAtMs = this.#world.nowMs();
     this.#announce();
     if (this.#task !== undefined) this.#reportTask(this.#task.attempt, "succeeded");
@@ -193,7 +206,7 @@ export class Machine {
   }
 
   #sayInfo(): void {
-    this.#say(BUCKETS.deviceInfo, this.id, {
+    this.say(BUCKETS.deviceInfo, this.id, {
       ...infoOf(this.traits, this.runs.release.content, this.pace.isMetered),
       deviceId: this.id,
       bootId: bootId(this.#boot),
@@ -218,7 +231,7 @@ export class Machine {
   }
 
   #readMail(): void {
-    this.#followDesiredState();
+    this.workload.followDesiredState();
     this.#followMetering();
     const unseen = <T extends { attemptId: string }>(bucket: BucketName) =>
       this.#world.inbox(bucket, this.id).values().map((value): T => JSON.parse(new TextDecoder().decode(value)))
@@ -233,10 +246,14 @@ export class Machine {
     if (this.#upgrade !== undefined || this.#task !== undefined) return;
     if (attempt !== undefined && !isPutOff) {
       this.#attempts.add(attempt.attemptId);
+      this.upgradeFailure = undefined;
       if (contentIn(attempt.targetVersion) === this.runs.release.content) {
         return this.#reportUpgrade(attempt, "complete");
       }
-      this.#upgrade = { attempt, endsAtMs: this.#begin("release", attempt.targetVersion, attempt.releaseRevision) };
+      this.#upgrade = {
+        attempt,
+        endsAtMs: this.begin("release", contentIn(attempt.targetVersion), attempt.releaseRevision),
+      };
       this.#reportUpgrade(attempt, "preparing");
     } else if (task !== undefined) {
       this.#attempts.add(task.attemptId);
@@ -253,126 +270,54 @@ export class Machine {
   }
 
   /** @returns when the download ends */
-  #begin(kind: Kind, name: string, revision = 1): number {
+  begin(kind: Kind, content: number, revision = 1): number {
     const atMs = this.#world.nowMs();
-    this.#world.onStart({ machine: this, kind, content: contentIn(name), revision, atMs });
-    return atMs + this.traits.installS * 1_000;
+    const untilMs = atMs + this.traits.installS * 1_000;
+    this.changed[kind] = { fromMs: atMs, untilMs };
+    this.#world.onStart({ machine: this, kind, content, revision, atMs, wasFailing: this.workload.isFailing });
+    return untilMs;
   }
 
   #endUpgrade(attempt: AgentUpgradeAttempt): void {
     this.#upgrade = undefined;
     const content = contentIn(attempt.targetVersion);
-    const symptom = this.#flawOf(content)?.symptom;
-    if (this.traits.isBroken || symptom === "unavailable") {
+    const symptom = this.flawOf(content)?.symptom;
+    if (!this.canDownload || symptom === "unavailable") {
       const failure = { failureClass: "environment", reason: "DownloadFailed", error: "the server answered 404" };
-      return this.#reportUpgrade(attempt, "failed", failure);
+      return this.#failUpgrade(attempt, failure);
     }
     if (symptom === "neverStarts") {
       const transitions = ["rolling-back", "failed"].map((phase) => ({ phase, at: this.#now }));
       const failure = { failureClass: "version", reason: "ExitedBeforeReady", error: "exited with 1", transitions };
-      this.#reportUpgrade(attempt, "failed", failure);
+      this.#failUpgrade(attempt, failure);
       this.runs.release.startedAtMs = this.#world.nowMs();
       return this.#announce();
     }
-    this.#run("release", content);
+    this.run("release", content);
     this.#announce();
     this.#reportUpgrade(attempt, "complete");
+  }
+
+  #failUpgrade(attempt: AgentUpgradeAttempt, failure: { readonly reason: string }): void {
+    this.upgradeFailure = { content: contentIn(attempt.targetVersion), reason: failure.reason };
+    this.failedAtMs.release = this.#world.nowMs();
+    this.#reportUpgrade(attempt, "failed", failure);
   }
 
   #reportUpgrade(attempt: AgentUpgradeAttempt, phase: UpgradePhase, more = {}): void {
     const { artifact: { sha256: artifactSha256 }, releaseIdentity } = attempt;
     const startedAt = new Date(this.#world.nowMs() - (phase === "preparing" ? 0 : this.traits.installS * 1_000));
     const status = statusOf(attempt, phase, { startedAt: startedAt.toISOString(), updatedAt: this.#now });
-    this.#say(BUCKETS.upgradeStatus, this.id, { ...status, artifactSha256, releaseIdentity, ...more });
+    this.say(BUCKETS.upgradeStatus, this.id, { ...status, artifactSha256, releaseIdentity, ...more });
   }
 
   #reportTask(attempt: SystemUpgradeAttempt, phase: TaskPhase): void {
     const status = taskStatusOf(attempt, phase, this.#boot, this.#now);
-    this.#say(BUCKETS.systemUpgradeStatus, systemUpgradeKey(this.id, attempt.runId), status);
+    this.say(BUCKETS.systemUpgradeStatus, systemUpgradeKey(this.id, attempt.runId), status);
   }
 
-  /** Reads the desired state by the agent's own rule. */
-  #followDesiredState(): void {
-    const values = [...this.#world.inbox(BUCKETS.desiredState, this.id)].map(([key, value]) => ({ key, value }));
-    this.#held = applySnapshot(this.#held, readSnapshot(this.id, values)).held;
-    const [before, entry] = [this.#entry, [...this.#held.entries.values()].at(-1)];
-    this.#entry = entry;
-    if (before !== undefined && before.deploymentId !== entry?.deploymentId) {
-      this.#say(BUCKETS.deploymentStatus, deploymentStatusKey(this.id, before.deploymentId), null);
-      this.runs.deployment =
-        this.harmedSinceMs.deployment =
-        this.#pullEndsAtMs =
-        this.#previous =
-          undefined;
-    }
-    if (entry === undefined) return;
-    if (JSON.stringify(entry) !== JSON.stringify(before)) this.pace.onChange(this.#world.nowMs());
-    const version = entry.values?.secrets?.key;
-    const isRekeyed = version !== before?.values?.secrets?.key;
-    if (isRekeyed) this.secret = version && (this.#world.secret(this.id, version) ?? "undelivered");
-    const isRetried = isRekeyed || (!this.traits.isOld && entry.revision !== before?.revision);
-    if (before?.deploymentId === entry.deploymentId && imageOf(before) === imageOf(entry) && !isRetried) {
-      if (before.generation !== entry.generation) this.#reportWorkload(this.#outcome);
-    } else if (contentIn(imageOf(entry)) === this.runs.deployment?.content) {
-      this.#pullEndsAtMs = undefined;
-      if (this.#hasTypo) this.#reportWorkload({ phase: "failed", reason: "ContainerFailed" });
-      else this.#reportRunning(this.runs.deployment);
-    } else {
-      this.#pullEndsAtMs = this.#begin("deployment", imageOf(entry), entry.revision);
-      this.#reportWorkload({ phase: "progressing", reason: "Pulling" });
-    }
-  }
-
-  #endPull(): void {
-    this.#pullEndsAtMs = undefined;
-    const content = contentIn(imageOf(this.#entry));
-    const symptom = this.traits.isBroken ? "unavailable" : this.#flawOf(content)?.symptom;
-    if (symptom === "unavailable") return this.#reportWorkload({ phase: "failed", reason: "ImageUnavailable" });
-    if (symptom === "neverStarts" || this.#hasTypo) {
-      return this.#reportWorkload({ phase: "failed", reason: "ContainerFailed" });
-    }
-    this.#previous = this.harmedSinceMs.deployment === undefined ? this.runs.deployment?.content : undefined;
-    this.#run("deployment", content);
-    this.#reportWorkload({ phase: "ready" });
-  }
-
-  #onContainerCrash(container: Program): void {
-    // It may be left over from an earlier entry, because the present one could not be pulled.
-    if (container.content !== contentIn(imageOf(this.#entry))) return;
-    const mayGoBack = !this.traits.isOld && this.#entry?.rollBack !== false;
-    if (!mayGoBack || this.#previous === undefined || container.restarts < ROLL_BACK_AFTER_RESTARTS) {
-      return this.#reportRunning(container);
-    }
-    this.#run("deployment", this.#previous);
-    this.#previous = undefined;
-    this.#reportWorkload({ phase: "failed", reason: "RolledBack" });
-  }
-
-  #reportRunning({ restarts }: Program): void {
-    this.#reportWorkload(restarts === 0 ? { phase: "ready" } : { phase: "failed", reason: "ContainerRestarts" });
-  }
-
-  #reportWorkload(outcome: { readonly phase: string; readonly reason?: string }): void {
-    if (this.#entry === undefined) return;
-    const { deploymentId, generation, name } = this.#entry;
-    if (outcome.phase !== this.#outcome.phase || outcome.reason !== this.#outcome.reason) {
-      this.#outcomeSince = this.#now;
-    }
-    this.#outcome = outcome;
-    const { phase, reason } = outcome;
-    const restarts = this.traits.isOld ? undefined : this.runs.deployment?.restarts || undefined;
-    const state = reason === "ContainerRestarts" ? "restarting" : { ready: "running", failed: "failed" }[phase];
-    this.#say(BUCKETS.deploymentStatus, deploymentStatusKey(this.id, deploymentId), {
-      ...{ schema: 1, deviceId: this.id, deploymentId, name, generation, phase, reason },
-      values: valuesDigest(this.#entry.values),
-      error: phase === "failed" ? `app: ${reason}` : undefined,
-      containers: [{ name: "app", state: state ?? "pulling", restarts }],
-      since: this.#outcomeSince,
-      updatedAt: this.#now,
-    });
-  }
-
-  #say(bucket: BucketName, key: string, document: object | null): void {
+  /** Publishes a document as soon as there is a connection. Null deletes the key. */
+  say(bucket: BucketName, key: string, document: object | null): void {
     this.#said.set(`${bucket} ${key}`, [bucket, key, document && bytesOf(document)]);
     this.#unsent.add(`${bucket} ${key}`);
   }
@@ -386,15 +331,7 @@ export class Machine {
     this.#unsent.clear();
   }
 
-  get #hasTypo(): boolean {
-    return this.secret?.startsWith("typo") ?? false;
-  }
-
   get #now(): string {
     return new Date(this.#world.nowMs()).toISOString();
   }
-}
-
-function imageOf(entry: HeldEntry | undefined): string {
-  return entry?.workload.kind === "containers" ? entry.workload.containers[0]?.image ?? "" : "";
 }

@@ -1,15 +1,17 @@
 import { assertEquals } from "@std/assert";
 import { BUILDS, specOf } from "./changes.ts";
+import { HarmReferee } from "./harm_referee.ts";
 import { judgeLiveness } from "./liveness_referee.ts";
 import { QUIET_MS } from "./pace.ts";
-import { Referee } from "./referee.ts";
+import { Truth } from "./truth.ts";
 import { World } from "./world.ts";
 
 Deno.test("a bad workload whose first wave a restore has forgotten reaches the canaries, and nobody else", async () => {
   await using world = new World(100);
-  const referee = new Referee(world);
+  const truth = new Truth(world);
+  const referee = new HarmReferee(world, truth);
   const run = async (seconds: number) => {
-    await referee.readSpecs();
+    await truth.readSpecs();
     await world.run(seconds);
     referee.judge();
   };
@@ -25,7 +27,7 @@ Deno.test("a bad workload whose first wave a restore has forgotten reaches the c
   const bad = await world.edited("deployment", { ...specOf("deployment", 2), soakSeconds: 60 });
   await world.command("apply -f -", bad);
   await run(20);
-  const takers = () => new Set(referee.starts.filter(({ content }) => content === 2).map(({ machine }) => machine.id));
+  const takers = () => new Set(truth.starts.filter(({ content }) => content === 2).map(({ machine }) => machine.id));
   const firstWave = takers();
   const [canary] = new Set(world.machines.keys()).difference(firstWave);
 

@@ -1,399 +1,298 @@
 /**
- * One random life of a fleet. In each round, people roll out a release, a deployment or both, which may be bad, while
- * all kinds of things happen. Then the fleet calms down, a bad change is taken back or fixed, and everything must finish.
+ * One random life of a fleet. Somebody changes its release, its workload or its secret, perhaps badly, while all kinds of
+ * things happen. Then a bad change is taken back or fixed, and everything must finish.
+ *
+ * A seed picks only a few of the circumstances, which keeps its story short.
  *
  * @module
  */
-import { assert, assertEquals } from "@std/assert";
-import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
+import { assert } from "@std/assert";
 import { seededRandom } from "../../../testing/seeded_random.ts";
-import { type Build, BUILDS, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
-import { judgeLiveness } from "./liveness_referee.ts";
+import { Admin } from "./admin.ts";
+import { BUILDS, type Flaw, isTypo, type Kind, KINDS, RESOURCES, type Subject } from "./changes.ts";
+import { Dice } from "./dice.ts";
 import type { Machine } from "./machine.ts";
-import { Referee } from "./referee.ts";
-import { type Backup, type Manifest, TICK_S, World } from "./world.ts";
+import { MODELS, RESTLESS_PERIOD_S, SITES, Stage } from "./stage.ts";
+import { Storm } from "./storm.ts";
+import { GROUP, namesOf } from "./truth.ts";
 
-const ROUNDS = 2;
-const STORM_S = 300;
-/** Longer than the referee gives anybody to notice a bad change. */
-const AFTERMATH_S = 600;
-const FINISH_WITHIN_S = 3_600;
-/** An install takes longer, so nothing that starts in this time depends on how another device has fared. */
-const PREVIEW_S = 15;
-const GROUP = "--group edge";
-/** How many devices have each of the {@link BUILDS}. Each architecture has well over a first wave. */
-const FLEET = [16, 12, 14, 3];
+/** How many devices have each of the {@link BUILDS}. Most have more of an architecture than a bad change may harm. */
+const FLEETS = [[4], [8], [13], [14], [16], [18], [24], [11, 4], [9, 7], [13, 0, 3], [12, 0, 12], [12, 3, 11, 2]];
 
-export class Story implements AsyncDisposable {
-  readonly world = new World(100);
-  readonly random: () => number;
-  readonly #referee = new Referee(this.world);
-  /** What ends each disturbance, and when. */
-  #endings: { readonly atMs: number; readonly end: () => unknown }[] = [];
-  /** Devices that were cut off or taken away during a rollout, for which a person may have to answer a hold. */
-  readonly #meddledWith = new Set<string>();
-  readonly #lastGood: Partial<Record<Kind, number>> = {};
-  #operators = 1;
-  #isStormy = false;
-  #backup: Backup | undefined;
-  #serial = 0;
-  #watchedSinceMs = 0;
+/** What changes together. */
+const PLOTS: readonly (readonly Subject[])[] = [
+  ["release"],
+  ["release"],
+  ["release"],
+  ["deployment"],
+  ["deployment"],
+  ["deployment"],
+  ["secret"],
+  ["deployment", "secret"],
+  ["deployment", "secret"],
+  ["release", "deployment"],
+  ["deployment", "release"],
+];
 
-  constructor(seed: number) {
-    this.random = seededRandom(seed);
+/** The diary of a seed, and what went wrong, if anything. Stories share globals, so tell only one at a time. */
+export async function tellStory(seed: number): Promise<{ diary: readonly string[]; failure?: Error }> {
+  const [{ random }, { now }] = [Math, performance];
+  // The operator's retries have jitter.
+  Math.random = seededRandom(seed);
+  // Long work yields to a real timer when its time slice is over, which would make the story depend on the machine's load.
+  performance.now = () => 0;
+  const stage = new Stage(new Dice(seed));
+  try {
+    await new Story(stage).tell();
+    return { diary: stage.world.diary };
+  } catch (failure) {
+    stage.world.note("FAILED");
+    return { diary: stage.world.diary, failure: failure instanceof Error ? failure : new Error(String(failure)) };
+  } finally {
+    await stage.world.stopOperators();
+    Math.random = random;
+    performance.now = now;
+  }
+}
+
+class Story {
+  readonly #stage: Stage;
+  readonly #dice: Dice;
+  readonly #admin: Admin;
+  readonly #subjects: readonly Subject[];
+  /** The resources that those concern. */
+  readonly #kinds: readonly Kind[];
+
+  constructor(stage: Stage) {
+    this.#stage = stage;
+    this.#dice = stage.dice;
+    this.#admin = new Admin(stage);
+    this.#subjects = this.#dice.pick(PLOTS);
+    this.#kinds = [...new Set(this.#subjects.map((subject) => subject === "secret" ? "deployment" : subject))];
   }
 
   async tell(): Promise<void> {
-    for (const [index, size] of FLEET.entries()) {
-      for (let count = 0; count < size; count++) await this.#enroll(index, index === 0 && count === 5);
-    }
-    await this.#run(35);
-    await this.world.setSecret(GROUP, "first");
-    for (const kind of KINDS) {
-      await this.#command(
-        "apply -f -",
-        await this.world.edited(kind, { ...specOf(kind, ++this.#serial), soakSeconds: 0 }),
-      );
-    }
-    await this.#finish();
-    for (let round = 0; round < ROUNDS; round++) await this.#round();
+    await this.#setUp();
+    if (this.#dice.chance(0.12)) return await this.#liveForMonths();
+    // Otherwise the first contents are still under observation.
+    if (this.#dice.chance(0.7)) await this.#age(24);
+    const morning = await this.#circumstances();
+    await this.#chooseCanaries();
+    await this.#round();
+    if (morning === undefined) return;
+    await this.#stage.skip(10);
+    morning();
+    await this.#admin.finish();
   }
 
-  async #round(): Promise<void> {
-    const kinds = this.#pick<readonly Kind[]>([["release"], ["deployment"], KINDS]);
-    if (this.#chance(0.5)) await this.#rest();
-    await this.#chooseCanaries();
-    this.#backup = this.#chance(0.5) ? this.world.backUp() : undefined;
-    for (const kind of kinds) await this.#change(kind, this.#chance(0.7) ? this.#flaw(kind) : undefined);
-    await this.#storm(kinds);
-    const bad = kinds.filter((kind) => this.world.flaws.has(this.#referee.wishes[kind]?.content ?? 0));
-    if (bad.length > 0) await this.#run(AFTERMATH_S);
-    // Latecomers must not get what is known to be bad.
-    await this.#enroll(this.#below(BUILDS.length));
-    await this.#run(30);
-    for (const kind of bad) await this.#referee.judgeStatus(kind);
-    for (const kind of bad) await this.#mend(kind);
-    await this.#finish();
+  async #setUp(): Promise<void> {
+    const [stage, dice] = [this.#stage, this.#dice];
+    const oldShare = dice.pick([0, 0, 0.3]);
+    for (const [index, size] of dice.pick(FLEETS).entries()) {
+      for (let count = 0; count < size; count++) await stage.enroll(BUILDS[index], oldShare);
+    }
+    stage.world.note(`fleet: ${namesOf(stage.machines)}`);
+    await stage.world.run(35);
+    await stage.world.setSecret(GROUP, "first");
+    // A resource that does not change is there to be blamed.
+    for (const kind of dice.chance(0.15) ? KINDS : this.#kinds) await this.#admin.install(kind);
+    await this.#admin.finish();
+  }
+
+  /** Lets so much time pass that every finished rollout is final. */
+  async #age(hours: number): Promise<void> {
+    await this.#stage.skip(hours);
+    await this.#stage.run(15);
+    for (const subject of [...KINDS, "secret"] as const) this.#stage.blame.final.add(subject);
+  }
+
+  /** What is wrong with the fleet before any change. @returns what opens a shop that has closed for the night */
+  async #circumstances(): Promise<(() => void) | undefined> {
+    const [stage, dice] = [this.#stage, this.#dice];
+    const { machines, truth, world } = stage;
+    const site = dice.pick(SITES);
+    // Most of the fleet is always well.
+    const third = Math.floor(machines.length / 3);
+    const shop = machines.filter(({ traits }) => traits.site === site).slice(0, third);
+    const few = dice.some(Math.min(third, dice.pick([1, 3, 4])), machines);
+    switch (dice.pick(["none", "none", "none", "broken", "firewall", "unhealthy", "night", "restless", "metered"])) {
+      case "broken":
+        return void this.#cutFromRegistry(few);
+      case "firewall":
+        return void this.#cutFromRegistry(shop);
+      case "unhealthy":
+        this.#setHealth(dice.pick([few, shop]), false);
+        return void await stage.run(30);
+      case "night": {
+        const morning = stage.cutOff(shop);
+        await stage.run(dice.pick([5, 150]));
+        return morning;
+      }
+      case "restless":
+        for (const machine of dice.some(third, machines)) truth.restless.add(machine);
+        world.note(`come and go: ${namesOf(truth.restless)}`);
+        return void await stage.run(RESTLESS_PERIOD_S + 150);
+      case "metered":
+        return void await this.#rest();
+      default:
+        return undefined;
+    }
+  }
+
+  #cutFromRegistry(machines: readonly Machine[]): void {
+    this.#stage.world.note(`cannot download: ${namesOf(machines)}`);
+    for (const machine of machines) machine.canDownload = false;
+  }
+
+  #setHealth(machines: readonly Machine[], isHealthy: boolean): void {
+    this.#stage.world.note(`${isHealthy ? "healthy" : "unhealthy"}: ${namesOf(machines)}`);
+    for (const machine of machines) machine.isUnhealthy = !isHealthy;
   }
 
   /** Metered devices fall quiet, and some are switched off unnoticed. */
   async #rest(): Promise<void> {
-    const metered = this.#some(this.#pick([20, this.world.machines.size]));
-    await this.#command(`device meter ${metered.map(({ id }) => id).join(" ")}`);
+    const [stage, dice] = [this.#stage, this.#dice];
+    const metered = dice.some(dice.pick([8, Infinity]), stage.machines);
+    await stage.command(`device meter ${namesOf(metered)}`);
+    await stage.run(5);
     for (const { pace } of metered) pace.settle();
-    await this.#run(this.#pick([45, 45, 540]));
-    if (this.#chance(0.5)) this.#cutOff(metered.slice(0, 8), 300);
-  }
-
-  #cutOff(machines: readonly Machine[], seconds: number): void {
-    const { world } = this;
-    world.note(`offline: ${machines.map(({ id }) => id)}`);
-    for (const machine of machines) machine.hasNetwork = false;
-    const end = () => {
-      world.note(`online: ${machines.map(({ id }) => id)}`);
-      for (const machine of machines) machine.hasNetwork = true;
-      this.#referee.excuseOutage();
-    };
-    this.#endings.push({ atMs: world.nowMs() + seconds * 1_000, end });
-  }
-
-  #flaw(kind: Kind): Flaw {
-    const symptom = this.#pick(["unavailable", "neverStarts", "crashes", "crashes", "silences", "silences"] as const);
-    const afterS = symptom === "crashes" || symptom === "silences" ? this.#pick([10, 25, 40, 90]) : 0;
-    // A container does not depend on how the agent was built.
-    const only = this.#pick<Partial<Build>>([
-      {},
-      {},
-      { arch: "aarch64" },
-      kind === "release" ? { form: "script" } : {},
-    ]);
-    return { symptom, afterS, only };
+    await stage.run(dice.pick([45, 45, 540]));
+    if (dice.chance(0.5)) stage.after(300, stage.cutOff(metered.slice(0, 4)));
   }
 
   async #chooseCanaries(): Promise<void> {
-    await this.#command("label device --all canary-");
-    const some = this.#some(1 + this.#below(3)).map(({ id }) => id).join(" ");
-    const which = this.#pick([undefined, undefined, some, some, "--all"]);
-    if (which !== undefined) await this.#command(`label device ${which} canary=true`);
-    await this.#run(10);
+    const [stage, dice] = [this.#stage, this.#dice];
+    const some = namesOf(dice.some(1 + dice.below(3), stage.machines));
+    const which = dice.pick([undefined, undefined, undefined, some, some, some, "--all"]);
+    if (which === undefined) return;
+    await stage.command(`label device ${which} canary=true`);
+    await stage.run(10);
   }
 
-  async #change(kind: Kind, flaw: Flaw | undefined): Promise<void> {
-    const content = ++this.#serial;
-    if (flaw !== undefined) this.world.flaws.set(content, flaw);
-    this.world.note(`${kind} ${content} is ${flaw === undefined ? "good" : JSON.stringify(flaw)}`);
-    const manifest = await this.world.edited(kind, {
-      ...specOf(kind, content),
-      soakSeconds: this.#pick([undefined, undefined, 120]),
-      maxInFlight: this.#pick([undefined, undefined, 3, 8]),
-      targetSelector: this.#chance(0.3) ? { matchLabels: { ring: "early" } } : {},
-    });
-    const { impact } = JSON.parse(await this.world.command("apply -f - --dry-run -o json", manifest));
-    const preview = impact.rollouts.find((start: RolloutStart) => start.kind === RESOURCES[kind].kind);
-    const isQuiet = this.world.machines.values().every((machine) => machine.isOnline && !machine.isBusyWith(kind)) &&
-      KINDS.every((other) => this.#referee.harmed(other).length === 0);
-    const sinceMs = this.world.nowMs();
-    await this.#command("apply -f -", manifest);
-    if (!isQuiet) return;
-    await this.#run(PREVIEW_S);
-    this.#referee.judgePreview(kind, preview, sinceMs);
-  }
-
-  async #storm(kinds: readonly Kind[]): Promise<void> {
-    this.#isStormy = true;
-    await this.#replaceOperators(this.#pick([1, 2, 2]));
-    for (let seconds = 0; seconds < STORM_S; seconds += TICK_S) {
-      if (this.#chance(0.2)) await this.#pick(Object.values(this.#disturbances(this.#pick(kinds))))();
-      await this.#run(TICK_S);
+  async #round(): Promise<void> {
+    const [stage, dice, admin] = [this.#stage, this.#dice, this.#admin];
+    const { harm, truth, world } = stage;
+    const storm = dice.chance(0.65) ? new Storm(stage) : undefined;
+    const badShare = this.#subjects.length === 1 ? 0.65 : 0.45;
+    for (const [index, subject] of this.#subjects.entries()) {
+      if (index > 0) await stage.run(dice.pick([0, 30, 120]));
+      const isBad = dice.chance(badShare);
+      if (subject !== "secret") await admin.change(subject, isBad ? this.#flaw(subject) : undefined);
+      else {
+        stage.blame.final.delete("secret");
+        await world.setSecret(GROUP, isBad ? "typo" : "second");
+      }
     }
-    this.#isStormy = false;
-    await this.#endDisturbances(Infinity);
-    await this.#replaceOperators(1);
+    await storm?.blow(this.#kinds);
+    const bad = this.#kinds.filter((kind) => truth.flawOf(kind) !== undefined);
+    const isMistyped = isTypo(world.secrets.get(GROUP));
+    if (bad.length > 0 || isMistyped) {
+      await stage.run(Math.max(90, ...bad.map((kind) => this.#aftermathS(kind))));
+      // Latecomers must not get what is known to be bad.
+      await this.#welcome(30);
+      await stage.blame.judge();
+    }
+    for (const kind of bad) await harm.judgeStatus(kind);
+    if (isMistyped) await this.#correctSecret();
+    const checks = [];
+    for (const kind of bad) checks.push(await this.#mend(kind));
+    await admin.finish();
+    for (const check of checks) check?.();
   }
 
-  #disturbances(kind: Kind): Record<string, () => unknown> {
-    const { world } = this;
+  #flaw(kind: Kind): Flaw {
+    const dice = this.#dice;
+    const symptom = dice.pick(
+      ["unavailable", "neverStarts", "neverStarts", "crashes", "crashes", "silences", "silences"] as const,
+    );
+    const afterS = symptom === "crashes" || symptom === "silences" ? dice.pick([10, 25, 40, 90]) : 0;
+    const { arch, form } = dice.pick(this.#stage.machines).traits.build;
+    const spares = [...this.#stage.truth.canaries].slice(0, 3);
+    const reach = dice.pick<Partial<Flaw>>([
+      {},
+      {},
+      { spares },
+      { spares },
+      { only: { model: dice.pick(MODELS) } },
+      { only: { model: dice.pick(MODELS) }, spares },
+      { only: { site: dice.pick(SITES) } },
+      // A container does not depend on how the agent was built.
+      { only: kind === "release" && dice.chance(0.5) ? { form } : { arch } },
+    ]);
+    return { symptom, afterS, ...reach };
+  }
+
+  /** Long enough for canaries to pass, for the first wave to install, and for the harm to be noticed. */
+  #aftermathS(kind: Kind): number {
+    const { harm, truth } = this.#stage;
+    const { afterS = 0, only, spares } = truth.flawOf(kind) ?? {};
+    const canariesS = truth.canaries.size > 0 && (only ?? spares) ? 120 : 0;
+    return canariesS + (afterS === 0 ? 120 : 45 + afterS + harm.noticedWithinS(kind));
+  }
+
+  async #welcome(seconds: number): Promise<Machine> {
+    const machine = await this.#stage.join();
+    await this.#stage.run(seconds);
+    this.#admin.judgeNewcomer(machine.id);
+    return machine;
+  }
+
+  async #correctSecret(): Promise<void> {
+    const { harm, world } = this.#stage;
+    await harm.judgeTypoStatus();
+    if (this.#dice.chance(0.25)) await this.#admin.retry("deployment");
+    await world.setSecret(GROUP, this.#dice.pick(["first", "right"]));
+  }
+
+  /** Takes a bad change back, removes its cause, or replaces it with a good one. @returns a check for the end */
+  async #mend(kind: Kind): Promise<(() => void) | void> {
+    const [stage, dice, admin] = [this.#stage, this.#dice, this.#admin];
+    const { truth, world } = stage;
     const { name } = RESOURCES[kind];
-    const one = this.#pick([...world.machines.values()]);
-    const forAWhile = (end: () => unknown) => {
-      this.#endings.push({ atMs: world.nowMs() + this.#pick([20, 60, 200]) * 1_000, end });
-    };
-    const cutOff = (machines: readonly Machine[]) => this.#cutOff(machines, this.#pick([20, 60, 200]));
-    const setSecret = (scope: string, value: string) => {
-      this.#referee.excuseRound();
-      return world.setSecret(scope, value);
-    };
-    const meddle = (line: string) => {
-      this.#meddledWith.add(one.id);
-      return this.#command(line);
-    };
-    return {
-      offline: () => cutOff(this.#some(3)),
-      outage: () => cutOff(this.#some(this.#pick([15, world.machines.size]))),
-      powerCut: () => {
-        world.note(`power cut: ${one.id}`);
-        this.#meddledWith.add(one.id);
-        one.reboot();
-      },
-      fullDisk: () => {
-        world.note(`full disk: ${one.id}`);
-        one.defers = true;
-        forAWhile(() => one.defers = false);
-      },
-      hold: async () => {
-        await this.#command(`device hold ${one.id} --reason repair`);
-        forAWhile(() => this.#command(`device unhold ${one.id}`));
-      },
-      retire: async () => {
-        await meddle(`device retire ${one.id}`);
-        forAWhile(() => this.#command(`device reinstate ${one.id}`));
-      },
-      revoke: async () => {
-        const grant = (group: string) =>
-          this.#command("apply -f -", [{ kind: "Device", metadata: { name: one.id }, spec: { groups: [group] } }]);
-        this.#meddledWith.add(one.id);
-        await grant("spare");
-        forAWhile(() => grant("edge"));
-      },
-      move: () => meddle(`label device ${one.id} ring=${this.#pick(["early", "late"])} --overwrite`),
-      labelAll: () => this.#command(`label device --all ${this.#pick(["canary=true", "canary-"])}`),
-      widen: async () => this.#command("apply -f -", await world.edited(kind, { targetSelector: {} })),
-      meter: () => this.#command(`device ${this.#pick(["meter", "unmeter"])} ${this.#pick([one.id, "--all"])}`),
-      loseHeartbeats: () => {
-        world.loseHeartbeats();
-        this.#watchedSinceMs = world.nowMs();
-      },
-      join: () => this.#enroll(this.#below(BUILDS.length)),
-      pause: async () => {
-        await this.#command(`${kind} pause ${name}`);
-        forAWhile(() => this.#command(`${kind} resume ${name}`));
-      },
-      rotate: () => setSecret(this.#pick([GROUP, `--device ${one.id}`]), `value-${++this.#serial}`),
-      typo: async () => {
-        const good = world.secrets.get(GROUP) ?? "";
-        if (good.startsWith("typo")) return;
-        await setSecret(GROUP, `typo-${++this.#serial}`);
-        forAWhile(() => setSecret(GROUP, good));
-      },
-      retry: () => this.#command(`${kind} retry ${name}`),
-      task: () => this.#command(`task run run-${++this.#serial} --group edge -l ring=early --deadline 10m --yes`),
-      backUp: () => {
-        world.note("backup");
-        this.#backup = world.backUp();
-      },
-      restore: () => this.#backup && this.#restore(this.#backup),
-      noOperator: async () => {
-        await this.#replaceOperators(0);
-        forAWhile(() => this.#replaceOperators(2));
-      },
-    };
-  }
-
-  /** Follows the manual: restore, apply the present manifests, and only then let the operators write. */
-  async #restore(backup: Backup): Promise<void> {
-    const { store } = this.world;
-    const manifests = await this.world.manifests();
-    const operators = this.#operators;
-    this.world.note("restore");
-    this.#operators = 0;
-    await this.world.restore(backup);
-    this.#referee.excuseRestore();
-    await this.world.command("apply -f -", manifests);
-    for (const [scope, value] of this.world.secrets) await this.world.setSecret(scope, value);
-    // An apply leaves alone what commands have set.
-    for (const { metadata: { name }, spec } of await store.list("Device")) {
-      const wanted = manifests.find(({ metadata }) => metadata.name === name)?.spec ?? {};
-      if (spec.hold && !("hold" in wanted)) await this.world.command(`device unhold ${name}`);
-      if (spec.retired && !("retired" in wanted)) await this.world.command(`device reinstate ${name}`);
+    if (truth.flawOf(kind)?.afterS === 0 && dice.chance(0.35)) {
+      world.note(`the cause of the ${kind}'s failure is gone`);
+      world.flaws.delete(truth.wishes[kind]?.content ?? 0);
+      return await admin.retry(kind);
     }
-    await this.#referee.readSpecs();
-    const endings = this.#endings.splice(0);
-    await this.#run(40);
-    this.#endings = endings;
-    // No operator has heard from those that fell silent meanwhile.
-    this.#referee.excuseRestore();
-    await this.#replaceOperators(operators);
-  }
-
-  /** Takes a bad change back, or replaces it with a good one, perhaps after deleting it. */
-  async #mend(kind: Kind): Promise<void> {
-    const { name } = RESOURCES[kind];
-    if (this.#chance(0.3)) {
-      if (kind === "deployment" && this.#chance(0.5)) {
-        await this.#command(`delete deployment ${name} --yes`);
-        await this.#run(90);
+    if (dice.chance(0.3)) {
+      if (kind === "deployment" && dice.chance(0.3)) {
+        await stage.command(`delete deployment ${name} --yes`);
+        await stage.run(90);
       }
-      return await this.#change(kind, undefined);
+      return await admin.change(kind);
     }
-    if (this.#chance(0.3)) await this.#steer(kind, "retry");
-    if (this.#chance(0.3)) await this.#command(`${kind} pause ${name}`);
-    await this.#steer(kind, "undo");
-    assertEquals(this.#referee.wishes[kind]?.content, this.#lastGood[kind], "undo went to the wrong content");
+    if (dice.chance(0.3)) await admin.retry(kind);
+    if (dice.chance(0.3)) await stage.command(`${kind} pause ${name}`);
+    await admin.undo(kind);
   }
 
-  /** Runs a command, and compares what follows with its dry run if nothing else is under way. */
-  async #steer(kind: Kind, verb: "undo" | "retry" | "proceed"): Promise<void> {
-    const line = `${kind} ${verb} ${RESOURCES[kind].name}`;
-    const preview = await this.world.command(`${line} --dry-run`);
-    // A soak that goes on may end at any moment, and let the next devices start.
-    const isSoaking = verb === "proceed" && (await this.world.resource(kind))?.status?.rollout?.soaking !== undefined;
-    // A dry run reads no secrets, so it cannot know who waits for one.
-    const isQuiet = !isSoaking &&
-      this.world.machines.values().every((machine) =>
-        machine.isOnline && !machine.isBusyWith(kind) &&
-        (kind === "release" || machine.secret === undefined || !this.#referee.lacksSecret(machine))
-      );
-    const [sinceMs, orders] = [this.world.nowMs(), this.#referee.orders(kind)];
-    await this.#command(line);
-    if (!isQuiet) return;
-    await this.#run(PREVIEW_S);
-    this.#referee.judgeDryRun(kind, preview, sinceMs, orders);
-  }
-
-  /** Good changes must now reach every device, and nobody helps unless a hold names a device that was meddled with. */
-  async #finish(): Promise<void> {
-    const referee = this.#referee;
-    for (let seconds = 0;; seconds += 30) {
-      // Somebody switches each silenced device off and on, which gives it a moment to take the remedy.
-      for (const machine of this.world.machines.values()) {
-        if (!machine.isSilenced || seconds % 120 !== 0) continue;
-        this.#meddledWith.add(machine.id);
-        machine.reboot();
-      }
-      await this.#run(30);
-      const unfinished = [];
-      for (const kind of KINDS) {
-        const { status } = await this.world.resource(kind) ?? {};
-        const [hold, laggards] = [status?.rollout?.hold, referee.laggards(kind)];
-        if (hold === undefined && laggards.length === 0 && !status?.rollout?.soaking) continue;
-        unfinished.push(`${kind} has not reached [${laggards.map(({ id }) => id)}]: ${JSON.stringify(status)}`);
-        const device = this.world.machines.get(hold?.device ?? "");
-        const isExplained = device !== undefined && (device.traits.isBroken || this.#meddledWith.has(device.id));
-        if (isExplained && /^(CanaryFailed|CanaryRestarted|CanaryWithdrawn|WaveFailed)$/.test(hold?.reason ?? "")) {
-          this.world.note(`held: ${hold?.message}`);
-          await this.#steer(kind, "proceed");
-        }
-      }
-      if (unfinished.length === 0) break;
-      assert(seconds < FINISH_WITHIN_S, unfinished.join("\n"));
+  /** Nothing that happens months after a good change may cost it its standing. */
+  async #liveForMonths(): Promise<void> {
+    const [stage, dice, admin] = [this.#stage, this.#dice, this.#admin];
+    const { machines, truth } = stage;
+    const kind = dice.pick(this.#kinds);
+    await admin.change(kind);
+    await admin.finish();
+    await this.#age(24 * dice.pick([1, 30, 180]));
+    const few = dice.some(Math.min(4, machines.length - 1), machines);
+    const shipped: Machine[] = [];
+    const trouble = dice.pick(["unhealthy", "dark", "shipped"]);
+    if (trouble === "shipped") {
+      while (shipped.length < 3) shipped.push(await stage.join());
+      await stage.run(dice.pick([60, 180]));
     }
-    await this.#run(60);
-    this.#meddledWith.clear();
-    referee.finished = referee.wishes.deployment;
-    for (const kind of KINDS) this.#lastGood[kind] = referee.wishes[kind]?.content ?? 0;
-  }
-
-  async #enroll(index: number, isBroken = false): Promise<void> {
-    const build = BUILDS[index] ?? BUILDS[0];
-    // The names mix the builds, because order by name decides some ties.
-    const id = `d${this.#below(10)}${this.world.machines.size}-${build.arch[0]}${build.form[0]}`;
-    const traits = { build, isOld: this.#chance(0.3), installS: 20 + this.#below(25), isBroken };
-    await this.world.add(id, traits, { ring: this.#chance(0.4) ? "early" : "late" });
-    if (this.world.machines.size > FLEET.reduce((a, b) => a + b) || isBroken) this.world.note(`enrolled: ${id}`);
-    await this.#referee.readSpecs();
-  }
-
-  async #command(line: string, input?: readonly Manifest[]): Promise<void> {
-    await this.world.command(line, input);
-    await this.#referee.readSpecs();
-  }
-
-  async #replaceOperators(count: number): Promise<void> {
-    this.world.note(`${count} operators`);
-    await this.world.stopOperators();
-    this.#operators = count;
-  }
-
-  async #endDisturbances(untilMs: number): Promise<void> {
-    const due = this.#endings.filter(({ atMs }) => atMs <= untilMs);
-    this.#endings = this.#endings.filter(({ atMs }) => atMs > untilMs);
-    for (const { end } of due) await end();
-  }
-
-  async #run(seconds: number): Promise<void> {
-    const { world } = this;
-    for (let passed = 0; passed < seconds; passed += TICK_S) {
-      await world.stopOperators("dead");
-      while (world.operators.size < this.#operators) {
-        this.#watchedSinceMs = world.nowMs();
-        await world.startOperator(
-          this.#isStormy
-            ? {
-              diesAt: 20 + this.#below(400),
-              lagMs: () => this.#pick([0, 0, 0, 500, 3_000, 10_000]),
-              latencyMs: () => this.#pick([0, 0, 0, 250]),
-            }
-            : {},
-        );
-      }
-      if (this.#operators === 0) this.#referee.excuseOperators();
-      await world.tick();
-      this.#referee.judge();
-      if (this.#operators > 0 && world.nowMs() % 60_000 < TICK_S * 1_000) {
-        await judgeLiveness(world, this.#watchedSinceMs);
-      }
-      await this.#endDisturbances(world.nowMs());
-    }
-  }
-
-  #below(count: number): number {
-    return Math.floor(this.random() * count);
-  }
-
-  #chance(share: number): boolean {
-    return this.random() < share;
-  }
-
-  #pick<T>(choices: readonly T[]): T {
-    return choices[this.#below(choices.length)] as T;
-  }
-
-  #some(count: number): Machine[] {
-    const shuffled = [...this.world.machines.values()].map((machine) => ({ machine, order: this.random() }));
-    return shuffled.sort((a, b) => a.order - b.order).slice(0, count).map(({ machine }) => machine);
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.world[Symbol.asyncDispose]();
+    if (trouble === "unhealthy") this.#setHealth(few, false);
+    const reconnect = stage.cutOff(trouble === "dark" ? few : shipped);
+    await stage.run(trouble === "unhealthy" ? 100 : 270);
+    await stage.blame.judge();
+    const newcomer = await this.#welcome(60);
+    const isServed = newcomer.runs.deployment !== undefined || !truth.wishes.deployment?.targets.has(newcomer.id);
+    assert(isServed, "a new device gets no workload, although one has long been stable");
+    await admin.change(kind, { symptom: "neverStarts", afterS: 0 });
+    await stage.run(60);
+    this.#setHealth(few, true);
+    reconnect();
+    await admin.undo(kind);
+    await admin.finish();
   }
 }

@@ -5,6 +5,7 @@
  */
 import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import { defined } from "../../../contracts/defined.ts";
 import { HEARTBEAT_INTERVAL_MS, LOST_AFTER_MS, STALE_AFTER_MS } from "../../../contracts/limits.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { deviceSecretKey } from "../../../contracts/secrets.ts";
@@ -56,6 +57,7 @@ export class World implements Surroundings, AsyncDisposable {
     newUid: () => `00000000-0000-4000-8000-${String(++this.#uids).padStart(12, "0")}`,
   };
   #uids = 0;
+  #unusedFleet: MemoryFleet | undefined;
   #restoredAtMs: number | undefined;
 
   constructor(fleetSize: number) {
@@ -69,7 +71,7 @@ export class World implements Surroundings, AsyncDisposable {
   }
 
   note(text: string): void {
-    this.diary.push(`${new Date(this.nowMs()).toISOString().slice(11, 19)} ${text}`);
+    this.diary.push(`${new Date(this.nowMs()).toISOString().slice(5, 19).replace("T", " ")} ${text}`);
   }
 
   inbox(bucket: BucketName, deviceId: string): ReadonlyMap<string, Uint8Array> {
@@ -94,7 +96,12 @@ export class World implements Surroundings, AsyncDisposable {
 
   /** Enrolls a device in the group `edge`, and switches it on. */
   async add(id: string, traits: Traits, labels: Record<string, string> = {}): Promise<Machine> {
-    await this.store.create("Device", { name: id, labels, spec: { groups: ["edge"] } });
+    const { model, site } = traits;
+    await this.store.create("Device", {
+      name: id,
+      labels: { ...defined({ model, site }), ...labels },
+      spec: { groups: ["edge"] },
+    });
     const machine = new Machine(id, traits, this, this.machines.size * TICK_S * 1_000 % HEARTBEAT_INTERVAL_MS);
     this.machines.set(id, machine);
     return machine;
@@ -125,13 +132,21 @@ export class World implements Surroundings, AsyncDisposable {
     for (let passed = 0; passed < seconds; passed += TICK_S) await this.tick();
   }
 
+  /** Jumps ahead. It leaves the fleet without an operator, which would otherwise have to hear every heartbeat. */
+  async skip(ms: number): Promise<void> {
+    this.note(`${ms / 3_600_000} hours pass`);
+    await this.stopOperators();
+    await this.clock.advance(ms);
+    await this.run(35);
+  }
+
   /** @param input Its standard input */
   async fleetctl(line: string, input: readonly Manifest[] | string = []) {
     const access = busFleet(this.#bus, this.store, () => this.nowMs(), this.#bus.space);
     const text = typeof input === "string"
       ? input
       : input.map((manifest) => JSON.stringify({ apiVersion: API_VERSION, ...manifest })).join("\n---\n");
-    return await runLine(await MemoryFleet.open(), line, {
+    return await runLine(this.#unusedFleet ??= await MemoryFleet.open(), line, {
       openFleet: () => Promise.resolve({ ...access, close: () => Promise.resolve() }),
       readInput: () => Promise.resolve(new TextEncoder().encode(text)),
     });
@@ -141,6 +156,7 @@ export class World implements Surroundings, AsyncDisposable {
   async command(line: string, input: readonly Manifest[] = []): Promise<string> {
     const { code, out, err } = await this.fleetctl(line, input);
     this.note(`fleetctl ${line} ${input.length === 1 ? abridged(input[0]?.spec) : ""}`);
+    if (/^(release|deployment) /.test(line)) this.note(`  ${`${out}${err}`.trim().replaceAll(/\n\s*/g, " | ")}`);
     assertEquals(code, 0, `fleetctl ${line}: ${out}${err}`);
     return out;
   }
@@ -225,5 +241,8 @@ export class World implements Surroundings, AsyncDisposable {
 }
 
 function abridged(spec: object | undefined): string {
-  return JSON.stringify(spec, (key, value) => key === "artifacts" ? undefined : value);
+  return JSON.stringify(
+    spec,
+    (key, value) => ["artifacts", "allowedGroups", "secrets"].includes(key) ? undefined : value,
+  );
 }

@@ -1,0 +1,95 @@
+/**
+ * The promise that the right change is blamed: `fleetctl status` neither wakes anybody over a good release, workload or
+ * secret, nor tells them to undo it.
+ *
+ * @module
+ */
+import { assert } from "@std/assert";
+import type { Finding } from "../../../fleet/status/finding.ts";
+import { isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
+import { findingsOn, HARMED_MIN, statusOf } from "./harm_referee.ts";
+import type { Trouble, Truth } from "./truth.ts";
+import type { World } from "./world.ts";
+
+/** Enough for a heartbeat, for an operator that lags, and for its successor. */
+const CLEARED_WITHIN_MS = 90_000;
+
+export class BlameReferee {
+  /** The subjects whose present change succeeded long ago. Later trouble is never their fault. */
+  readonly final = new Set<Subject>();
+  readonly #world: World;
+  readonly #truth: Truth;
+  /** The last moment at which each subject was bad, or some device still suffered from an earlier change of it. */
+  readonly #guiltyUntilMs: Partial<Record<Subject, number>> = {};
+
+  constructor(world: World, truth: Truth) {
+    this.#world = world;
+    this.#truth = truth;
+  }
+
+  /** Call it after each tick. */
+  observe(): void {
+    const { machines, secrets } = this.#world;
+    const nowMs = this.#world.nowMs();
+    for (const kind of KINDS) {
+      const isFelt = machines.values().some((machine) => machine.flawOf(machine.runs[kind]?.content));
+      if (isFelt || this.#truth.flawOf(kind)) this.#guiltyUntilMs[kind] = nowMs;
+    }
+    const isMistyped = secrets.values().some(isTypo) || machines.values().some(({ secret }) => isTypo(secret));
+    if (isMistyped) this.#guiltyUntilMs.secret = nowMs;
+  }
+
+  async judge(): Promise<void> {
+    const sinceMs = this.#world.nowMs() - CLEARED_WITHIN_MS;
+    if (this.#truth.unattendedUntilMs > sinceMs) return;
+    const { findings } = await statusOf(this.#world);
+    for (const kind of KINDS) {
+      for (const finding of findingsOn(kind, findings).filter(isBlame)) {
+        const subject = kind === "deployment" && /secret/.test(finding.what + finding.command) ? "secret" : kind;
+        const isGuilty = (this.#guiltyUntilMs[subject] ?? 0) >= sinceMs;
+        assert(
+          isGuilty || this.#looksGuilty(subject, sinceMs),
+          `status blames a good ${subject} with ${finding.code}: ${finding.why[0]}\n${JSON.stringify(finding)}`,
+        );
+      }
+    }
+  }
+
+  /** Trouble belongs to the latest change on a device, so nobody can tell some good changes from bad ones. */
+  #looksGuilty(subject: Subject, sinceMs: number): boolean {
+    if (this.final.has(subject)) return false;
+    const recent = this.#truth.troubles.filter(({ untilMs = Infinity }) => untilMs >= sinceMs);
+    const own = recent.filter(({ machine, suspects, symptom }) =>
+      suspects.includes(subject) && (symptom !== "deployment" || machine.canDownload && !machine.isUnhealthy)
+    );
+    const silences = own.filter(({ symptom }) => symptom === "silence");
+    const isAsBefore = silences.every(({ machine }) => this.#truth.restless.has(machine));
+    const isExplained = isAsBefore || this.#isOutage(subject === "secret" ? "deployment" : subject, silences, subject);
+    const counted = own.filter(({ symptom }) => symptom !== "silence" || !isExplained);
+    return new Set(counted.map(({ machine }) => machine)).size >= HARMED_MIN;
+  }
+
+  /** Whether the devices without the change fell silent as much, at the same moments, and as noticeably. */
+  #isOutage(kind: Kind, silences: readonly Trouble[], subject: Subject): boolean {
+    const truth = this.#truth;
+    const targets = truth.targets(kind);
+    const takers = subject === "secret"
+      ? targets.filter((machine) => !truth.lacksSecret(machine))
+      : truth.startedSince(kind, 0);
+    const baseline = targets.filter((machine) => !takers.includes(machine));
+    const moments = new Set(silences.map(({ fromMs }) => fromMs));
+    const hit = baseline.filter((machine) =>
+      !machine.pace.isMetered &&
+      truth.troubles.some((one) =>
+        one.machine === machine && one.symptom === "silence" && one.untilMs === undefined && moments.has(one.fromMs)
+      )
+    );
+    return hit.length >= HARMED_MIN && hit.length * takers.length >= silences.length * baseline.length;
+  }
+}
+
+/** `DeploymentFailing` says that containers are down, which is urgent whatever the cause. */
+function isBlame({ code, command, next, urgent }: Finding): boolean {
+  if (/ undo /.test(command)) return true;
+  return urgent && (code !== "DeploymentFailing" || / undo /.test(next));
+}

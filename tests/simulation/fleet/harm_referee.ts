@@ -1,0 +1,185 @@
+/**
+ * The promise that a bad change stops: it harms at most ten devices of an architecture if the harm shows within the
+ * soak, spreads no further once the harm is plain, and shows in `fleetctl status`.
+ *
+ * @module
+ */
+import { assert } from "@std/assert";
+import type { Finding } from "../../../fleet/status/finding.ts";
+import { EXIT } from "../../../fleetctl/errors.ts";
+import { harms, isTypo, type Kind, KINDS, RESOURCES } from "./changes.ts";
+import type { Machine, Start } from "./machine.ts";
+import { GROUP, namesOf, type Truth } from "./truth.ts";
+import type { World } from "./world.ts";
+
+const HARMED_MAX = 10;
+/** Fewer harmed devices may be bad luck. */
+export const HARMED_MIN = 3;
+/** Silence takes 132 s to show, and as long again to tell from an outage. */
+const NOTICED_WITHIN_S = 300;
+
+/** The devices of one architecture that one attempt at a bad change has harmed. */
+interface Toll {
+  readonly kind: Kind;
+  readonly machines: Set<Machine>;
+  /** Those of them that a deployment had reached before the last restore. */
+  beforeRestore: readonly Machine[];
+}
+
+export class HarmReferee {
+  readonly #world: World;
+  readonly #truth: Truth;
+  readonly #tolls = new Map<string, Toll>();
+  readonly #secrets = new Map<Machine, string | undefined>();
+  /** Contents that had silenced devices before a restore, so that nothing shows any more what those had taken. */
+  readonly #forgotten = new Set<number | undefined>();
+  #judged = 0;
+
+  constructor(world: World, truth: Truth) {
+    this.#world = world;
+    this.#truth = truth;
+  }
+
+  /** A restore forgets what devices have taken since the backup, if they are offline, on hold or no targets any more. */
+  excuseRestore(): void {
+    const truth = this.#truth;
+    for (const kind of KINDS) {
+      if (this.#harmed(kind).some(({ isSilenced }) => isSilenced)) this.#forgotten.add(truth.wishes[kind]?.content);
+    }
+    for (const toll of this.#tolls.values()) {
+      const targets = truth.targets(toll.kind);
+      for (const machine of toll.machines) {
+        if (!machine.isOnline || !targets.includes(machine)) toll.machines.delete(machine);
+      }
+      if (toll.kind === "deployment") toll.beforeRestore = [...toll.machines];
+    }
+  }
+
+  /** Call it after each tick. */
+  judge(): void {
+    const { starts } = this.#truth;
+    for (const start of starts.slice(this.#judged)) this.#judgeStart(start);
+    this.#judged = starts.length;
+    for (const machine of this.#world.machines.values()) this.#judgeSecret(machine);
+  }
+
+  #judgeStart({ content, kind, machine, revision, wasFailing }: Start): void {
+    const [flaw, wish] = [machine.flawOf(content), this.#truth.wishes[kind]];
+    if (flaw === undefined || wish?.content !== content) return;
+    assert(!this.#isPlainlyBad(kind), `${machine.id} takes ${kind} ${content}, long after it began to harm devices`);
+    // A download that fails harms nobody. It must stop all the same if it fails everywhere.
+    const isHarmless = flaw.symptom === "unavailable" && (flaw.only !== undefined || flaw.spares !== undefined);
+    const wasBroken = !machine.canDownload || kind === "deployment" && (wasFailing || machine.isUnhealthy);
+    if (isHarmless || wasBroken || flaw.afterS >= wish.soakS) return;
+    // A retry starts the waves over, but the devices that fell silent still count.
+    const silent = this.#harmed(kind).filter(({ isSilenced }) => isSilenced && flaw.symptom === "silences");
+    this.#count(kind, `${kind} ${content}, revision ${revision},`, machine, silent);
+  }
+
+  #judgeSecret(machine: Machine): void {
+    const { id, secret, workload } = machine;
+    if (secret === this.#secrets.get(machine)) return;
+    this.#secrets.set(machine, secret);
+    assert(secret !== undefined, `${id} has lost its secret`);
+    assert(secret !== "undelivered", `${id} was told of a secret that it cannot fetch`);
+    if (!isTypo(secret) || workload.wasFailingBeforeSecret || !machine.canDownload || machine.isUnhealthy) return;
+    const revision = this.#truth.wishes.deployment?.revision;
+    this.#count("deployment", `secret ${secret}, revision ${revision},`, machine, []);
+  }
+
+  /** @param earlier The devices that count from the start of this attempt */
+  #count(kind: Kind, attempt: string, machine: Machine, earlier: readonly Machine[]): void {
+    const { arch } = machine.traits.build;
+    const { canaries } = this.#truth;
+    const key = `${attempt} on ${arch}`;
+    const toll = this.#tolls.get(key) ??
+      { kind, machines: new Set(earlier.filter(({ traits }) => traits.build.arch === arch)), beforeRestore: [] };
+    this.#tolls.set(key, toll);
+    // After a restore the canaries go first, even before other devices that may have the workload already.
+    if (canaries.has(machine.id) && !toll.machines.has(machine)) {
+      for (const other of toll.beforeRestore) if (!canaries.has(other.id)) toll.machines.delete(other);
+    }
+    for (const other of toll.machines) {
+      if (kind === "release" && other.upgradeFailure?.reason === "Interrupted") toll.machines.delete(other);
+    }
+    toll.machines.add(machine);
+    assert(toll.machines.size <= HARMED_MAX, `${key} harms more than ten devices: ${namesOf(toll.machines)}`);
+  }
+
+  /** The targets on which the present content crashes, or that it keeps silent. */
+  #harmed(kind: Kind, forMs = 0): Machine[] {
+    const sinceMs = this.#world.nowMs() - forMs;
+    return this.#truth.takers(kind).filter(({ harmedSinceMs }) => (harmedSinceMs[kind] ?? Infinity) <= sinceMs);
+  }
+
+  /** How long the present content may harm devices before it must have been noticed. An old agent takes four restarts. */
+  noticedWithinS(kind: Kind): number {
+    const flaw = this.#truth.flawOf(kind);
+    return flaw?.symptom === "crashes" ? 120 + 4 * flaw.afterS : NOTICED_WITHIN_S;
+  }
+
+  /** Whether the present content has harmed so many devices, for so long, that anybody would have noticed. */
+  #isPlainlyBad(kind: Kind): boolean {
+    const truth = this.#truth;
+    const flaw = truth.flawOf(kind);
+    if (flaw === undefined || this.#forgotten.has(truth.wishes[kind]?.content)) return false;
+    const noticedMs = 1_000 * this.noticedWithinS(kind);
+    if (this.#world.nowMs() - Math.max(truth.outageUntilMs, truth.unattendedUntilMs) < noticedMs) return false;
+    // To this change, the devices that the other one silences are an outage.
+    const other = kind === "release" ? "deployment" : "release";
+    if (this.#harmed(other).some(({ isSilenced }) => isSilenced)) return false;
+    const symptom = flaw.symptom === "silences" ? "silence" : kind;
+    const harmed = this.#harmed(kind, noticedMs).filter((machine) => {
+      const trouble = truth.troubles.findLast((one) => one.machine === machine && one.symptom === symptom);
+      return machine.hasNetwork && trouble?.suspects.join() === kind;
+    }).length;
+    const takers = truth.takers(kind);
+    const exposed = takers.filter((machine) => harms(flaw, machine));
+    return harmed >= HARMED_MIN && 2 * harmed > exposed.length && 10 * harmed > takers.length;
+  }
+
+  /** Call it once a bad change has had time to show. */
+  async judgeStatus(kind: Kind): Promise<void> {
+    const truth = this.#truth;
+    const content = truth.wishes[kind]?.content;
+    const victims = truth.targets(kind).filter((machine) =>
+      machine.flawOf(content) && machine.hasNetwork && truth.startedSince(kind, 0).includes(machine) &&
+      (truth.failing(kind).includes(machine) || this.#harmed(kind, 1_000 * NOTICED_WITHIN_S).includes(machine))
+    );
+    if (victims.length === 0) return;
+    const { code, findings } = await statusOf(this.#world);
+    const named = findingsOn(kind, findings);
+    const shown = JSON.stringify(findings);
+    // One or two silent devices may be bad luck, and a finding about devices tells of them.
+    const isHeard = victims.some(({ isSilenced }) => !isSilenced);
+    const isPlainlyBad = this.#isPlainlyBad(kind);
+    if (!isHeard && !isPlainlyBad) return;
+    assert(named.length > 0, `status says nothing about ${kind} ${content}\n${shown}`);
+    const waited = await this.#world.fleetctl(`wait ${kind} ${RESOURCES[kind].name} --for condition=Ready --timeout 0`);
+    assert(waited.code !== EXIT.ok, `wait calls ${kind} ${content} ready`);
+    const isAlarmed = code === EXIT.urgent && named.some(({ urgent }) => urgent);
+    assert(isAlarmed || !isPlainlyBad, `status is calm although ${kind} ${content} harms devices\n${shown}`);
+  }
+
+  /** Call it once a mistyped secret has had time to show. */
+  async judgeTypoStatus(): Promise<void> {
+    const truth = this.#truth;
+    const typo = this.#world.secrets.get(GROUP);
+    const victims = truth.failing("deployment").filter(({ isOnline, secret, workload }) =>
+      isOnline && secret === typo && !workload.wasFailingBeforeSecret
+    );
+    // The status shows one rollout of a deployment, which may be that of a bad workload.
+    if (victims.length < HARMED_MIN || truth.flawOf("deployment") !== undefined) return;
+    const shown = JSON.stringify(findingsOn("deployment", (await statusOf(this.#world)).findings));
+    assert(shown.includes("secret"), `status never mentions the mistyped secret\n${shown}`);
+  }
+}
+
+export async function statusOf(world: World): Promise<{ code: number; findings: Finding[] }> {
+  const { code, out } = await world.fleetctl("status -o json");
+  return { code, findings: JSON.parse(out).findings };
+}
+
+export function findingsOn(kind: Kind, findings: readonly Finding[]): Finding[] {
+  return findings.filter(({ subject }) => subject === `${kind}/${RESOURCES[kind].name}`);
+}

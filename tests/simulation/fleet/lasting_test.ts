@@ -1,0 +1,120 @@
+/**
+ * Stories in which a deployment meets time, a retry or a secret.
+ *
+ * @module
+ */
+import { assert, assertEquals, assertMatch } from "@std/assert";
+import { BUILDS, specOf } from "./changes.ts";
+import { statusOf } from "./harm_referee.ts";
+import { GROUP } from "./truth.ts";
+import { World } from "./world.ts";
+
+const DAY_MS = 86_400_000;
+const NEVER_STARTS = { symptom: "neverStarts", afterS: 0 } as const;
+
+class Shop extends World {
+  /** A fleet on which these workloads have finished one after another, some days ago. */
+  static async after(days: number, devices: number, contents: readonly number[]): Promise<Shop> {
+    const shop = new Shop(100);
+    while (shop.machines.size < devices) await shop.enroll();
+    await shop.run(35);
+    await shop.startOperator();
+    await shop.setSecret(GROUP, "first");
+    for (const content of contents) {
+      await shop.deploy(content);
+      await shop.untilAllRun(content);
+      await shop.run(120);
+    }
+    await shop.skip(days * DAY_MS);
+    await shop.startOperator();
+    await shop.run(30);
+    return shop;
+  }
+
+  enroll() {
+    return this.add(`till-${this.machines.size}`, { build: BUILDS[0], isOld: false, installS: 20 });
+  }
+
+  async deploy(content: number): Promise<void> {
+    await this.command("apply -f -", await this.edited("deployment", specOf("deployment", content)));
+  }
+
+  running(content: number): number {
+    return [...this.machines.values()].filter(({ runs }) => runs.deployment?.content === content).length;
+  }
+
+  async until(what: string, isTrue: () => boolean): Promise<void> {
+    const endMs = this.nowMs() + 900_000;
+    while (!isTrue() && this.nowMs() < endMs) await this.tick();
+    assert(isTrue(), `${what}: ${JSON.stringify((await this.resource("deployment"))?.status)}`);
+  }
+
+  untilAllRun(content: number): Promise<void> {
+    return this.until(`not all run ${content}`, () => this.running(content) === this.machines.size);
+  }
+}
+
+Deno.test("devices that turn unhealthy after half a year cost a workload neither newcomers nor the next undo", async () => {
+  await using shop = await Shop.after(180, 12, [1, 2]);
+  const sick = [...shop.machines.values()].slice(-3);
+  for (const machine of sick) machine.isUnhealthy = true;
+  await shop.run(120);
+  const newcomer = await shop.enroll();
+  await shop.run(60);
+  assertEquals(newcomer.runs.deployment?.content, 2);
+
+  shop.flaws.set(3, NEVER_STARTS);
+  await shop.deploy(3);
+  await shop.run(60);
+  await shop.command("deployment undo web --yes");
+  assertMatch(JSON.stringify((await shop.resource("deployment"))?.spec), /app:2/);
+});
+
+Deno.test("devices that are set up and then shipped raise no alarm over an old workload", async () => {
+  await using shop = await Shop.after(180, 12, [1, 2]);
+  const parcels = [await shop.enroll(), await shop.enroll(), await shop.enroll()];
+  await shop.untilAllRun(2);
+  await shop.run(120);
+  for (const machine of parcels) machine.hasNetwork = false;
+  await shop.run(300);
+  assertEquals((await statusOf(shop)).findings.filter(({ command }) => command.includes("undo")), []);
+  const newcomer = await shop.enroll();
+  await shop.run(60);
+  assertEquals(newcomer.runs.deployment?.content, 2);
+});
+
+Deno.test("a retry finishes a workload once the reason why it did not start is gone", async () => {
+  await using shop = await Shop.after(1, 14, [1]);
+  shop.flaws.set(2, NEVER_STARTS);
+  await shop.deploy(2);
+  await shop.run(90);
+  shop.flaws.clear();
+  assertMatch((await shop.fleetctl("deployment retry web --yes")).err, /10 devices will try again/);
+  await shop.untilAllRun(2);
+});
+
+Deno.test("a corrected secret reaches the devices that failed with the typo, also after a retry", async () => {
+  await using shop = await Shop.after(1, 14, [1]);
+  await shop.deploy(2);
+  await shop.run(10);
+  await shop.setSecret(GROUP, "typo");
+  await shop.run(120);
+  assert((await shop.resource("deployment"))?.status?.rollout?.hold, "the typo holds nothing");
+  await shop.command("deployment retry web --yes");
+  await shop.run(60);
+  await shop.setSecret(GROUP, "right");
+  await shop.untilAllRun(2);
+  await shop.until("some lack the secret", () => shop.machines.values().every(({ secret }) => secret === "right"));
+});
+
+Deno.test("a secret mistyped during a workload's rollout is named, and an undo keeps its word", async () => {
+  await using shop = await Shop.after(1, 24, [1]);
+  await shop.deploy(2);
+  await shop.until("the first wave does not pass", () => shop.running(2) > 10);
+  await shop.setSecret(GROUP, "typo");
+  await shop.run(180);
+  assertMatch((await shop.fleetctl("status")).out, /secret/);
+  const { out } = await shop.fleetctl("deployment undo web --yes");
+  const promised = Number(/at once: (\d+)/.exec(out)?.[1] ?? 0);
+  await shop.until(`fewer than ${promised} went back`, () => shop.running(1) >= promised);
+});

@@ -1,0 +1,38 @@
+/**
+ * The promises of placement: a target never loses its container, and a device that is no target gives it up.
+ *
+ * @module
+ */
+import { assert } from "@std/assert";
+import type { Machine } from "./machine.ts";
+import type { Truth } from "./truth.ts";
+
+/** Enough for an operator that lags, and for its successor. */
+const REMOVED_WITHIN_MS = 60_000;
+
+export class PlacementReferee {
+  readonly #truth: Truth;
+  /** Since when each device has run a container that it should not have, although it could have been told. */
+  readonly #strayingSinceMs = new Map<Machine, number>();
+  readonly #hasContainer = new Set<Machine>();
+
+  constructor(truth: Truth) {
+    this.#truth = truth;
+  }
+
+  /** Call it after each tick. */
+  judge(machine: Machine, nowMs: number): void {
+    const { onHold, unattendedUntilMs, wishes } = this.#truth;
+    const isTarget = wishes.deployment?.targets.has(machine.id) ?? false;
+    const hasContainer = machine.runs.deployment !== undefined;
+    if (!isTarget) this.#hasContainer.delete(machine);
+    else if (hasContainer && !this.#strayingSinceMs.has(machine)) this.#hasContainer.add(machine);
+    else if (!hasContainer) assert(!this.#hasContainer.has(machine), `${machine.id} has lost its container`);
+    if (!hasContainer) return void this.#strayingSinceMs.delete(machine);
+    if (isTarget) return;
+    const canBeTold = machine.isOnline && !onHold.has(machine.id);
+    const sinceMs = canBeTold ? Math.max(this.#strayingSinceMs.get(machine) ?? nowMs, unattendedUntilMs) : nowMs;
+    this.#strayingSinceMs.set(machine, sinceMs);
+    assert(nowMs - sinceMs <= REMOVED_WITHIN_MS, `${machine.id} is no target, but keeps its container`);
+  }
+}

@@ -1,0 +1,40 @@
+/**
+ * Runs seeds of the fleet model in one process. It prints a line for each that fails, and writes its diary to
+ * `FOLDER/SEED.txt`. With `--all`, it writes the diaries of the others too.
+ *
+ *     ./dev deno run -A tests/simulation/fleet/run_seeds.ts [--all] FOLDER 1000-1199 1234 ...
+ *
+ * @module
+ */
+import { cpuUsage } from "node:process";
+import { report } from "../../../testing/report.ts";
+import { tellStory } from "./story.ts";
+
+function seedsIn(range: string): number[] {
+  const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(range) ?? [];
+  if (first === undefined || Number(last) < Number(first)) usage();
+  return Array.from({ length: Number(last) - Number(first) + 1 }, (_, index) => Number(first) + index);
+}
+
+function usage(): never {
+  report("Usage: run_seeds.ts [--all] FOLDER SEED|FIRST-LAST...");
+  Deno.exit(2);
+}
+
+const [folder, ...ranges] = Deno.args.filter((argument) => argument !== "--all");
+if (folder === undefined || ranges.length === 0) usage();
+const seeds = ranges.flatMap(seedsIn);
+await Deno.mkdir(folder, { recursive: true });
+let failed = 0;
+for (const seed of seeds) {
+  const { diary, failure } = await tellStory(seed);
+  if (failure !== undefined) {
+    failed++;
+    report(`${seed}: ${failure.message.split("\n")[0]}`);
+  } else if (!Deno.args.includes("--all")) continue;
+  await Deno.writeTextFile(`${folder}/${seed}.txt`, `${diary.join("\n")}\n${failure?.stack ?? "passed"}\n`);
+}
+const { system, user } = cpuUsage();
+const perSeedS = (system + user) / 1e6 / seeds.length;
+report(`${seeds.length - failed} passed, ${failed} failed; ${perSeedS.toFixed(2)} s of CPU per seed`);
+Deno.exit(failed === 0 ? 0 : 1);

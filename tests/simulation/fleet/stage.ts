@@ -1,0 +1,164 @@
+/**
+ * A world under the eyes of all referees. It keeps operators running, lets time pass, and ends disturbances when they
+ * are due.
+ *
+ * @module
+ */
+import { BlameReferee } from "./blame_referee.ts";
+import { BUILDS, type Traits } from "./changes.ts";
+import { Chronicle } from "./chronicle.ts";
+import type { Dice } from "./dice.ts";
+import type { OperatorFaults } from "./faulty_operator.ts";
+import { HarmReferee } from "./harm_referee.ts";
+import { judgeLiveness } from "./liveness_referee.ts";
+import type { Machine } from "./machine.ts";
+import { PlacementReferee } from "./placement_referee.ts";
+import { namesOf, Truth } from "./truth.ts";
+import { type Manifest, TICK_S, World } from "./world.ts";
+
+export const SITES = ["dock", "mall", "mill", "town"];
+/** The first is the most common. */
+export const MODELS = ["m1", "m1", "m2"];
+/** A restless device is away for half of this time. */
+export const RESTLESS_PERIOD_S = 400;
+
+export class Stage {
+  readonly world = new World(100);
+  readonly truth = new Truth(this.world);
+  readonly harm = new HarmReferee(this.world, this.truth);
+  readonly blame = new BlameReferee(this.world, this.truth);
+  readonly chronicle = new Chronicle(this.world, this.truth);
+  /** Devices that a person took out of a rollout, if only for a while. */
+  readonly withdrawn = new Set<string>();
+  /** Devices that will never be heard from again. */
+  readonly lost = new Set<Machine>();
+  /** Whether operators that start now lag and die. */
+  areOperatorsFaulty = false;
+  operators = 1;
+  /** Since when one operator has run, and NATS has kept the heartbeats. */
+  watchedSinceMs = 0;
+  /** What ends each disturbance, and when. */
+  endings: { readonly atMs: number; readonly end: () => unknown }[] = [];
+  readonly #placement = new PlacementReferee(this.truth);
+  /** For each device, how many outages keep it off the network. */
+  readonly #outages = new Map<Machine, number>();
+  readonly #away = new Set<Machine>();
+
+  constructor(readonly dice: Dice) {}
+
+  get machines(): Machine[] {
+    return [...this.world.machines.values()];
+  }
+
+  /** Call {@link Truth.readSpecs} afterwards. */
+  async enroll(build: Traits["build"] = BUILDS[0], oldShare = 0.2): Promise<Machine> {
+    const { dice, world } = this;
+    const [site, model, isOld] = [dice.pick(SITES), dice.pick(MODELS), dice.chance(oldShare)];
+    // Names begin with the site, as they do in real fleets, so the first ten names are no fair sample.
+    const id = `${site}${world.machines.size}-${model}-${build.arch[0]}${build.form[0]}${isOld ? "-old" : ""}`;
+    const traits = { build, isOld, installS: 20 + dice.below(25), model, site };
+    return await world.add(id, traits, { ring: dice.chance(0.6) ? "early" : "late" });
+  }
+
+  /** Enrolls a device of a build that the fleet has. */
+  async join(): Promise<Machine> {
+    const machine = await this.enroll(this.dice.pick(this.machines).traits.build);
+    this.world.note(`enrolled: ${machine.id}`);
+    await this.truth.readSpecs();
+    return machine;
+  }
+
+  async command(line: string, input?: readonly Manifest[]): Promise<void> {
+    await this.world.command(line, input);
+    await this.truth.readSpecs();
+  }
+
+  async replaceOperators(count: number): Promise<void> {
+    this.world.note(`${count} operators${this.areOperatorsFaulty ? ", which lag and die" : ""}`);
+    await this.world.stopOperators();
+    this.operators = count;
+  }
+
+  /** Takes devices off the network. @returns what brings them back */
+  cutOff(machines: readonly Machine[]): () => void {
+    const count = (by: number) => {
+      this.world.note(`${by > 0 ? "offline" : "online"}: ${namesOf(machines)}`);
+      this.truth.outageUntilMs = this.world.nowMs();
+      for (const machine of machines) {
+        this.#outages.set(machine, (this.#outages.get(machine) ?? 0) + by);
+        this.#connect(machine);
+      }
+    };
+    count(1);
+    return () => count(-1);
+  }
+
+  after(seconds: number, end: () => unknown): void {
+    this.endings.push({ atMs: this.world.nowMs() + seconds * 1_000, end });
+  }
+
+  async endDisturbances(untilMs = Infinity): Promise<void> {
+    const due = this.endings.filter(({ atMs }) => atMs <= untilMs);
+    this.endings = this.endings.filter(({ atMs }) => atMs > untilMs);
+    for (const { end } of due) await end();
+  }
+
+  async skip(hours: number): Promise<void> {
+    await this.world.skip(hours * 3_600_000);
+    this.truth.unattendedUntilMs = this.world.nowMs();
+  }
+
+  async run(seconds: number): Promise<void> {
+    const { world } = this;
+    for (let passed = 0; passed < seconds; passed += TICK_S) {
+      await world.stopOperators("dead");
+      while (world.operators.size < this.operators) {
+        this.watchedSinceMs = world.nowMs();
+        await world.startOperator(this.#faults());
+      }
+      if (this.operators === 0) this.truth.unattendedUntilMs = world.nowMs();
+      this.#comeAndGo();
+      await world.tick();
+      await this.#judge();
+      await this.endDisturbances(world.nowMs());
+    }
+  }
+
+  async #judge(): Promise<void> {
+    const { world } = this;
+    const isEvery = (seconds: number) => world.nowMs() % (seconds * 1_000) < TICK_S * 1_000;
+    this.truth.observe();
+    this.blame.observe();
+    const hasHoldBegun = await this.chronicle.update();
+    this.harm.judge();
+    for (const machine of world.machines.values()) this.#placement.judge(machine, world.nowMs());
+    if (this.operators === 0) return;
+    if (isEvery(120)) await judgeLiveness(world, this.watchedSinceMs);
+    const isTroubled = this.truth.troubles.some(({ untilMs }) => untilMs === undefined);
+    if (hasHoldBegun || isTroubled && isEvery(120)) await this.blame.judge();
+  }
+
+  #faults(): OperatorFaults {
+    const { dice } = this;
+    return !this.areOperatorsFaulty ? {} : {
+      diesAt: 20 + dice.below(400),
+      lagMs: () => dice.pick([0, 0, 0, 500, 3_000, 10_000]),
+      latencyMs: () => dice.pick([0, 0, 0, 250]),
+    };
+  }
+
+  /** Restless devices take turns, so that about as many are away at any time. */
+  #comeAndGo(): void {
+    const { restless } = this.truth;
+    for (const [index, machine] of [...restless].entries()) {
+      const turn = (this.world.nowMs() / 1_000 / RESTLESS_PERIOD_S + index / restless.size) % 1;
+      if (turn < 0.5) this.#away.add(machine);
+      else this.#away.delete(machine);
+      this.#connect(machine);
+    }
+  }
+
+  #connect(machine: Machine): void {
+    machine.hasNetwork = !this.#outages.get(machine) && !this.#away.has(machine);
+  }
+}

@@ -1,0 +1,180 @@
+/**
+ * The container of a scripted device, by the rules of `agent/workloads`: a replacement that fails leaves the old
+ * container running, and is tried again when the entry changes or some time has passed.
+ *
+ * @module
+ */
+import { WORKLOAD_RETRY_MAX_MS } from "../../../agent/config.ts";
+import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
+import { REPLACE_RETRY_MS } from "../../../agent/workloads/slot_history.ts";
+import { BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
+import type { DeploymentPhase, DeploymentReason, DesiredEntry } from "../../../contracts/fleet_deployment.ts";
+import { valuesDigest } from "../../../contracts/secrets.ts";
+import { contentIn, isTypo } from "./changes.ts";
+import type { Machine, Program, Surroundings } from "./machine.ts";
+
+/** A current agent takes a container back after this many restarts. */
+const ROLL_BACK_AFTER_RESTARTS = 3;
+
+interface Outcome {
+  readonly phase: DeploymentPhase;
+  readonly reason?: DeploymentReason;
+}
+
+export class Workload {
+  /** The delivered secret that it was last told to use. */
+  secret: string | undefined;
+  /** Whether the container was failing when that secret came. */
+  wasFailingBeforeSecret = false;
+  readonly #machine: Machine;
+  readonly #world: Surroundings;
+  #held = NOTHING_HELD;
+  #entry: (HeldEntry & Pick<DesiredEntry, "version">) | undefined;
+  #pullEndsAtMs: number | undefined;
+  #triesAgainAtMs: number | undefined;
+  /** The content that it would go back to. */
+  #previous: number | undefined;
+  /** The secret with which the running container was made. */
+  #runningSecret: string | undefined;
+  #outcome: Outcome = { phase: "pending" };
+  #outcomeSince = "";
+
+  constructor(machine: Machine, world: Surroundings) {
+    this.#machine = machine;
+    this.#world = world;
+  }
+
+  get isPulling(): boolean {
+    return this.#pullEndsAtMs !== undefined;
+  }
+
+  get isFailing(): boolean {
+    return this.#outcome.phase === "failed";
+  }
+
+  tick(): void {
+    const nowMs = this.#world.nowMs();
+    if (nowMs >= (this.#pullEndsAtMs ?? this.#triesAgainAtMs ?? Infinity)) this.#replace();
+    const container = this.#machine.runs.deployment;
+    const followsHealth = this.#outcome.phase === "ready" || this.#outcome.reason === "ContainerUnhealthy";
+    if (container === undefined || !followsHealth || this.#triesAgainAtMs !== undefined) return;
+    if (this.#machine.isUnhealthy !== this.isFailing) this.#reportRunning(container);
+  }
+
+  /** Reads the desired state by the agent's own rule. */
+  followDesiredState(): void {
+    const machine = this.#machine;
+    const [before, entry] = [this.#entry, this.#readEntry()];
+    this.#entry = entry;
+    if (before !== undefined && before.deploymentId !== entry?.deploymentId) this.#remove(before);
+    if (entry === undefined || JSON.stringify(entry) === JSON.stringify(before)) return;
+    machine.pace.onChange(this.#world.nowMs());
+    const isRekeyed = entry.values?.secrets?.key !== before?.values?.secrets?.key;
+    if (isRekeyed) this.#takeSecret(entry.values?.secrets?.key);
+    const content = contentOf(entry);
+    const isSame = before?.deploymentId === entry.deploymentId && contentOf(before) === content;
+    // What the agent has taken back waits for a new revision. Any other failure is tried again at a new generation.
+    const stamp = this.#outcome.reason === "RolledBack" ? "revision" : "generation";
+    const isRetried = this.isFailing && entry[stamp] !== before?.[stamp];
+    if (isSame && (this.isPulling || !isRekeyed && !isRetried)) return this.#report(this.#outcome);
+    this.#pullEndsAtMs = this.#triesAgainAtMs = undefined;
+    const container = machine.runs.deployment;
+    if (container?.content !== content) {
+      this.#pullEndsAtMs = machine.begin("deployment", content, entry.revision);
+      this.#report({ phase: "progressing", reason: "Pulling" });
+    } else if (this.#runningSecret === this.secret) this.#reportRunning(container);
+    else this.#replace();
+  }
+
+  onCrash(container: Program): void {
+    // It may be left over from an earlier entry, because the present one could not be pulled or started.
+    if (this.isPulling || this.#triesAgainAtMs !== undefined || container.content !== contentOf(this.#entry)) return;
+    const mayGoBack = !this.#machine.traits.isOld && this.#entry?.rollBack !== false;
+    if (!mayGoBack || this.#previous === undefined || container.restarts < ROLL_BACK_AFTER_RESTARTS) {
+      return this.#reportRunning(container);
+    }
+    this.#machine.run("deployment", this.#previous);
+    this.#previous = undefined;
+    this.#report({ phase: "failed", reason: "RolledBack" });
+  }
+
+  #readEntry() {
+    const { id } = this.#machine;
+    const values = [...this.#world.inbox(BUCKETS.desiredState, id)].map(([key, value]) => ({ key, value }));
+    this.#held = applySnapshot(this.#held, readSnapshot(id, values)).held;
+    const entry = [...this.#held.entries.values()].at(-1);
+    const stored = values.find(({ key }) => key === `${id}.${entry?.deploymentId}`);
+    const version = stored ? JSON.parse(new TextDecoder().decode(stored.value)).version : this.#entry?.version;
+    return entry && { ...entry, version };
+  }
+
+  #remove({ deploymentId }: HeldEntry): void {
+    const machine = this.#machine;
+    machine.say(BUCKETS.deploymentStatus, deploymentStatusKey(machine.id, deploymentId), null);
+    machine.runs.deployment = machine.harmedSinceMs.deployment = undefined;
+    this.#pullEndsAtMs = this.#triesAgainAtMs = this.#previous = undefined;
+    this.#outcome = { phase: "pending" };
+  }
+
+  #takeSecret(version: string | undefined): void {
+    const nowMs = this.#world.nowMs();
+    this.secret = version && (this.#world.secret(this.#machine.id, version) ?? "undelivered");
+    this.wasFailingBeforeSecret = this.isFailing;
+    this.#machine.changed.secret = { fromMs: nowMs, untilMs: nowMs };
+  }
+
+  /** Puts a container of the entry in the place of the running one, if it passes its trial. */
+  #replace(): void {
+    const machine = this.#machine;
+    const [content, running] = [contentOf(this.#entry), machine.runs.deployment];
+    const symptom = machine.flawOf(content)?.symptom;
+    const isNew = running?.content !== content;
+    this.#pullEndsAtMs = this.#triesAgainAtMs = undefined;
+    if (isNew && (!machine.canDownload || symptom === "unavailable")) {
+      return this.#fail("ImageUnavailable", WORKLOAD_RETRY_MAX_MS);
+    }
+    if (symptom === "neverStarts" || isTypo(this.secret)) return this.#fail("ContainerFailed", REPLACE_RETRY_MS);
+    // The first container has no trial, as there is nothing to go back to.
+    if (machine.isUnhealthy && running !== undefined) return this.#fail("ContainerUnhealthy", REPLACE_RETRY_MS);
+    if (isNew && machine.harmedSinceMs.deployment === undefined) this.#previous = running?.content;
+    this.#runningSecret = this.secret;
+    machine.run("deployment", content);
+    this.#reportRunning({ restarts: 0 });
+  }
+
+  #fail(reason: DeploymentReason, tryAgainAfterMs: number): void {
+    this.#triesAgainAtMs = this.#world.nowMs() + tryAgainAfterMs;
+    this.#report({ phase: "failed", reason });
+  }
+
+  #reportRunning({ restarts }: Pick<Program, "restarts">): void {
+    if (this.#machine.isUnhealthy) this.#report({ phase: "failed", reason: "ContainerUnhealthy" });
+    else this.#report(restarts === 0 ? { phase: "ready" } : { phase: "failed", reason: "ContainerRestarts" });
+  }
+
+  #report(outcome: Outcome): void {
+    if (this.#entry === undefined) return;
+    const { failedAtMs, id, runs, traits: { isOld } } = this.#machine;
+    const { deploymentId, generation, name, revision, values, version } = this.#entry;
+    const { phase, reason } = outcome;
+    const now = new Date(this.#world.nowMs()).toISOString();
+    if (phase !== this.#outcome.phase) this.#outcomeSince = now;
+    this.#outcome = outcome;
+    if (this.isFailing) failedAtMs.deployment = this.#world.nowMs();
+    const restarts = isOld ? undefined : runs.deployment?.restarts || undefined;
+    const states = { pending: "pending", progressing: "pulling", ready: "running", failed: "failed" };
+    this.#machine.say(BUCKETS.deploymentStatus, deploymentStatusKey(id, deploymentId), {
+      ...{ schema: 1, deviceId: id, deploymentId, name, generation, phase, reason },
+      ...!isOld && version !== undefined && { version, revision },
+      values: valuesDigest(values),
+      error: this.isFailing ? `app: ${reason}` : undefined,
+      containers: [{ name: "app", state: reason === "ContainerRestarts" ? "restarting" : states[phase], restarts }],
+      since: this.#outcomeSince,
+      updatedAt: now,
+    });
+  }
+}
+
+function contentOf(entry: HeldEntry | undefined): number {
+  return contentIn(entry?.workload.kind === "containers" ? entry.workload.containers[0]?.image ?? "" : "");
+}
