@@ -7,6 +7,7 @@
  * @module
  */
 import { assert } from "@std/assert";
+import { defined } from "../../../contracts/defined.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
 import { Admin } from "./admin.ts";
 import { BUILDS, type Flaw, isTypo, type Kind, KINDS, RESOURCES, type Subject } from "./changes.ts";
@@ -186,7 +187,9 @@ class Story {
     await storm?.blow(this.#kinds);
     const bad = this.#kinds.filter((kind) => truth.flawOf(kind) !== undefined);
     const isMistyped = isTypo(world.secrets.get(GROUP));
-    if (bad.length > 0 || isMistyped) {
+    if (bad.length === 0 && !isMistyped) {
+      if (dice.chance(0.2)) await this.#closeForTheNight();
+    } else {
       await stage.run(Math.max(90, ...bad.map((kind) => this.#aftermathS(kind))));
       // Latecomers must not get what is known to be bad.
       await this.#welcome(30);
@@ -200,6 +203,19 @@ class Story {
     for (const check of checks) check?.();
   }
 
+  /** A shop closes in the middle of a good change, with devices that have it and devices that do not. */
+  async #closeForTheNight(): Promise<void> {
+    const [stage, dice] = [this.#stage, this.#dice];
+    const site = dice.pick(SITES);
+    await stage.run(dice.pick([0, 45, 120]));
+    const morning = stage.cutOff(stage.machines.filter(({ traits }) => traits.site === site));
+    await stage.run(270);
+    await stage.blame.judge();
+    await stage.skip(10);
+    await stage.run(150);
+    morning();
+  }
+
   #flaw(kind: Kind): Flaw {
     const dice = this.#dice;
     const symptom = dice.pick(
@@ -207,19 +223,19 @@ class Story {
     );
     const afterS = symptom === "crashes" || symptom === "silences" ? dice.pick([10, 25, 40, 90]) : 0;
     const { arch, form } = dice.pick(this.#stage.machines).traits.build;
-    const spares = [...this.#stage.truth.canaries].slice(0, 3);
-    const reach = dice.pick<Partial<Flaw>>([
-      {},
-      {},
-      { spares },
-      { spares },
-      { only: { model: dice.pick(MODELS) } },
-      { only: { model: dice.pick(MODELS) }, spares },
-      { only: { site: dice.pick(SITES) } },
+    const only = dice.pick([
+      undefined,
+      undefined,
+      undefined,
+      { model: dice.pick(MODELS) },
+      { model: dice.pick(MODELS) },
+      { site: dice.pick(SITES) },
       // A container does not depend on how the agent was built.
-      { only: kind === "release" && dice.chance(0.5) ? { form } : { arch } },
+      kind === "release" && dice.chance(0.5) ? { form } : { arch },
     ]);
-    return { symptom, afterS, ...reach };
+    const { canaries } = this.#stage.truth;
+    const spares = canaries.size > 0 && dice.chance(0.6) ? [...canaries].slice(0, 3) : undefined;
+    return defined({ symptom, afterS, only, spares });
   }
 
   /** Long enough for canaries to pass, for the first wave to install, and for the harm to be noticed. */
@@ -282,7 +298,7 @@ class Story {
       await stage.run(dice.pick([60, 180]));
     }
     if (trouble === "unhealthy") this.#setHealth(few, false);
-    const reconnect = stage.cutOff(trouble === "dark" ? few : shipped);
+    const reconnect = trouble === "unhealthy" ? undefined : stage.cutOff(trouble === "dark" ? few : shipped);
     await stage.run(trouble === "unhealthy" ? 100 : 270);
     await stage.blame.judge();
     const newcomer = await this.#welcome(60);
@@ -291,7 +307,7 @@ class Story {
     await admin.change(kind, { symptom: "neverStarts", afterS: 0 });
     await stage.run(60);
     this.#setHealth(few, true);
-    reconnect();
+    reconnect?.();
     await admin.undo(kind);
     await admin.finish();
   }

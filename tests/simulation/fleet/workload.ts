@@ -5,11 +5,11 @@
  * @module
  */
 import { WORKLOAD_RETRY_MAX_MS } from "../../../agent/config.ts";
+import { identityOf } from "../../../agent/workloads/deployment_view.ts";
 import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
 import { REPLACE_RETRY_MS } from "../../../agent/workloads/slot_history.ts";
 import { BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
-import type { DeploymentPhase, DeploymentReason, DesiredEntry } from "../../../contracts/fleet_deployment.ts";
-import { valuesDigest } from "../../../contracts/secrets.ts";
+import type { DeploymentPhase, DeploymentReason } from "../../../contracts/fleet_deployment.ts";
 import { contentIn, isTypo } from "./changes.ts";
 import type { Machine, Program, Surroundings } from "./machine.ts";
 
@@ -29,7 +29,7 @@ export class Workload {
   readonly #machine: Machine;
   readonly #world: Surroundings;
   #held = NOTHING_HELD;
-  #entry: (HeldEntry & Pick<DesiredEntry, "version">) | undefined;
+  #entry: HeldEntry | undefined;
   #pullEndsAtMs: number | undefined;
   #triesAgainAtMs: number | undefined;
   /** The content that it would go back to. */
@@ -98,14 +98,11 @@ export class Workload {
     this.#report({ phase: "failed", reason: "RolledBack" });
   }
 
-  #readEntry() {
+  #readEntry(): HeldEntry | undefined {
     const { id } = this.#machine;
     const values = [...this.#world.inbox(BUCKETS.desiredState, id)].map(([key, value]) => ({ key, value }));
     this.#held = applySnapshot(this.#held, readSnapshot(id, values)).held;
-    const entry = [...this.#held.entries.values()].at(-1);
-    const stored = values.find(({ key }) => key === `${id}.${entry?.deploymentId}`);
-    const version = stored ? JSON.parse(new TextDecoder().decode(stored.value)).version : this.#entry?.version;
-    return entry && { ...entry, version };
+    return [...this.#held.entries.values()].at(-1);
   }
 
   #remove({ deploymentId }: HeldEntry): void {
@@ -155,7 +152,7 @@ export class Workload {
   #report(outcome: Outcome): void {
     if (this.#entry === undefined) return;
     const { failedAtMs, id, runs, traits: { isOld } } = this.#machine;
-    const { deploymentId, generation, name, revision, values, version } = this.#entry;
+    const identity = identityOf(this.#entry);
     const { phase, reason } = outcome;
     const now = new Date(this.#world.nowMs()).toISOString();
     if (phase !== this.#outcome.phase) this.#outcomeSince = now;
@@ -163,10 +160,9 @@ export class Workload {
     if (this.isFailing) failedAtMs.deployment = this.#world.nowMs();
     const restarts = isOld ? undefined : runs.deployment?.restarts || undefined;
     const states = { pending: "pending", progressing: "pulling", ready: "running", failed: "failed" };
-    this.#machine.say(BUCKETS.deploymentStatus, deploymentStatusKey(id, deploymentId), {
-      ...{ schema: 1, deviceId: id, deploymentId, name, generation, phase, reason },
-      ...!isOld && version !== undefined && { version, revision },
-      values: valuesDigest(values),
+    this.#machine.say(BUCKETS.deploymentStatus, deploymentStatusKey(id, identity.deploymentId), {
+      ...{ schema: 1, deviceId: id, ...identity, phase, reason },
+      ...isOld && { version: undefined, revision: undefined },
       error: this.isFailing ? `app: ${reason}` : undefined,
       containers: [{ name: "app", state: reason === "ContainerRestarts" ? "restarting" : states[phase], restarts }],
       since: this.#outcomeSince,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { defined } from "../../../contracts/defined.ts";
 import { HEARTBEAT_INTERVAL_MS, LOST_AFTER_MS, STALE_AFTER_MS } from "../../../contracts/limits.ts";
@@ -157,7 +157,7 @@ export class World implements Surroundings, AsyncDisposable {
     const { code, out, err } = await this.fleetctl(line, input);
     this.note(`fleetctl ${line} ${input.length === 1 ? abridged(input[0]?.spec) : ""}`);
     if (/^(release|deployment) /.test(line)) this.note(`  ${`${out}${err}`.trim().replaceAll(/\n\s*/g, " | ")}`);
-    assertEquals(code, 0, `fleetctl ${line}: ${out}${err}`);
+    assert(code === 0, `fleetctl ${line}: ${out}${err}`);
     return out;
   }
 
