@@ -99,7 +99,7 @@ export type RolloutHistoryRecord = {
   readonly died?: { readonly at: string; readonly devices: string[] };
   /** What a release rolled out. Earlier operators did not record it. */
   readonly artifacts?: ReleaseArtifact[];
-  /** What a deployment rolled out, unless that is too large for a record. */
+  /** What a deployment rolled out. It is stored under a key of its own, from which readers put it back. */
   readonly podmanV0?: PodmanV0;
 };
 
@@ -159,7 +159,7 @@ export type ChangeRecord<Spec> = {
   readonly previous?: Spec;
   /** Absent for a deletion. */
   readonly spec?: Spec;
-  /** Set in place of a `spec` that does not fit in a record. */
+  /** Set in place of a `spec` that the record does not hold. */
   readonly tooLarge?: boolean;
 };
 

@@ -188,7 +188,7 @@ export interface FleetAccess {
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** In no particular order. */
   deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
-  /** The last workloads of a deployment that were rolled out well, newest first. The present one may be among them. */
+  /** What an earlier operator kept in place of {@link stableVersions}, newest first. */
   goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
   /** Replaces the operator's record of the same change, which has no author. Unlike the reads, it throws. */
   recordChange(kind: StagedKind, record: ChangeRecord<StagedResource["spec"]>): Promise<void>;

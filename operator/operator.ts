@@ -22,7 +22,7 @@ import { Devices, type DevicesContext } from "./devices/devices.ts";
 import { Durations } from "./metrics/durations.ts";
 import type { OperatorState } from "./metrics/monitor.ts";
 import { Releases } from "./releases/releases.ts";
-import { recorder } from "./rollout/history.ts";
+import { recorder } from "./history/records.ts";
 import { BrokerTime } from "./runtime/broker_time.ts";
 import { ConnectionKeeper } from "./runtime/connection_keeper.ts";
 import { Interner, MalformedLog } from "./runtime/documents.ts";

@@ -25,9 +25,11 @@ import { activateStore, openStore, readActiveStore } from "./open_store.ts";
 import { DEPLOYMENT_ROLLOUT_PREFIX } from "../../contracts/deployment_rollout.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { storedChange } from "../history/changes.ts";
+import { storeWorkload } from "../history/workloads.ts";
 import {
   readBucketUsage,
   readDeploymentChanges,
+  readDeploymentRollouts,
   readDeployments,
   readDeviceReports,
   readGoodWorkloads,
@@ -128,14 +130,14 @@ export function busFleet(
         kind === "AgentRelease" ? name : DEPLOYMENT_ROLLOUT_PREFIX + name,
       ),
     stableVersions: (kind, name, uid) => orUnavailable(readStableVersions(bus, kind, name, uid), { found: undefined }),
-    deploymentRollouts: (name) =>
-      orUnavailable(readRollouts(bus, name, "deployment-rollout"), { found: [], unreadable: [] }),
+    deploymentRollouts: (name) => orUnavailable(readDeploymentRollouts(bus, name), { found: [], unreadable: [] }),
     deploymentChanges: (name) => orUnavailable(readDeploymentChanges(bus, name), { found: [], unreadable: [] }),
     goodWorkloads: (name, uid) => orUnavailable(readGoodWorkloads(bus, name, uid), { found: [] }),
     recordChange: async (kind, change) => {
-      const [key, record] = storedChange(kind, change);
+      const { key, record, workloads } = storedChange(kind, change);
       const history = await bus.bucket(BUCKETS.taskHistory);
       await history.put(key, new TextEncoder().encode(JSON.stringify(record)));
+      for (const workload of workloads) await storeWorkload(history, workload);
     },
     ticks: (name) =>
       orUnavailable(readHistory(bus, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),

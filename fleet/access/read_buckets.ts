@@ -29,6 +29,7 @@ import {
   type RolloutHistoryRecord,
   rolloutHistoryRecord,
 } from "../../contracts/history.ts";
+import { storedDeploymentChange } from "../../contracts/history_workloads.ts";
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,
   DESIRED_STATE_MAX_BYTES,
@@ -46,6 +47,7 @@ import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../li
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { CLOCK_STEP_KEY, steppedAtMs } from "../clock_step.ts";
 import { readEntryContent } from "../deployments/entries.ts";
+import { changesWithWorkloads, rolloutsWithWorkloads } from "../history/workloads.ts";
 import type { Heard } from "../liveness.ts";
 import {
   decodeEntry,
@@ -245,10 +247,16 @@ export async function readRollouts(
   return { found, unreadable };
 }
 
+export async function readDeploymentRollouts(bus: Bus, name: string | undefined) {
+  const { found, unreadable } = await readRollouts(bus, name, "deployment-rollout");
+  return { found: await rolloutsWithWorkloads(await bus.bucket(BUCKETS.taskHistory), found), unreadable };
+}
+
 export async function readDeploymentChanges(bus: Bus, name: string) {
-  const specs = await readHistory(bus, historyFilter("deployment-change", name), deploymentChangeRecord);
+  const specs = await readHistory(bus, historyFilter("deployment-change", name), storedDeploymentChange);
   const values = await readHistory(bus, historyFilter("deployment-values", name), deploymentChangeRecord);
-  return { found: [...specs.found, ...values.found], unreadable: [...specs.unreadable, ...values.unreadable] };
+  const found = await changesWithWorkloads(await bus.bucket(BUCKETS.taskHistory), [...specs.found, ...values.found]);
+  return { found, unreadable: [...specs.unreadable, ...values.unreadable] };
 }
 
 export async function readStableVersions(bus: Bus, kind: StagedKind, name: string, uid: string) {

@@ -7,6 +7,7 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import {
   type ChangeAuthor,
@@ -15,24 +16,46 @@ import {
   type DeploymentChangeRecord,
   HISTORY_SCHEMA,
 } from "../../contracts/history.ts";
+import type { StoredDeploymentChange } from "../../contracts/history_workloads.ts";
+import { TASK_HISTORY_MAX_BYTES } from "../../contracts/limits.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { type Block, section } from "../display/blocks.ts";
 import { type FieldChange, fieldChanges, fieldChangeText } from "../display/field_changes.ts";
 import { instantWithAge, withDetail } from "../display/format.ts";
 import type { FleetAccess } from "../fleet_access.ts";
 import type { ResourceStore, StagedKind, StagedResource, StoreDelete, StoreWrite } from "../resource_store.ts";
-import { fitsHistory } from "../rollout/history.ts";
 import { secretText } from "../secrets/catalog.ts";
 import { contentText } from "./content.ts";
+import { specReference } from "./workloads.ts";
 
 type Spec = StagedResource["spec"];
 
-/** A record as it is stored. The largest workloads leave no room for the previous spec, or for any. */
-export function storedChange(kind: StagedKind, whole: ChangeRecord<Spec>): [key: string, record: ChangeRecord<Spec>] {
-  const { previous: _previous, spec, ...bare } = whole;
-  const smaller = spec === undefined ? [bare] : [{ ...bare, spec }, { ...bare, tooLarge: true }];
-  const record = [whole, ...smaller].find(fitsHistory) ?? whole;
-  return [changeKey(record, kind === "AgentRelease" ? "change" : "deployment-change"), record];
+interface StoredChange {
+  readonly key: string;
+  readonly record: ChangeRecord<Spec> | StoredDeploymentChange;
+  /** Those that the record refers to. They are to be stored after it. */
+  readonly workloads: readonly PodmanV0[];
+}
+
+/** A record as it is stored. Specs with the longest lists of groups and labels leave no room for the previous one. */
+export function storedChange(kind: StagedKind, whole: ChangeRecord<Spec>): StoredChange {
+  const { previous, spec, ...bare } = whole;
+  const [before, after] = [previous, spec].map((one) => one !== undefined && "podmanV0" in one ? one : undefined);
+  const previousPart = before ? { previousRef: specReference(before) } : { previous };
+  const specPart = after ? { specRef: specReference(after), tooLarge: true } : { spec };
+  const smallest = defined({ ...bare, tooLarge: spec && true });
+  const larger = [defined({ ...bare, ...previousPart, ...specPart }), defined({ ...bare, ...specPart })];
+  const workloads = [before, after].flatMap((one) => one?.podmanV0 ?? []);
+  return {
+    key: changeKey(whole, kind === "AgentRelease" ? "change" : "deployment-change"),
+    record: larger.find(fitsHistory) ?? smallest,
+    workloads: [...new Map(workloads.map((workload) => [workloadVersion(workload), workload])).values()],
+  };
+}
+
+function fitsHistory(record: unknown): boolean {
+  return new TextEncoder().encode(JSON.stringify(record)).length <= TASK_HISTORY_MAX_BYTES;
 }
 
 /** The records for going from one state of a name to another: none, one, or a deletion and a creation. */

@@ -1,24 +1,62 @@
-import { assertEquals } from "@std/assert";
-import { deploymentChangeRecord } from "../../contracts/history.ts";
-import { TASK_HISTORY_MAX_BYTES } from "../../contracts/limits.ts";
+import { assert, assertEquals } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { changeKey, deploymentChangeRecord } from "../../contracts/history.ts";
+import { workloadKey } from "../../contracts/history_workloads.ts";
+import { WORKLOAD_MAX_BYTES } from "../../contracts/limits.ts";
+import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { largeWorkload } from "../../testing/samples/large_workload.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { changeRecords, explainChanges, storedChange } from "./changes.ts";
 
-/** The record of a change between two workloads of about this size each. */
-function recordOf(bytes: number) {
-  const podmanV0 = { containers: [{ name: "app", image: "localhost/app:1", command: ["x".repeat(bytes)] }] };
-  const before = deployment({ name: "web", podmanV0 });
-  const after = { ...before, metadata: { ...before.metadata, generation: 2 } };
-  return changeRecords(before, after, 0).map((record) => storedChange("FleetDeployment", record));
+/** A deployment with the largest workload that there can be. */
+function largest(tag: string, generation: number) {
+  const podmanV0 = largeWorkload(tag, WORKLOAD_MAX_BYTES);
+  const resource = deployment({ name: "web", podmanV0, soakSeconds: generation });
+  return { ...resource, metadata: { ...resource.metadata, generation } };
 }
 
-Deno.test("a change of a large workload is recorded without the specs that do not fit, and never as a deletion", () => {
-  const stored = [100, TASK_HISTORY_MAX_BYTES / 2, TASK_HISTORY_MAX_BYTES].flatMap(recordOf);
-  assertEquals(
-    stored.map((
-      [key, record],
-    ) => [key.split(".").at(-1), "previous" in record, "spec" in record, explainChanges([record])[0]?.action]),
-    [["2", true, true, "changed"], ["2", false, true, "changed"], ["2", false, false, "changed"]],
-  );
-  assertEquals(deploymentChangeRecord(stored[2]?.[1], "").tooLarge, true);
+const LIFE = [null, largest("a", 1), largest("b", 2), largest("b", 3), null];
+const CHANGES = LIFE.slice(1).flatMap((after, index) => changeRecords(LIFE[index] ?? null, after, index));
+
+async function recorded() {
+  const fleet = await MemoryFleet.open();
+  for (const change of CHANGES) await fleet.access.recordChange("FleetDeployment", change);
+  return { fleet, history: await fleet.bus.bucket(BUCKETS.taskHistory) };
+}
+
+Deno.test("each workload is stored once, after the records that name it, and readers put it back", async () => {
+  const { fleet, history } = await recorded();
+  assertEquals<unknown>(await fleet.access.deploymentChanges("web"), { found: CHANGES, unreadable: [] });
+  const entries = await snapshotMap(history, ">");
+  assertEquals([...entries.values()].filter(({ value }) => value.length > 1_000).length, 2);
+  for (const change of CHANGES) {
+    const { key, workloads } = storedChange("FleetDeployment", change);
+    const record = entries.get(key);
+    const stored = workloads.map((workload) => entries.get(workloadKey(workloadVersion(workload))));
+    assert(stored.length > 0 && stored.every((entry) => entry && record && entry.revision > record.revision));
+  }
+});
+
+Deno.test("a client that knows no references takes no change for a deletion", () => {
+  const known = CHANGES.map((change) => deploymentChangeRecord(storedChange("FleetDeployment", change).record, ""));
+  assertEquals(explainChanges(known).map(({ action }) => action), ["deleted", "changed", "changed", "created"]);
+});
+
+Deno.test("a change whose workload is not what its digest says is listed without it", async () => {
+  const { fleet } = await recorded();
+  const key = workloadKey(workloadVersion(largest("a", 1).spec.podmanV0));
+  await fleet.reportAt(BUCKETS.taskHistory, key, largest("z", 1).spec.podmanV0, 0);
+  const created = explainChanges((await fleet.access.deploymentChanges("web")).found).at(-1);
+  assertEquals([created?.action, created?.spec], ["created", undefined]);
+});
+
+Deno.test("a record that holds its own specs is read as it is", async () => {
+  const fleet = await MemoryFleet.open();
+  const changes = changeRecords(null, deployment({ name: "web" }), 0);
+  for (const change of changes) {
+    await fleet.reportAt(BUCKETS.taskHistory, changeKey(change, "deployment-change"), change, 0);
+  }
+  assertEquals<unknown>((await fleet.access.deploymentChanges("web")).found, changes);
 });

@@ -7,6 +7,7 @@ import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
 import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import { sameJson } from "../same_json.ts";
 
 export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
 
@@ -17,6 +18,13 @@ export function contentOf(spec: Content): Content {
 /** As in the history's records. */
 export function versionOf(content: Content): string {
   return "version" in content ? content.version : workloadVersion(content.podmanV0);
+}
+
+/** Whether devices would run the same. The URLs of an agent's binaries do not count. */
+export function isSameVersion(a: Content, b: Content): boolean {
+  const binaries = (content: Content) =>
+    "artifacts" in content ? content.artifacts.map(({ arch, form, sha256 }) => [arch, form, sha256].join()).sort() : [];
+  return versionOf(a) === versionOf(b) && sameJson(binaries(a), binaries(b));
 }
 
 export function contentText(content: Content): string {

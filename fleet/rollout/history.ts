@@ -8,7 +8,7 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { type FailureReason, HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history.ts";
-import { HISTORY_DEAD_MAX, TASK_HISTORY_MAX_BYTES } from "../../contracts/limits.ts";
+import { HISTORY_DEAD_MAX } from "../../contracts/limits.ts";
 import type { StoredMetadata } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
@@ -114,9 +114,7 @@ function withContent(
   // The few devices that are left while another resource takes over do not speak for all.
   const isMinority = tally.count("targets") * 2 <= record.targets;
   const judged = verdict === undefined || isMinority ? record : { ...record, good: verdict === "good" };
-  const whole = defined({ ...judged, artifacts: spec.artifacts, podmanV0: spec.podmanV0 });
-  // With room for the `end` that it gets later.
-  return fitsHistory({ ...whole, end: { reason: "Replaced", at: record.startedAt } }) ? whole : judged;
+  return defined({ ...judged, artifacts: spec.artifacts, podmanV0: spec.podmanV0 });
 }
 
 /** After an undo, the earliest sign of a version may be a device that has run it since its former rollout. */
@@ -171,11 +169,6 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
     const reason = record === present ? "Replaced" : exists ? "Changed" : "Deleted";
     return { ...open, end: end ?? { reason, at: new Date(nowMs).toISOString() } };
   });
-}
-
-/** Whether a record is small enough for the history. */
-export function fitsHistory(record: unknown): boolean {
-  return new TextEncoder().encode(JSON.stringify(record)).length <= TASK_HISTORY_MAX_BYTES;
 }
 
 /** Whether a rollout is one to go back to. The record of an earlier operator is judged by its counts. */

@@ -12,21 +12,17 @@ import { wentWell } from "./history.ts";
  * Returning to a version abandons those that came after it, however well they seemed to go.
  *
  * @param records Those of one resource, in any order
+ * @param present The version of its spec, which may have no record yet
  */
-export function stableFromHistory(records: readonly RolloutHistoryRecord[]): RolloutHistoryRecord[] {
+export function stableFromHistory(records: readonly RolloutHistoryRecord[], present?: string): RolloutHistoryRecord[] {
   const oldestFirst = records.toSorted((a, b) => a.generation - b.generation);
   const path: string[] = [];
-  for (const { version } of oldestFirst) {
+  const versions = oldestFirst.map(({ version }) => version);
+  for (const version of present === undefined ? versions : [...versions, present]) {
     const known = path.indexOf(version);
     if (known === -1) path.push(version);
     else path.length = known + 1;
   }
   const good = new Map(oldestFirst.filter(wentWell).map((record) => [record.version, record]));
   return path.flatMap((version) => good.get(version) ?? []).reverse();
-}
-
-/** The last good rollout of another version than the present one. */
-export function lastGoodRollout(records: readonly RolloutHistoryRecord[], present: string) {
-  const stable = stableFromHistory(records);
-  return stable[stable.findIndex(({ version }) => version === present) + 1];
 }

@@ -4,11 +4,15 @@
  * @module
  */
 import type { Command } from "commander";
+import { isFleetError } from "../../contracts/errors.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { History } from "../../fleet/fleet_access.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind } from "../../fleet/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
+import { contentText, isSameVersion } from "../../fleet/history/content.ts";
+import { readWayBack } from "../../fleet/history/way_back.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { printableJson } from "../../lib/printable.ts";
@@ -25,8 +29,8 @@ type HistoryOptions = OutputOptions & { readonly name: string };
 export function addRolloutHistory(parent: Command, kind: StagedKind, runner: CommandRunner): void {
   const { exampleName, noun } = STAGED[kind];
   const help = `
-Records are kept for a year, even if the ${noun} is deleted. The author of a change is
-FLEETCTL_AUTHOR, or else USER, in the environment of the fleetctl that made it.
+Records are kept for a year if there is room, even if the ${noun} is deleted. The author of a
+change is FLEETCTL_AUTHOR, or else USER, in the environment of the fleetctl that made it.
 
 Examples:
   fleetctl ${noun} history ${exampleName}
@@ -63,7 +67,29 @@ async function rolloutHistoryCommand(
   const blocks = [changesSection(data.changes, fleet.nowMs()), rolloutsSection(data.rollouts, fleet.nowMs())];
   if (output === "json") await terminal.out(printableJson(data));
   else await terminal.out(renderDescription({ data, blocks, advice: [] }, terminal.paint).trimStart());
+  await noteUnrecorded(kind, name, rollouts.found, context);
   return EXIT.ok;
+}
+
+/** A stable version outlives its records, and nothing else tells its generation. */
+async function noteUnrecorded(
+  kind: StagedKind,
+  name: string,
+  records: readonly RolloutHistoryRecord[],
+  { fleet, terminal }: CommandContext,
+): Promise<void> {
+  const resource = await fleet.store.get(kind, name).catch((error) =>
+    isFleetError(error) ? null : Promise.reject(error)
+  );
+  if (resource === null) return;
+  for (const { content, generation, isListed, version } of (await readWayBack(resource, fleet)).stable) {
+    if (!isListed || content === undefined || isSameVersion(content, resource.spec)) continue;
+    if (records.some((record) => record.version === version)) continue;
+    await note(
+      terminal,
+      `${contentText(content)} is no longer in the history, but 'undo --to ${generation}' goes back to it`,
+    );
+  }
 }
 
 async function scheduleHistoryCommand({ name, output }: HistoryOptions, context: CommandContext): Promise<ExitCode> {

@@ -9,13 +9,14 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { fieldChanges } from "../../fleet/display/field_changes.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { type Content, contentOf, contentText, versionOf } from "../../fleet/history/content.ts";
+import { type Content, contentOf, contentText, isSameVersion, versionOf } from "../../fleet/history/content.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
-import { type Destination, readWayBack } from "../../fleet/history/way_back.ts";
+import { type Destination, destinationOf, readWayBack } from "../../fleet/history/way_back.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { explainChanges } from "../../fleet/history/changes.ts";
 import { wentWell } from "../../fleet/rollout/history.ts";
 import { sameJson } from "../../fleet/same_json.ts";
+import { secretText } from "../../fleet/secrets/catalog.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange, predictChange, withSpec } from "../changes/confirm.ts";
@@ -69,8 +70,8 @@ async function undoCommand(
   const subject = qualifiedName(kind, name);
   const seen = await fleet.store.get(kind, name);
   if (seen === null) return await notFound(kind, name, context);
-  const record = await chooseRollout(seen, to, fleet);
-  const content = await findContent(seen, record, fleet);
+  const record = await (to === undefined ? lastGood(seen, fleet) : rolloutAt(to, seen, fleet));
+  const { content } = record;
   const fields = { ...content, ...seen.spec.paused && { paused: false } };
   const wanted = withSpec(seen, fields).spec;
   if (sameJson(wanted, seen.spec)) {
@@ -86,7 +87,7 @@ async function undoCommand(
     const total = `nothing was changed; this would ${impactText({ ...impact, downgrades: 0 })} ${GROUPS_CAVEAT}`;
     await terminal.out(`${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
   }
-  for (const text of warnings(seen, record, content, fleet.store.namespace)) await note(terminal, `warning: ${text}`);
+  for (const text of warnings(seen, record, fleet.store.namespace)) await note(terminal, `warning: ${text}`);
   if (dryRun) return EXIT.ok;
   const isAsking = !yes && terminal.canAsk;
   if (isAsking) await confirmChange(`Take ${subject} ${effect}?`, preview, terminal);
@@ -102,32 +103,32 @@ async function undoCommand(
   return EXIT.ok;
 }
 
-type Choice = Destination & { readonly isGood: boolean };
+interface Choice {
+  readonly generation: number;
+  readonly content: Content;
+  readonly isGood: boolean;
+}
 
 function refusal({ kind, metadata }: StagedResource, why: string): FleetError {
   return new FleetError(`Cannot undo ${qualifiedName(kind, metadata.name)}: ${why}`, { code: "E_STATE" });
 }
 
+function historyCommand({ kind, metadata: { name } }: StagedResource): string {
+  return `'${shell`fleetctl ${STAGED[kind].noun} history ${name}`}'`;
+}
+
 /** @throws {FleetError} `E_STATE` if there is nothing to go back to */
-async function chooseRollout(
-  resource: StagedResource,
-  to: number | undefined,
-  fleet: FleetAccess,
-): Promise<Choice> {
+async function lastGood(resource: StagedResource, fleet: FleetAccess): Promise<Choice> {
   const { kind, metadata: { name }, spec } = resource;
   const { contentNoun, noun } = STAGED[kind];
-  const { lastGood, problem, records } = await readWayBack(resource, fleet);
-  if (to === undefined && lastGood !== undefined) return { ...lastGood, isGood: true };
-  const chosen = records.find(({ generation }) => generation === to);
-  if (chosen !== undefined) return { ...chosen, isGood: wentWell(chosen) };
-  const history = `'${shell`fleetctl ${noun} history ${name}`}'`;
-  if (to !== undefined) {
-    throw refusal(resource, problem ?? `it has no rollout of generation ${to}; ${history} lists them`);
-  }
-  if (records.some(({ version }) => version !== versionOf(spec))) {
-    throw refusal(resource, `no good ${contentNoun} is left to go back to; choose one from ${history} with --to`);
-  }
+  const { lastGood, problem } = await readWayBack(resource, fleet);
+  if (lastGood !== undefined) return { ...await withContent(lastGood, resource, fleet), isGood: true };
   if (problem !== undefined) throw refusal(resource, `${problem}; apply the earlier manifest instead`);
+  const { found } = await STAGED[kind].rollouts(fleet, name);
+  if (found.some(({ version }) => version !== versionOf(spec))) {
+    const advice = `choose one from ${historyCommand(resource)} with --to`;
+    throw refusal(resource, `no good ${contentNoun} is left to go back to; ${advice}`);
+  }
   const deletion = kind === "AgentRelease"
     ? "hands its devices to the next release by priority"
     : "removes its containers";
@@ -137,38 +138,56 @@ async function chooseRollout(
   );
 }
 
-/** Prefers the latest spec with that content, because a release's URLs may have been renewed since its rollout. */
-async function findContent(
-  resource: StagedResource,
-  record: Destination,
-  fleet: FleetAccess,
-): Promise<Content> {
-  const { kind, metadata, metadata: { name } } = resource;
-  const { artifacts, podmanV0, version } = record;
-  const changes = explainChanges((await STAGED[kind].changes(fleet, name)).found);
-  const known: (Content | undefined)[] = [
-    resource.spec,
-    ...changes.flatMap(({ previous, spec }) => [spec, previous]),
-    artifacts && { version, artifacts },
-    podmanV0 && { podmanV0 },
-    // The largest workloads do not fit in the history.
-    ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, resourceIdentity(metadata).uid)).found : [],
-  ];
-  const binaries = (some: NonNullable<typeof artifacts>) => some.map(({ sha256 }) => sha256).sort().join();
-  const content = known.find((one) =>
-    one !== undefined && versionOf(one) === version &&
-    (artifacts === undefined || "artifacts" in one && binaries(one.artifacts) === binaries(artifacts))
-  );
-  if (content !== undefined) return contentOf(content);
-  throw refusal(resource, `the history lacks the spec of generation ${record.generation}; apply its manifest instead`);
+/**
+ * A resource that was deleted and created again counts from 1 again, so a generation means the latest that has it.
+ *
+ * @throws {FleetError} `E_STATE` if neither the stable versions nor the history have it
+ */
+async function rolloutAt(generation: number, resource: StagedResource, fleet: FleetAccess): Promise<Choice> {
+  const { kind, metadata } = resource;
+  const { stable } = await readWayBack(resource, fleet);
+  const listed = stable.find((one) => one.generation === generation);
+  if (listed !== undefined) return { ...await withContent(listed, resource, fleet), isGood: true };
+  const { found, problem } = await STAGED[kind].rollouts(fleet, metadata.name);
+  const records = found.filter((one) => one.generation === generation);
+  const record = records.find(({ uid }) => uid === resourceIdentity(metadata).uid) ?? records[0];
+  if (record === undefined) {
+    const missing = `it has no rollout of generation ${generation}; ${historyCommand(resource)} lists them`;
+    throw refusal(resource, problem ?? missing);
+  }
+  return { ...await withContent(destinationOf(record), resource, fleet, stable), isGood: wentWell(record) };
 }
 
-function* warnings(
-  { kind, metadata: { labels = {} } }: StagedResource,
-  record: Choice,
-  content: Content,
-  namespace: string | undefined,
-): Iterable<string> {
+/** Prefers the latest spec with that content, because a release's URLs may have been renewed since its rollout. */
+async function withContent(
+  { content: own, generation, isListed, version }: Destination,
+  resource: StagedResource,
+  fleet: FleetAccess,
+  stable: readonly Destination[] = [],
+): Promise<Omit<Choice, "isGood">> {
+  const { kind, metadata, metadata: { name } } = resource;
+  const isWanted = (one: Content | undefined) =>
+    one !== undefined && (own === undefined ? versionOf(one) === version : isSameVersion(one, own));
+  if (isWanted(resource.spec)) return { generation, content: contentOf(resource.spec) };
+  if (own !== undefined && (isListed || "podmanV0" in own)) return { generation, content: own };
+  const changes = explainChanges((await STAGED[kind].changes(fleet, name)).found);
+  const content = [
+    ...changes.flatMap(({ previous, spec }) => [spec, previous]),
+    ...stable.map(({ content }) => content),
+    own,
+    // An earlier operator left the largest workloads out of the history.
+    ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, resourceIdentity(metadata).uid)).found : [],
+  ].find(isWanted);
+  if (content !== undefined) return { generation, content: contentOf(content) };
+  throw refusal(resource, `the history lacks the spec of generation ${generation}; apply its manifest instead`);
+}
+
+function* warnings(resource: StagedResource, record: Choice, namespace: string | undefined): Iterable<string> {
+  const { kind, metadata: { labels = {} } } = resource;
+  const { content } = record;
+  if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) {
+    yield `the ${secretText(resource.status.valueChange)} has changed too, and this undo does not take that back`;
+  }
   if (!record.isGood) yield `the rollout of generation ${record.generation} did not finish well`;
   if ("artifacts" in content && content.artifacts.some(({ url }) => url.includes("?"))) {
     yield "its artifacts' URLs look signed, and may have expired; if downloads fail, apply this version with new ones";

@@ -3,8 +3,10 @@ import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployment_rollout.ts";
 import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../contracts/history.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { presentEntry } from "../../fleet/deployments/entries.ts";
 import { contentOf, versionOf } from "../../fleet/history/content.ts";
+import { offersUndo } from "../../fleet/history/way_back.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { recordOf } from "../../fleet/rollout/history.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
@@ -44,6 +46,17 @@ async function stored(fleet: MemoryFleet, kind: StagedKind = "AgentRelease"): Pr
   return resource;
 }
 
+/** Stores the list as the operator would, from the specs by generation. */
+async function listStable(fleet: MemoryFleet, kind: StagedKind, specs: Record<number, StagedResource>, uid?: string) {
+  const versions = Object.entries(specs).reverse().map(([generation, { spec }]) => ({
+    digest: versionOf(spec),
+    generation: Number(generation),
+    ..."podmanV0" in spec ? contentOf(spec) : { release: contentOf(spec) },
+  }));
+  const list = { schema: 1, uid: uid ?? (await stored(fleet, kind)).metadata.uid, versions };
+  await fleet.reportAt(BUCKETS.releaseRollout, `${STABLE_VERSIONS_PREFIX[kind]}x`, list, 0);
+}
+
 for (const [noun, make] of [["release", agent], ["deployment", web]] as const) {
   const { kind } = make("1");
   const content = async (fleet: MemoryFleet) => contentOf((await stored(fleet, kind)).spec);
@@ -75,6 +88,60 @@ for (const [noun, make] of [["release", agent], ["deployment", web]] as const) {
     assertEquals((await runLine(fleet, `${noun} undo y`)).code, EXIT.notFound);
     assertStringIncludes((await runLine(fleet, `${noun} undo x --to 1`)).err, "did not finish well");
     assertEquals(await content(fleet), contentOf(make("1").spec));
+  });
+
+  Deno.test(`${noun} undo follows the stable versions, whatever the history says`, async () => {
+    const fleet = await MemoryFleet.open();
+    await rollOut(fleet, make("1"), { good: true });
+    await rollOut(fleet, make("2"));
+    await rollOut(fleet, make("3"), { good: false });
+    await rollOut(fleet, make("4"), { good: true });
+    await rollOut(fleet, make("5"));
+    await listStable(fleet, kind, { 2: make("2"), 3: make("3") });
+    assertStringIncludes((await runLine(fleet, `${noun} history x`)).err, "but 'undo --to 2' goes back to it");
+    for (const tag of ["3", "2"]) {
+      assertEquals((await runLine(fleet, `${noun} undo x`)).err, "");
+      assertEquals(await content(fleet), contentOf(make(tag).spec));
+    }
+    assertStringIncludes((await runLine(fleet, `${noun} undo x`)).err, "is left to go back to");
+    fleet.lose(BUCKETS.taskHistory);
+    await runLine(fleet, `${noun} undo x --to 3`);
+    assertEquals(await content(fleet), contentOf(make("3").spec));
+  });
+
+  Deno.test(`${noun} undo asks the history only if the ${noun} has no list`, async () => {
+    const fleet = await MemoryFleet.open();
+    await rollOut(fleet, make("1"), { good: true });
+    await rollOut(fleet, make("2"));
+    const dryRun = () => runLine(fleet, `${noun} undo x --dry-run`);
+    await listStable(fleet, kind, {});
+    assertEquals((await dryRun()).code, EXIT.conflict);
+    await fleet.reportAt(BUCKETS.releaseRollout, `${STABLE_VERSIONS_PREFIX[kind]}x`, { schema: 99 }, 0);
+    assertStringIncludes((await dryRun()).err, "list of stable versions is unreadable");
+    await listStable(fleet, kind, { 7: make("7") }, crypto.randomUUID());
+    assertStringIncludes((await dryRun()).out, "of generation 1\n");
+  });
+
+  Deno.test(`${noun} undo --to reaches back past a deletion, and prefers the present ${noun}`, async () => {
+    const fleet = await MemoryFleet.open();
+    await rollOut(fleet, make("1"), { good: true });
+    await rollOut(fleet, make("2"), { good: true });
+    await fleet.store.delete(kind, "x");
+    await rollOut(fleet, make("3"), { good: true });
+    for (const [generation, tag] of [[2, "2"], [1, "3"]] as const) {
+      await runLine(fleet, `${noun} undo x --to ${generation}`);
+      assertEquals(await content(fleet), contentOf(make(tag).spec));
+    }
+  });
+
+  Deno.test(`advice offers ${noun} undo until the rollout has succeeded`, async () => {
+    const fleet = await MemoryFleet.open();
+    await rollOut(fleet, make("2"));
+    await listStable(fleet, kind, { 1: make("1"), 2: make("2") });
+    const resource = await stored(fleet, kind);
+    const offers = (phase: string) =>
+      offersUndo({ ...resource, status: { failed: 3, rollout: { phase } } } as StagedResource, fleet.access);
+    assertEquals([await offers("Observing"), await offers("Succeeded")], [true, false]);
   });
 
   Deno.test(`${noun} undo changes nothing if it is declined, or if a fix arrives while it asks`, async () => {
@@ -115,6 +182,26 @@ Deno.test("release undo takes the newest URL, and warns of its signature and of 
   const { err } = await runLine(fleet, "release undo x");
   assertEquals([err, err.match(/may have expired|Flux manages/g)?.length], [preview.err, 2]);
   assertEquals((await stored(fleet)).spec, { ...renewed.spec, priority: 7 });
+});
+
+Deno.test("release undo tells the binaries of one version apart, but not their URLs", async () => {
+  const fleet = await MemoryFleet.open();
+  const rebuilt = (url?: string) => agent("3", url, { version: "1.2.0" });
+  await rollOut(fleet, rebuilt("https://mirror.example/3"));
+  await listStable(fleet, "AgentRelease", { 1: agent("1"), 2: agent("2"), 3: rebuilt() });
+  await runLine(fleet, "release undo x");
+  assertEquals((await stored(fleet)).spec, agent("2").spec);
+});
+
+Deno.test("deployment undo says that it leaves a changed secret as it is", async () => {
+  const fleet = await MemoryFleet.open();
+  await rollOut(fleet, web("2"));
+  await listStable(fleet, "FleetDeployment", { 1: web("1") });
+  const valueChange = { type: "secret", name: "token", group: "edge" } as const;
+  const status = { targets: 0, ready: 0, failed: 0, pending: 0, observedGeneration: 1, conditions: [], valueChange };
+  const { resourceVersion } = (await stored(fleet, "FleetDeployment")).metadata;
+  await fleet.store.replaceStatus("FleetDeployment", "x", status, resourceVersion);
+  assertStringIncludes((await runLine(fleet, "deployment undo x")).err, "secret token of group edge has changed too");
 });
 
 Deno.test("release undo finds the artifacts of a rollout that an earlier operator recorded", async () => {

@@ -11,6 +11,7 @@ import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
 import { DELETION_KEPT_MS } from "../cache/deletions.ts";
 import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
+import { trimHistory } from "./trim_history.ts";
 
 /**
  * Minimum age of a delete marker that is swept, in ms. By then every watch has delivered it or has restarted, and a
@@ -34,11 +35,13 @@ export interface Retention {
   readonly neededMarkers?: () => IsNeeded | Promise<IsNeeded>;
   /** For a bucket in which a device can create keys: what it keeps even beyond its budget. */
   readonly neededOfDevice?: (deviceId: string) => Promise<IsNeeded>;
+  /** Takes the place of the sweep. @returns the number of entries purged */
+  readonly makeRoom?: () => Promise<number>;
 }
 
-type Context = Pick<OperatorContext, "bucket" | "fleet" | "store" | "time">;
+type Context = Pick<OperatorContext, "bucket" | "fleet" | "space" | "store" | "time">;
 
-/** `task-plan` and `task-history` have no rules: nothing deletes from them, and their entries expire. */
+/** `task-plan` has no rules: nothing deletes from it, and its entries expire. */
 export function retentions(context: Context, deployments: DeploymentCache): Retention[] {
   return [
     { bucket: BUCKETS.deploymentStatus, neededOfDevice: (id) => neededReports(context, deployments, id) },
@@ -58,6 +61,7 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.upgradeIntent, neededMarkers: () => (id) => context.fleet.device(id) !== undefined },
     { bucket: BUCKETS.upgradeStatus },
     { bucket: BUCKETS.releaseRollout },
+    { bucket: BUCKETS.taskHistory, markerAgeMs: Infinity, makeRoom: () => trimHistory(context) },
     { bucket: BUCKETS.secrets },
     { bucket: BUCKETS.deviceSecrets },
     { bucket: BUCKETS.logins },

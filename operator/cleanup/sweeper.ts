@@ -10,16 +10,15 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { deviceId } from "../../contracts/formats.ts";
 import { pause } from "../../lib/async.ts";
 import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
-import type { BucketSpace, BucketUsage, BusEntry } from "../../lib/bus/port.ts";
+import type { BucketSpace, BucketUsage } from "../../lib/bus/port.ts";
 import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { PACING } from "../runtime/work_queue.ts";
+import { type Listed, listEntries, purgeEntries } from "./entries.ts";
 import { expireDeletions, MARKER_MIN_AGE_MS, type Retention, retentions } from "./retention.ts";
 
 /** Interval between checks of how full the buckets are, in ms. Each costs one request per bucket. */
 const BUCKET_CHECK_INTERVAL_MS = 60_000;
-/** Bytes that the server stores beside a key and its value, roughly: framing, subject prefix and headers. */
-const BUCKET_ENTRY_OVERHEAD_BYTES = 100;
 /** Interval between sweeps of a bucket that has room, in ms. A sweep reads the whole bucket. */
 export const SWEEP_INTERVAL_MS = 6 * 3_600_000;
 /** Entries that one sweep holds in memory for purging: about 25 MiB. The next check continues with the rest. */
@@ -28,8 +27,6 @@ export const SWEEP_ENTRIES_MAX = 100_000;
 const SWEEP_DEVICES_MAX = 1_000;
 /** Growth of a bucket that stayed crowded, in percent of its size, after which it is swept again without a pause. */
 const SWEEP_GROWTH_PERCENT = 5;
-/** Purges in flight: enough to hide the round trips, too few to delay other requests. */
-const SWEEP_CONCURRENCY = 8;
 
 export interface SweeperContext
   extends Pick<OperatorContext, "bucket" | "clock" | "fleet" | "log" | "space" | "store" | "time" | "unavailable"> {
@@ -136,9 +133,6 @@ export class Sweeper {
   }
 }
 
-/** An entry without its value, which would pin a network buffer. */
-type Listed = Omit<BusEntry, "value"> & { readonly sizeBytes: number };
-
 /** One sweep of one bucket. */
 class Sweep {
   readonly #context: SweeperContext;
@@ -167,6 +161,7 @@ class Sweep {
   }
 
   async run(isCrowded: boolean): Promise<{ purged: number; hasMore: boolean }> {
+    if (this.#rule.makeRoom !== undefined) return { purged: await this.#rule.makeRoom(), hasMore: false };
     const { filter = ">", keepsNewest, markerAgeMs = MARKER_MIN_AGE_MS, neededMarkers, neededOfDevice } = this.#rule;
     const untilMs = this.#context.time.nowMs() - (isCrowded ? MARKER_MIN_AGE_MS : markerAgeMs);
     const isNeeded = await neededMarkers?.();
@@ -220,23 +215,11 @@ class Sweep {
     return purged;
   }
 
-  /** Lists values and markers, oldest first. @returns the newest revision */
   async #list(filter: string, onEntry: (entry: Listed) => void): Promise<number> {
-    const bucket = await this.#context.bucket(this.#rule.bucket);
-    const { lastRevision } = await bucket.snapshot(filter, ({ deleted, key, receivedAtMs, revision, value }) => {
-      const sizeBytes = key.length + value.length + BUCKET_ENTRY_OVERHEAD_BYTES;
-      onEntry({ deleted, key, receivedAtMs, revision, sizeBytes });
-    }, 1);
-    return lastRevision;
+    return await listEntries(await this.#context.bucket(this.#rule.bucket), filter, onEntry);
   }
 
-  async #purge(entries: readonly Listed[]): Promise<number> {
-    let purged = 0;
-    for (let start = 0; start < entries.length && !this.isInterrupted; start += SWEEP_CONCURRENCY) {
-      const batch = entries.slice(start, start + SWEEP_CONCURRENCY);
-      const results = await Promise.all(batch.map((entry) => this.#space.purge(this.#rule.bucket, entry)));
-      purged += results.filter(Boolean).length;
-    }
-    return purged;
+  #purge(entries: readonly Listed[]): Promise<number> {
+    return purgeEntries(this.#space, this.#rule.bucket, entries, () => this.isInterrupted);
   }
 }

@@ -149,6 +149,22 @@ Deno.test("only a crowded bucket loses values: the oldest unneeded ones of its l
   assertEquals(world.keys(REPORTS), ["d2.large", "d1.desired", "d1.unknown", "d1.19"]);
 });
 
+for (const [flood, quiet] of [["deployment-change.a.", "tick.a."], ["run-", "rollout.a."]]) {
+  Deno.test(`a crowded history drops the oldest of ${flood}*, which push out nothing else`, async () => {
+    const world = await open();
+    const kept = ["restore.latest", "operator.heartbeat", `${quiet}1`];
+    const records = Array.from({ length: 10 }, (_, index) => `${flood}${index}`);
+    world.put(BUCKETS.taskHistory, kept);
+    world.put(BUCKETS.taskHistory, records, 10_000);
+    world.fillTo(BUCKETS.taskHistory, BUCKET_CROWDED_PERCENT - 1);
+    await world.checkAfter(SWEEP_INTERVAL_MS);
+    assertEquals(world.keys(BUCKETS.taskHistory), [...kept, ...records]);
+    world.fillTo(BUCKETS.taskHistory, 95);
+    await world.checkAfter(0);
+    assertEquals(world.keys(BUCKETS.taskHistory), [...kept, ...records.slice(4)]);
+  });
+}
+
 Deno.test("a bucket that stays crowded is read less and less often, unless it grows", async () => {
   const world = await open();
   world.put(REPORTS, ["d1.a"], 1_000);

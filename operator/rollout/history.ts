@@ -1,13 +1,10 @@
 /**
- * The one writer of the history. Any number of operators may record the same thing: a record is either created once, or
- * replaced by compare-and-set with one that knows more.
- *
- * It is written from queues of its own, so a full or slow history never delays a rollout or a run.
+ * Keeps the history of rollouts. It has queues of its own, so a full or slow history never delays a rollout.
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import {
   deploymentRolloutRecord,
   historyFilter,
@@ -16,6 +13,7 @@ import {
 } from "../../contracts/history.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { changeRecords, storedChange } from "../../fleet/history/changes.ts";
+import { withoutWorkload } from "../../fleet/history/workloads.ts";
 import {
   type Deaths,
   isNews,
@@ -25,60 +23,17 @@ import {
 } from "../../fleet/rollout/history.ts";
 import type { Verdict } from "../../fleet/rollout/verdict.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import type { BusEntry } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
-import { compareAndSet, type Decoding, documentBytes, tryDecode } from "../runtime/documents.ts";
-import { wasObserved } from "../runtime/observe.ts";
+import { type Recorder, recorder, storedRecord, writeRecord } from "../history/records.ts";
+import { type WorkloadWriter, workloadWriter } from "../history/workloads.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 
 /** Status write intervals between two updates of a rollout's record, 30 s by default. Each update walks the fleet. */
 const ROLLOUT_RECORD_INTERVALS = 30;
 /** Interval between checks that an unchanged rollout's record has not expired, in ms: a day. */
 const ROLLOUT_RECHECK_MS = 24 * 60 * 60_000;
-
-export type StoredRecord<T> = Decoding<T> & { readonly revision: number };
-
-export function storedRecord<T>(decoder: Decoder<T>, { revision, value }: BusEntry): StoredRecord<T> {
-  return { revision, ...tryDecode(() => decodeBytes(decoder, value, documentMaxBytes(BUCKETS.taskHistory))) };
-}
-
-/**
- * Writes a record over the one that was read, if any.
- *
- * @returns false if somebody else has written the key since
- */
-export async function writeRecord<T>(
-  { bucket }: Pick<OperatorContext, "bucket">,
-  key: string,
-  record: T,
-  stored?: StoredRecord<T>,
-): Promise<boolean> {
-  // An unreadable record may be a newer operator's.
-  if (stored !== undefined && (stored.problem !== undefined || sameJson(stored.value, record))) return true;
-  const history = await bucket(BUCKETS.taskHistory);
-  const written = await compareAndSet(history, key, documentBytes(record), stored?.revision ?? null);
-  return written.ok || wasObserved(written);
-}
-
-/** Takes the record of an event, and writes it in the background unless its key has one already. */
-export type Recorder = (key: string, record: unknown) => void;
-
-/** @param what Names its queue */
-export function recorder(context: Pick<OperatorContext, "bucket" | "queue">, what: string): Recorder {
-  const unwritten = new Map<string, unknown>();
-  const queue = context.queue(what, async (key) => {
-    if (unwritten.has(key)) await writeRecord(context, key, unwritten.get(key));
-    unwritten.delete(key);
-    return null;
-  });
-  return (key, record) => {
-    if (unwritten.has(key)) return;
-    unwritten.set(key, record);
-    queue.add(key);
-  };
-}
 
 /** What a kind of resource supplies to have the history of its rollouts kept. */
 export interface HistorySource {
@@ -113,6 +68,8 @@ export class RolloutHistory {
   readonly #queue: Queue;
   /** For a change that no client records. */
   readonly record: Recorder;
+  /** Releases have no workloads. */
+  readonly #writeWorkload: WorkloadWriter | undefined;
   /** The last verdict on the present spec of each resource. */
   readonly #verdicts = new Map<string, Verdict>();
   readonly #deaths = new Map<string, Deaths>();
@@ -131,6 +88,7 @@ export class RolloutHistory {
     });
     this.#queue.add(CHECK_ALL);
     this.record = recorder(context, KINDS[source.kind].changes);
+    if (source.kind === "FleetDeployment") this.#writeWorkload = workloadWriter(context, "workload-history");
   }
 
   onCounts(name: string): void {
@@ -165,8 +123,11 @@ export class RolloutHistory {
     this.#queue.add(name);
     // A starting operator sees every resource for the first time, but only an unhandled spec is a change.
     if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
-    for (const record of changeRecords(before, after, this.#context.time.nowMs())) {
-      this.record(...storedChange(this.#source.kind, record));
+    for (const change of changeRecords(before, after, this.#context.time.nowMs())) {
+      const { key, record, workloads } = storedChange(this.#source.kind, change);
+      this.record(key, record, () => {
+        for (const workload of workloads) this.#writeWorkload?.(workloadVersion(workload), workload);
+      });
     }
   }
 
@@ -211,7 +172,13 @@ export class RolloutHistory {
     });
     for (const record of records) {
       const key = rolloutHistoryKey(record, KINDS[this.#source.kind].type);
-      if (!await writeRecord(this.#context, key, record, stored.get(key))) return LOST_RACE_PAUSE_MS;
+      const known = stored.get(key);
+      const next = withoutWorkload(record);
+      if (known?.value !== undefined && sameJson(withoutWorkload(known.value), next)) continue;
+      // A write whose answer is lost may have been applied, so the workload follows it in any case.
+      const isWritten = await writeRecord(this.#context, key, next, known)
+        .finally(() => this.#writeWorkload?.(record.version, record.podmanV0));
+      if (!isWritten) return LOST_RACE_PAUSE_MS;
     }
     // More snapshots may have been taken meanwhile.
     const unwritten = this.#unwritten.get(name);

@@ -14,7 +14,7 @@ import { pastTicksIn, readAndPlan, tickRecords } from "../../fleet/schedules/pas
 import { RUN_CLAIM_MS } from "../../fleet/schedules/schedule_plan.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
-import type { Recorder } from "../rollout/history.ts";
+import type { Recorder } from "../history/records.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
 /** Longest wait between two checks of a schedule, in ms: timers do not notice when the wall clock is stepped. */

@@ -16,7 +16,7 @@ import {
 } from "../../fleet/tasks/history.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { WriteThrottle } from "../controller/status_write.ts";
-import { type StoredRecord, storedRecord, writeRecord } from "../rollout/history.ts";
+import { type StoredRecord, storedRecord, writeRecord } from "../history/records.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { RunProgress, RunResults } from "./progress.ts";

@@ -14,6 +14,8 @@ import {
   rolloutHistoryRecord,
   tickRecord,
 } from "../../contracts/history.ts";
+import { storedDeploymentChange, workloadKey } from "../../contracts/history_workloads.ts";
+import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
@@ -44,7 +46,7 @@ const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>
   rollout: rolloutHistoryRecord,
   change: releaseChangeRecord,
   "deployment-rollout": deploymentRolloutRecord,
-  "deployment-change": deploymentChangeRecord,
+  "deployment-change": storedDeploymentChange,
   "deployment-values": deploymentChangeRecord,
   tick: tickRecord,
 };
@@ -63,7 +65,8 @@ const DECODERS: Readonly<
   "system-upgrade-status": () => systemUpgradeStatus,
   "task-plan": (key) => key.includes(".") ? taskPlanChunk : taskPlanManifest,
   "release-rollout": (key) => key.startsWith(GOOD_WORKLOADS_PREFIX) ? goodWorkloads : rolloutRecord,
-  "task-history": (key) => HISTORY_DECODERS[key.split(".", 1).join()] ?? taskHistoryRecord,
+  "task-history": (key) =>
+    key.startsWith(workloadKey("")) ? podmanV0 : HISTORY_DECODERS[key.split(".", 1).join()] ?? taskHistoryRecord,
   "device-groups": () => deviceGroups,
   "fleet-secrets": () => storedSecret,
   "device-secrets": () => (value, path) => ("base64" in Object(value) ? deliveredSecret : deliveredLogin)(value, path),

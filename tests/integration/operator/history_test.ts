@@ -1,13 +1,19 @@
-import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { FleetError } from "../../../contracts/errors.ts";
+import { WORKLOAD_MAX_BYTES } from "../../../contracts/limits.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { recordingStore } from "../../../fleet/history/changes.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
+import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { documentBytes } from "../../../operator/runtime/documents.ts";
 import { MemoryFleet, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
-import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
+import { largeWorkload } from "../../../testing/samples/large_workload.ts";
+import { ARTIFACT, deployment, digest } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import type { NatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
@@ -62,6 +68,65 @@ testOnNats("a release's outcome survives its replacement, two operators and a re
   const { changes, rollouts } = JSON.parse((await fleetctl(server, "release history first -o json")).out);
   const { succeeded, failed } = rollouts[0].progress.at(-1);
   assertEquals([changes.length, rollouts.length, succeeded, failed], [2, 1, 1, 1]);
+});
+
+testOnNats(
+  "a rollout's workload is stored once, and is renewed when the rollout's record ends",
+  async (world, server) => {
+    await world.operator();
+    world.device("a");
+    await world.groups("a", ["edge"]);
+    const podmanV0 = largeWorkload("1", WORKLOAD_MAX_BYTES);
+    const { spec } = deployment({ name: "web", podmanV0 });
+    assert((await world.store.create("FleetDeployment", { name: "web", labels: {}, spec })).ok);
+    await untilPrinted(server, "deployment history web", /IMAGES\n.*localhost\/app:1/);
+    await world.store.delete("FleetDeployment", "web");
+    await untilPrinted(server, "deployment history web", /deleted by[^]*\(Deleted\)/);
+    const history = await world.bus.bucket(BUCKETS.taskHistory);
+    await waitUntil("the workload to be the newest entry, and the only large one", async () => {
+      const entries = [...(await snapshotMap(history, ">")).values()].filter(({ key }) =>
+        key.startsWith("deployment-")
+      );
+      const large = entries.filter(({ value }) => value.length > 10_000);
+      return large.length === 1 && large[0]?.revision === Math.max(...entries.map(({ revision }) => revision));
+    });
+    const { changes, rollouts } = JSON.parse((await fleetctl(server, "deployment history web -o json")).out);
+    assertEquals([changes[0].previous, changes[1].spec, rollouts[0].podmanV0], [spec, spec, podmanV0]);
+  },
+);
+
+testOnNats("a full history drops its oldest changes, and keeps its runs and ticks", async (world, server) => {
+  const history = await world.bus.bucket(BUCKETS.taskHistory);
+  const kept = [crypto.randomUUID(), "tick.nightly.1", "restore.latest"];
+  for (const key of kept) await history.put(key, documentBytes({}));
+  const filler = new Uint8Array(100_000);
+  const fill = async () => {
+    for (let index = 0;; index++) await history.put(`deployment-change.old.${index}`, filler);
+  };
+  assertEquals((await assertRejects(fill, FleetError)).code, "E_BUS_FULL");
+  await world.operator();
+  const hasRoom = async () => {
+    const { maxBytes, usedBytes } = await world.bus.space.usage(BUCKETS.taskHistory);
+    return usedBytes < 0.8 * maxBytes;
+  };
+  await waitUntil("room in the history", hasRoom);
+
+  // These edits are more than the bucket holds, and take less than the minute between two checks of the sweeper.
+  const fleet = busFleet(world.bus, world.store, Date.now);
+  const store = recordingStore(fleet, { command: "apply" }, (_kind, _name, problem) => Promise.reject(problem));
+  const edits = Math.ceil((await world.bus.space.usage(BUCKETS.taskHistory)).maxBytes / filler.length);
+  const workload = (edit: number) => largeWorkload(`${edit}`, filler.length);
+  for (let edit = 0; edit <= edits; edit++) {
+    const { spec } = deployment({ name: "web", podmanV0: workload(edit) });
+    assert((await store.create("FleetDeployment", { name: `web-${edit}`, labels: {}, spec })).ok);
+    await world.store.delete("FleetDeployment", `web-${edit}`);
+    await waitUntil("room in the history", hasRoom);
+  }
+  assertEquals((await fleet.deploymentChanges("web-0")).found, []);
+  const { found } = await fleet.deploymentChanges(`web-${edits}`);
+  assertEquals(found.find(({ author }) => author)?.spec?.podmanV0, workload(edits));
+  for (const key of kept) assert(await history.get(key), key);
+  assertEquals((await fleetctl(server, "status")).out.includes("BucketFull"), false);
 });
 
 testOnNats("a deleted schedule keeps its runs' reasons and curves, and its skips", async (world, server) => {

@@ -1,6 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { historyFilter } from "../../../contracts/history.ts";
+import { versionOf } from "../../../fleet/history/content.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { presentEntry } from "../../../fleet/deployments/entries.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
@@ -44,9 +45,9 @@ test("a container that crashes after 20 s stops at ten devices, and going back s
   const records = await documents(world, BUCKETS.taskHistory, historyFilter("deployment-rollout", WEB));
   assertEquals(
     records.sort((a, b) => a.generation - b.generation).slice(0, 2).map((
-      { failed, good, podmanV0 },
-    ) => [{ podmanV0 }, good, failed]),
-    [[image("a"), true, 0], [image("crash"), false, 10]],
+      { failed, good, version },
+    ) => [version, good, failed]),
+    [[versionOf(image("a")), true, 0], [versionOf(image("crash")), false, 10]],
   );
 });
 
@@ -99,7 +100,11 @@ test("revocation and deletion do not wait for a held rollout, and leave no recor
   assertEquals(world.pasts, { "a -": 2, "a missing -": 1 });
   assertEquals(await documents(world, BUCKETS.releaseRollout, ">"), []);
   const changes = await documents(world, BUCKETS.taskHistory, historyFilter("deployment-change", WEB));
-  assertEquals(changes.map(({ spec }) => spec?.podmanV0), [image("a").podmanV0, image("missing").podmanV0, undefined]);
+  assertEquals(changes.map(({ specRef }) => specRef?.workload), [
+    versionOf(image("a")),
+    versionOf(image("missing")),
+    undefined,
+  ]);
 });
 
 test("devices that a wider selector adds go in waves, and no entry is rewritten", async (world) => {

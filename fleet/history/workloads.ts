@@ -1,0 +1,77 @@
+/**
+ * The history stores each workload once, under its digest, and its records refer to that.
+ *
+ * Whoever writes a record writes its workloads again afterwards. Entries expire and are dropped oldest first, so a
+ * workload outlives every record that names it.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { defined } from "../../contracts/defined.ts";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
+import { type SpecReference, type StoredDeploymentChange, workloadKey } from "../../contracts/history_workloads.ts";
+import { type PodmanV0, podmanV0 } from "../../contracts/podman_workload.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import { decodeEntry, reportedValue } from "../fleet_access.ts";
+
+/** Reads in flight: enough to hide the round trips, and at most 2 MiB. */
+const READ_CONCURRENCY = 16;
+
+/** The value is the bare workload, because the largest one leaves no room for anything else. */
+export async function storeWorkload(history: KvBucket, workload: PodmanV0): Promise<void> {
+  await history.put(workloadKey(workloadVersion(workload)), new TextEncoder().encode(JSON.stringify(workload)));
+}
+
+/** By digest. One that is missing, or is not what its digest says, is left out. */
+export async function readWorkloads(history: KvBucket, digests: readonly string[]): Promise<Map<string, PodmanV0>> {
+  const distinct = [...new Set(digests)].filter((digest) => /^[0-9a-f]+$/.test(digest));
+  const found = new Map<string, PodmanV0>();
+  const read = async (digest: string) => {
+    const entry = await history.get(workloadKey(digest));
+    const workload = reportedValue(decodeEntry(entry, podmanV0, documentMaxBytes(BUCKETS.taskHistory)));
+    if (workload !== undefined && workloadVersion(workload) === digest) found.set(digest, workload);
+  };
+  for (let start = 0; start < distinct.length; start += READ_CONCURRENCY) {
+    await Promise.all(distinct.slice(start, start + READ_CONCURRENCY).map(read));
+  }
+  return found;
+}
+
+/** A rollout's record as it is stored. Its `version` names the workload. */
+export function withoutWorkload({ podmanV0: _workload, ...record }: RolloutHistoryRecord): RolloutHistoryRecord {
+  return record;
+}
+
+export async function rolloutsWithWorkloads(
+  history: KvBucket,
+  records: readonly RolloutHistoryRecord[],
+): Promise<RolloutHistoryRecord[]> {
+  const workloads = await readWorkloads(history, records.flatMap((record) => record.podmanV0 ? [] : [record.version]));
+  return records.map((record) => defined({ ...record, podmanV0: record.podmanV0 ?? workloads.get(record.version) }));
+}
+
+export function specReference({ podmanV0, ...settings }: FleetDeploymentSpec): SpecReference {
+  return { ...settings, workload: workloadVersion(podmanV0) };
+}
+
+/** A change whose workload is missing keeps `tooLarge`, and is shown without its details. */
+export async function changesWithWorkloads(
+  history: KvBucket,
+  records: readonly StoredDeploymentChange[],
+): Promise<DeploymentChangeRecord[]> {
+  const references = records.flatMap(({ previousRef, specRef }) => [previousRef, specRef]);
+  const workloads = await readWorkloads(history, references.flatMap((reference) => reference?.workload ?? []));
+  const specOf = (reference: SpecReference | undefined): FleetDeploymentSpec | undefined => {
+    if (reference === undefined) return undefined;
+    const { allowedGroups, targetSelector, workload, ...settings } = reference;
+    const podmanV0 = workloads.get(workload);
+    return podmanV0 && { allowedGroups, targetSelector, podmanV0, ...settings };
+  };
+  return records.map(({ previousRef, specRef, tooLarge, ...record }) => {
+    const previous = record.previous ?? specOf(previousRef);
+    const spec = record.spec ?? specOf(specRef);
+    return defined({ ...record, previous, spec, tooLarge: spec === undefined ? tooLarge : undefined });
+  });
+}

@@ -1,0 +1,40 @@
+/**
+ * Lists and purges the entries of a bucket.
+ *
+ * @module
+ */
+import type { BucketName } from "../../contracts/buckets.ts";
+import type { BucketSpace, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+
+/** Bytes that the server stores beside a key and its value, roughly: framing, subject prefix and headers. */
+const BUCKET_ENTRY_OVERHEAD_BYTES = 100;
+/** Purges in flight: enough to hide the round trips, too few to delay other requests. */
+const SWEEP_CONCURRENCY = 8;
+
+/** An entry without its value, which would pin a network buffer. */
+export type Listed = Omit<BusEntry, "value"> & { readonly sizeBytes: number };
+
+/** Lists values and markers, oldest first. @returns the newest revision */
+export async function listEntries(bucket: KvBucket, filter: string, onEntry: (entry: Listed) => void): Promise<number> {
+  const { lastRevision } = await bucket.snapshot(filter, ({ deleted, key, receivedAtMs, revision, value }) => {
+    const sizeBytes = key.length + value.length + BUCKET_ENTRY_OVERHEAD_BYTES;
+    onEntry({ deleted, key, receivedAtMs, revision, sizeBytes });
+  }, 1);
+  return lastRevision;
+}
+
+/** Spares an entry that was written again since it was listed. @returns the number purged */
+export async function purgeEntries(
+  space: BucketSpace,
+  bucket: BucketName,
+  entries: readonly Listed[],
+  isInterrupted = () => false,
+): Promise<number> {
+  let purged = 0;
+  for (let start = 0; start < entries.length && !isInterrupted(); start += SWEEP_CONCURRENCY) {
+    const batch = entries.slice(start, start + SWEEP_CONCURRENCY);
+    const results = await Promise.all(batch.map((entry) => space.purge(bucket, entry)));
+    purged += results.filter(Boolean).length;
+  }
+  return purged;
+}

@@ -1,0 +1,60 @@
+/**
+ * Makes room in a crowded history by dropping its oldest records.
+ *
+ * The server could do that by itself, but a flood of edits would then push out the runs and ticks, which keep a restored
+ * or moved fleet from running a task twice.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { type Listed, listEntries, purgeEntries } from "./entries.ts";
+
+/** How full a trim leaves the history, in percent. A trim reads the whole bucket, so the next must not follow at once. */
+export const HISTORY_TRIMMED_PERCENT = 60;
+
+/** The operators' heartbeat and disk probe, and the time of the last restore. Each has one small entry. */
+const NEVER_DROPPED = /^(operator|restore)\./;
+/** The key of a run has one token. */
+const OF_TASKS = /^([^.]+$|tick\.)/;
+
+/** @returns the number of entries that it dropped */
+export async function trimHistory(context: Pick<OperatorContext, "bucket" | "space">): Promise<number> {
+  const { space } = context;
+  if (space === undefined) return 0;
+  const { maxBytes, usedBytes } = await space.usage(BUCKETS.taskHistory);
+  if (100 * usedBytes < BUCKET_CROWDED_PERCENT * maxBytes) return 0;
+  const entries = new Map<string, Listed>();
+  await listEntries(await context.bucket(BUCKETS.taskHistory), ">", (entry) => {
+    entries.delete(entry.key);
+    if (!NEVER_DROPPED.test(entry.key)) entries.set(entry.key, entry);
+  });
+  const budgetBytes = maxBytes * HISTORY_TRIMMED_PERCENT / 100;
+  return await purgeEntries(space, BUCKETS.taskHistory, excess([...entries.values()], budgetBytes));
+}
+
+/** Tasks and rollouts each have half of the budget, and whatever the other leaves of its half. */
+function excess(oldestFirst: readonly Listed[], budgetBytes: number): Listed[] {
+  const { rollouts = [], tasks = [] } = Object.groupBy(
+    oldestFirst,
+    ({ key }) => OF_TASKS.test(key) ? "tasks" : "rollouts",
+  );
+  const shareBeside = (others: readonly Listed[]) => Math.max(budgetBytes / 2, budgetBytes - sizeOf(others));
+  return [...oldestBeyond(rollouts, shareBeside(tasks)), ...oldestBeyond(tasks, shareBeside(rollouts))];
+}
+
+function oldestBeyond(oldestFirst: readonly Listed[], budgetBytes: number): Listed[] {
+  let leftBytes = sizeOf(oldestFirst);
+  const dropped: Listed[] = [];
+  for (const entry of oldestFirst) {
+    if (leftBytes <= budgetBytes) break;
+    dropped.push(entry);
+    leftBytes -= entry.sizeBytes;
+  }
+  return dropped;
+}
+
+function sizeOf(entries: readonly Listed[]): number {
+  return entries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+}

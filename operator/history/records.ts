@@ -1,0 +1,58 @@
+/**
+ * Writes the records of rollouts, changes, runs and ticks. Any number of operators may record the same thing: a record is
+ * either created once, or replaced by compare-and-set with one that knows more.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { compareAndSet, type Decoding, documentBytes, tryDecode } from "../runtime/documents.ts";
+import { wasObserved } from "../runtime/observe.ts";
+
+export type StoredRecord<T> = Decoding<T> & { readonly revision: number };
+
+export function storedRecord<T>(decoder: Decoder<T>, { revision, value }: BusEntry): StoredRecord<T> {
+  return { revision, ...tryDecode(() => decodeBytes(decoder, value, documentMaxBytes(BUCKETS.taskHistory))) };
+}
+
+/**
+ * Writes a record over the one that was read, if any.
+ *
+ * @returns false if somebody else has written the key since
+ */
+export async function writeRecord<T>(
+  { bucket }: Pick<OperatorContext, "bucket">,
+  key: string,
+  record: T,
+  stored?: StoredRecord<T>,
+): Promise<boolean> {
+  // An unreadable record may be a newer operator's.
+  if (stored !== undefined && (stored.problem !== undefined || sameJson(stored.value, record))) return true;
+  const history = await bucket(BUCKETS.taskHistory);
+  const written = await compareAndSet(history, key, documentBytes(record), stored?.revision ?? null);
+  return written.ok || wasObserved(written);
+}
+
+/** Takes the record of an event, and writes it in the background unless its key has one already. */
+export type Recorder = (key: string, record: unknown, afterwards?: () => void) => void;
+
+/** @param what Names its queue */
+export function recorder(context: Pick<OperatorContext, "bucket" | "queue">, what: string): Recorder {
+  const unwritten = new Map<string, { record: unknown; afterwards: (() => void) | undefined }>();
+  const queue = context.queue(what, async (key) => {
+    const event = unwritten.get(key);
+    if (event === undefined) return null;
+    await writeRecord(context, key, event.record);
+    event.afterwards?.();
+    unwritten.delete(key);
+    return null;
+  });
+  return (key, record, afterwards) => {
+    if (unwritten.has(key)) return;
+    unwritten.set(key, { record, afterwards });
+    queue.add(key);
+  };
+}

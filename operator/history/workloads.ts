@@ -1,0 +1,38 @@
+/**
+ * Stores the workloads that the operator's records refer to.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import { readWorkloads, storeWorkload } from "../../fleet/history/workloads.ts";
+import { trimHistory } from "../cleanup/trim_history.ts";
+import type { OperatorContext } from "../controller/context.ts";
+
+/** Writes a workload in the background. Without `workload`, it writes the stored one again, which renews its age. */
+export type WorkloadWriter = (digest: string, workload: PodmanV0 | undefined) => void;
+
+/** A key of the queue, beside the digests. */
+const TRIM = "(trim)";
+
+/** @param what Names its queue */
+export function workloadWriter(context: OperatorContext, what: string): WorkloadWriter {
+  const unwritten = new Map<string, PodmanV0>();
+  const write = async (digest: string) => {
+    const history = await context.bucket(BUCKETS.taskHistory);
+    const given = unwritten.get(digest);
+    const workload = given ?? (await readWorkloads(history, [digest])).get(digest);
+    if (workload !== undefined) await storeWorkload(history, workload);
+    if (given !== undefined) unwritten.delete(digest);
+  };
+  const queue = context.queue(what, async (key) => {
+    await (key === TRIM ? trimHistory(context) : write(key));
+    return null;
+  });
+  return (digest, workload) => {
+    if (workload !== undefined) unwritten.set(digest, workload);
+    queue.add(digest);
+    // One apply of many large workloads could fill the history before the sweeper's next check.
+    queue.add(TRIM);
+  };
+}
