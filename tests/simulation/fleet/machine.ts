@@ -13,7 +13,7 @@ import { statusOf } from "../../../testing/samples/agent_samples.ts";
 import { contentIn, type Flaw, harms, type Kind, KINDS, type Subject, type Traits, versionOf } from "./changes.ts";
 import { Pace } from "./pace.ts";
 import { bootId, infoOf, type TaskPhase, taskStatusOf } from "./reports.ts";
-import { Workload } from "./workload.ts";
+import { type Mailbox, type Program, Workload } from "./workload.ts";
 
 const REBOOT_MS = 40_000;
 
@@ -28,23 +28,11 @@ export interface Start {
   readonly wasFailing: boolean;
 }
 
-export interface Surroundings {
-  nowMs(): number;
+export interface Surroundings extends Mailbox {
   readonly flaws: ReadonlyMap<number, Flaw>;
-  /** The values that the bucket holds for this device. */
-  inbox(bucket: BucketName, deviceId: string): ReadonlyMap<string, Uint8Array>;
   /** Null deletes the key. */
   publish(bucket: BucketName, key: string, value: Uint8Array | null): void;
   onStart(start: Start): void;
-  /** The value that `device-secrets` holds for a device. */
-  secret(deviceId: string, version: string): string | undefined;
-}
-
-/** An agent or a container. */
-export interface Program {
-  readonly content: number;
-  startedAtMs: number;
-  restarts: number;
 }
 
 export class Machine {

@@ -8,13 +8,46 @@ import { WORKLOAD_RETRY_MAX_MS } from "../../../agent/config.ts";
 import { identityOf } from "../../../agent/workloads/deployment_view.ts";
 import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
 import { REPLACE_RETRY_MS } from "../../../agent/workloads/slot_history.ts";
-import { BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
+import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import type { DeploymentPhase, DeploymentReason } from "../../../contracts/fleet_deployment.ts";
-import { contentIn, isTypo } from "./changes.ts";
-import type { Machine, Program, Surroundings } from "./machine.ts";
+import { contentIn, type Flaw, isTypo, type Kind, type Traits } from "./changes.ts";
+import type { Pace } from "./pace.ts";
 
 /** A current agent takes a container back after this many restarts. */
 const ROLL_BACK_AFTER_RESTARTS = 3;
+
+/** An agent or a container. */
+export interface Program {
+  readonly content: number;
+  startedAtMs: number;
+  restarts: number;
+}
+
+/** What a device reads from the broker. */
+export interface Mailbox {
+  nowMs(): number;
+  /** The values that the bucket holds for this device. */
+  inbox(bucket: BucketName, deviceId: string): ReadonlyMap<string, Uint8Array>;
+  /** The value that `device-secrets` holds for a device. */
+  secret(deviceId: string, version: string): string | undefined;
+}
+
+/** What a workload needs of its device. `machine.ts` describes each member. */
+interface Host {
+  readonly id: string;
+  readonly traits: Traits;
+  readonly pace: Pace;
+  readonly canDownload: boolean;
+  readonly isUnhealthy: boolean;
+  readonly runs: { deployment?: Program | undefined };
+  readonly harmedSinceMs: { deployment?: number | undefined };
+  readonly failedAtMs: { deployment?: number };
+  readonly changed: { secret?: { readonly fromMs: number; readonly untilMs: number } };
+  flawOf(content: number): Flaw | undefined;
+  begin(kind: Kind, content: number, revision?: number): number;
+  run(kind: Kind, content: number): void;
+  say(bucket: BucketName, key: string, document: object | null): void;
+}
 
 interface Outcome {
   readonly phase: DeploymentPhase;
@@ -26,8 +59,8 @@ export class Workload {
   secret: string | undefined;
   /** Whether the container was failing when that secret came. */
   wasFailingBeforeSecret = false;
-  readonly #machine: Machine;
-  readonly #world: Surroundings;
+  readonly #machine: Host;
+  readonly #world: Mailbox;
   #held = NOTHING_HELD;
   #entry: HeldEntry | undefined;
   #pullEndsAtMs: number | undefined;
@@ -39,7 +72,7 @@ export class Workload {
   #outcome: Outcome = { phase: "pending" };
   #outcomeSince = "";
 
-  constructor(machine: Machine, world: Surroundings) {
+  constructor(machine: Host, world: Mailbox) {
     this.#machine = machine;
     this.#world = world;
   }
