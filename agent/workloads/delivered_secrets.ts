@@ -45,18 +45,18 @@ export class DeliveredSecrets {
   }
 
   /**
-   * What has arrived since the last call without a new generation, and may cure a failure.
+   * What has arrived since the last call with the same containers, and may cure a failure.
    *
-   * @returns the IDs of the deployments with new values, and whether any login is new
+   * @returns the IDs of the deployments with new values or a new revision, and whether any login is new
    */
-  news({ entries }: HeldState): { readonly withNewValues: string[]; readonly hasNewLogin: boolean } {
+  news({ entries }: HeldState): { readonly renewed: string[]; readonly hasNewLogin: boolean } {
     const before = this.#seen;
     this.#seen = entries;
-    const changed = (member: "logins" | "values") =>
+    const changed = (member: "logins" | "revision" | "values") =>
       [...entries].filter(([id, entry]) => JSON.stringify(entry[member]) !== JSON.stringify(before.get(id)?.[member]))
         .map(([id]) => id);
     return {
-      withNewValues: changed("values").filter((id) => before.has(id)),
+      renewed: [...changed("values"), ...changed("revision")].filter((id) => before.has(id)),
       hasNewLogin: changed("logins").length > 0,
     };
   }

@@ -145,10 +145,10 @@ export class SlotHistory {
     }
   }
 
-  /** Lets the slots try again at once for which something has arrived without a new generation. */
-  renew({ hasNewLogin, withNewValues }: { hasNewLogin: boolean; withNewValues: readonly string[] }): void {
+  /** Lets the slots try again at once for which something has arrived that leaves their containers the same. */
+  renew({ hasNewLogin, renewed }: { hasNewLogin: boolean; renewed: readonly string[] }): void {
     for (const [key, history] of this.#slots) {
-      if (withNewValues.some((deploymentId) => key.startsWith(slotKey(deploymentId, "")))) this.#slots.delete(key);
+      if (renewed.some((deploymentId) => key.startsWith(slotKey(deploymentId, "")))) this.#slots.delete(key);
       else if (hasNewLogin && history.failure?.reason === "ImageUnavailable") history.tries = history.notBeforeMs = 0;
     }
   }

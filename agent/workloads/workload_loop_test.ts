@@ -113,6 +113,20 @@ worldTest("a broken workload affects no other, is retried with backoff, and reco
   assertEquals(world.changes().filter((call) => call.includes("web-2")), ["create web-2.app", "start web-2.app"]);
 });
 
+worldTest("a new revision is tried at once, and is not reported with the failure of the last one", async (world) => {
+  world.engine.broken.set("web-1.app", "bind: address already in use");
+  world.desire([entryOf(1, [APP])]);
+  const life = world.begin();
+  await world.clock.advance(3_600_000);
+  assertEquals(life.view("web-1")?.phase, "failed");
+  world.engine.broken.clear();
+  const shown = life.shown.length;
+  world.desire([{ ...entryOf(1, [APP], 2), version: "a", revision: 2 }]);
+  await world.clock.advance(1_000);
+  assertEquals([life.view("web-1")?.revision, life.view("web-1")?.phase], [2, "ready"]);
+  assertEquals(life.shown.slice(shown).filter((line) => line.includes("failed")), []);
+});
+
 worldTest("a new target is tried immediately, whatever the backoff of the last one", async (world) => {
   world.engine.broken.set("web-1.app", "no such program");
   world.desire([entryOf(1, [APP])]);
