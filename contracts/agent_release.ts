@@ -68,7 +68,7 @@ export const releaseSpecShape: Decoder<ReleaseSpecShape> = object({
     { default: 0 },
   ),
   soakSeconds: described(
-    "How long each canary must run the version without a restart. By default, for two more heartbeats.",
+    "How long the first devices must run the version without a restart. By default, for two more heartbeats.",
     optional(integer(0, SOAK_MAX_S)),
   ),
   maxInFlight: described(

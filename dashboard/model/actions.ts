@@ -74,14 +74,14 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
       command: `${noun} proceed`,
       label: "Proceed",
       verb: "Proceed with",
-      effect: `The ${noun} continues despite its current hold. New failures hold it again.`,
+      effect: `The ${noun} accepts the attempts so far, and continues. New failures hold it again.`,
       destructive: true,
       applies: ({ status }) => status?.rollout?.hold !== undefined,
     },
     {
       command: `${noun} retry`,
       label: "Retry",
-      effect: "Devices on which it failed try again.",
+      effect: "The waves start over, and devices on which it failed try again in their turn.",
       applies: (resource) => targetCounts(resource).failed > 0 || resource.status?.rollout?.hold !== undefined,
     },
     {

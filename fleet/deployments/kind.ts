@@ -17,7 +17,6 @@ import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { conditionOf } from "../conditions.ts";
 import {
   type Advice,
   type Cell,
@@ -52,15 +51,8 @@ import {
 } from "../kind.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText } from "../secrets/catalog.ts";
-import {
-  holdAdvice,
-  isWithCanaries,
-  pausedAdvice,
-  type Progress,
-  revisionWarnings,
-  rolloutFields,
-} from "../rollout/advice.ts";
-import { unprovenState } from "../rollout/conditions.ts";
+import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";
+import { hasSucceeded, rolloutState } from "../rollout/conditions.ts";
 import { packedFileProblems, settingsSections } from "./container_settings.ts";
 
 export const DEPLOYMENT_KIND: KindDefinition<FleetDeployment> = {
@@ -123,17 +115,11 @@ const STATE_TONES = {
   Degraded: "bad",
 } as const;
 
-export function deploymentState({ metadata, spec, status }: FleetDeployment): keyof typeof STATE_TONES {
-  // Counts for an older spec say nothing about this one.
-  if (status === undefined || status.observedGeneration !== metadata.generation) return "New";
-  if (conditionOf({ status }, "Accepted")?.status === "False") return "NotAccepted";
-  if (conditionOf({ status }, "Ready")?.reason === "Placing") return "Placing";
-  if (status.targets === 0) return "NoTargets";
-  if (status.ready === status.targets) return unprovenState(status.rollout) ?? "Ready";
-  if (spec.paused && status.waiting) return "Paused";
-  if (status.rollout?.hold !== undefined) return "Held";
-  if (status.failed > 0) return "Degraded";
-  return isWithCanaries(status.rollout) ? "Canaries" : "Pending";
+export function deploymentState(deployment: FleetDeployment): keyof typeof STATE_TONES {
+  const { failed = 0, ready = 0, waiting = 0 } = deployment.status ?? {};
+  const state = rolloutState(deployment, ready, deployment.spec.paused === true && waiting > 0);
+  if (state !== undefined && state !== "Canaries") return state;
+  return failed > 0 ? "Degraded" : state ?? "Pending";
 }
 
 export function deploymentProgress(deployment: FleetDeployment): Progress {
@@ -215,7 +201,7 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
     ["Name", metadata.name],
     ["Workload", workloadText(spec.podmanV0)],
     ["State", stateCell(deployment)],
-    ["Rolling out", status?.valueChange && secretText(status.valueChange)],
+    ["Rolling out", deployment.status?.valueChange && secretText(deployment.status.valueChange)],
     ["Devices", counts],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
   ];
@@ -225,14 +211,13 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
 export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): Advice[] {
   const { metadata: { name }, spec, status: { failed = 0, pending = 0, rollout, waiting = 0 } = {} } = deployment;
   const change = deployment.status?.valueChange;
-  const hold = [
-    ...change === undefined || (failed === 0 && rollout?.hold === undefined) ? [] : [{
-      code: "ValueChanged",
-      problem: `What is being rolled out is the new ${secretText(change)}`,
-      steps: [`set a corrected value; ${wayBackOf(change).text}`],
-    }],
-    ...holdAdvice("deployment", name, rollout?.hold, canUndo),
-  ];
+  const isTroubled = failed > 0 || rollout?.hold !== undefined || Boolean(rollout?.dying);
+  const values = change === undefined || !isTroubled || hasSucceeded(rollout) ? [] : [{
+    code: "ValueChanged",
+    problem: `What is being rolled out is the new ${secretText(change)}`,
+    steps: [`set a corrected value; ${wayBackOf(change).text}`],
+  }];
+  const hold = holdAdvice("deployment", name, rollout, canUndo);
   const failures: Advice[] = failed === 0 ? [] : [{
     code: "DevicesFailed",
     problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,
@@ -241,7 +226,7 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
       "find the cause: fleetctl describe device NAME",
       `read a container's output: ${shell`fleetctl logs DEVICE ${name}/CONTAINER`}`,
       "fix the image, registry or device (the agent retries, except after RolledBack), or apply a corrected spec",
-      ...canUndo ? [`or go back: ${shell`fleetctl deployment undo ${name}`}`] : [],
+      ...canUndo && !hasSucceeded(rollout) ? [`or go back: ${shell`fleetctl deployment undo ${name}`}`] : [],
     ],
   }];
   switch (deploymentState(deployment)) {
@@ -256,11 +241,12 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
         steps: [checkPlacementStep(spec)],
       }];
     case "Paused":
-      return [...hold, ...failures, pausedAdvice("deployment", name)];
+      return [...values, ...hold, ...failures, pausedAdvice("deployment", name)];
     case "Held":
-      return [...hold, ...failures];
+      return [...values, ...hold, ...failures];
     case "Degraded":
-      return failures;
+    case "Dying":
+      return [...values, ...failures];
     case "Pending":
       // Devices that only wait for the wave before theirs need nobody.
       if (waiting === pending && rollout?.waves?.some(({ soaking }) => soaking)) return [];

@@ -10,7 +10,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { deploymentChange } from "../deployments/rollout.ts";
 import type { Advice } from "../display/blocks.ts";
 import type { DeploymentOnDevice } from "../fleet_access.ts";
-import { isWithCanaries } from "../rollout/advice.ts";
+import { isWithCanaries } from "../rollout/conditions.ts";
 import { cohortName } from "../rollout/waves.ts";
 import type { DeviceDetails } from "./sections.ts";
 

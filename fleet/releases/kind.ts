@@ -51,13 +51,12 @@ import {
 import {
   holdAdvice,
   isStopped,
-  isWithCanaries,
   pausedAdvice,
   type Progress,
   revisionWarnings,
   rolloutFields,
 } from "../rollout/advice.ts";
-import { holdInForce, unprovenState } from "../rollout/conditions.ts";
+import { holdInForce, rolloutState } from "../rollout/conditions.ts";
 import { rolloutOf, rolloutsSection } from "../rollout/history.ts";
 
 export const RELEASE_KIND: KindDefinition<AgentRelease> = {
@@ -142,22 +141,20 @@ const STATE_TONES = {
   Stuck: "bad",
 } as const;
 
-export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE_TONES {
+export function releaseState(release: AgentRelease): keyof typeof STATE_TONES {
+  const { spec, status } = release;
   if (status === undefined) return "New";
-  if (conditionOf({ status }, "Accepted")?.status === "False") return "NotAccepted";
-  if (conditionOf({ status }, "Ready")?.reason === "Placing") return "Waiting";
-  if (conditionOf({ status }, "Conflict")?.status === "True") return "Conflict";
-  if (status.targets === 0) return "NoTargets";
-  if (status.current === status.targets) return unprovenState(status.rollout) ?? "Complete";
-  if (spec.paused) return "Paused";
-  if (status.rollout?.hold !== undefined) return "Held";
-  if (isWithCanaries(status.rollout)) return "Canaries";
+  const state = rolloutState(release, status.current, spec.paused);
+  if (state === "New" || state === "NotAccepted") return state;
+  if (state === "Placing") return "Waiting";
+  if (conditionOf(release, "Conflict")?.status === "True") return "Conflict";
+  if (state === "Ready") return "Complete";
+  if (state !== undefined) return state;
   if (status.upgrading > 0) return "Upgrading";
   return pendingCount(status) > 0 ? "Waiting" : "Stuck";
 }
 
 export function releaseProgress(release: AgentRelease): Progress {
-  if (isOutdated(release)) return "unfinished";
   const state = releaseState(release);
   if (state === "Complete") return "done";
   // A tie that was just resolved is still counted on the devices that the operator has not reached.
@@ -165,11 +162,7 @@ export function releaseProgress(release: AgentRelease): Progress {
     type === "Progressing" && status === "True"
   );
   if (state === "Conflict" && isProgressing) return "unfinished";
-  return ["Canaries", "Upgrading", "Waiting", "Soaking", "Dying"].includes(state) ? "unfinished" : "blocked";
-}
-
-function isOutdated({ metadata: { generation }, status }: AgentRelease): boolean {
-  return status === undefined || (status.observedGeneration ?? generation) < generation;
+  return ["New", "Canaries", "Upgrading", "Waiting", "Soaking", "Dying"].includes(state) ? "unfinished" : "blocked";
 }
 
 function stateCell(release: ResourceRow<AgentRelease>): Cell {
@@ -251,7 +244,7 @@ function progressFields({ spec, status }: AgentRelease): Field[] {
 /** The short form of a description, for `fleetctl release status`. */
 export function describeReleaseProgress(stored: AgentRelease, canUndo: boolean): Description {
   const { status: _outdated, ...unprocessed } = stored;
-  const release: AgentRelease = isOutdated(stored) ? unprocessed : stored;
+  const release: AgentRelease = releaseState(stored) === "New" ? unprocessed : stored;
   const { metadata, spec, status } = release;
   const counts = status &&
     `${status.current} of ${status.targets} current, ${status.upgrading} upgrading, ${pendingCount(status)} pending`;
@@ -272,9 +265,10 @@ export function describeReleaseProgress(stored: AgentRelease, canUndo: boolean):
 export function releaseAdvice(release: AgentRelease, canUndo = false): Advice[] {
   const { metadata: { name }, spec, status } = release;
   if (status === undefined) return [NO_STATUS_ADVICE];
+  const isHeld = holdInForce(status.rollout, status.current, status.targets) !== undefined;
   return [
     ...placementAdvice(release),
-    ...holdAdvice("release", name, holdInForce(status.rollout, status.current, status.targets), canUndo),
+    ...isHeld ? holdAdvice("release", name, status.rollout, canUndo) : [],
     ...failureAdvice(name, status, isStopped(release)),
     ...spec.paused && status.current !== status.targets ? [pausedAdvice("release", name)] : [],
   ];

@@ -3,9 +3,10 @@
  *
  * @module
  */
-import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rollout.ts";
+import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice, Field } from "../display/blocks.ts";
+import { hasSucceeded } from "./conditions.ts";
 import type { RolloutSettings } from "./rollout.ts";
 import { waveText } from "./waves.ts";
 
@@ -34,14 +35,11 @@ export function rolloutFields(
     Unguarded: "none, and no brake: an earlier operator began this rollout",
   };
   return [
+    ["Phase", rollout?.phase],
     ["Canaries", rule && texts[rule]],
     ...begun.map((wave): Field => ["Progress", waveText(wave)]),
     ["Max in flight", maxInFlight?.toString()],
   ];
-}
-
-export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
-  return rollout?.rule === "CanariesFirst" && rollout.openedAt === undefined;
 }
 
 /** Whether no more devices get the change. */
@@ -51,7 +49,13 @@ export function isStopped(
   return spec.paused === true || status?.rollout?.hold !== undefined;
 }
 
-export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | undefined, canUndo: boolean): Advice[] {
+export function holdAdvice(
+  noun: StagedNoun,
+  name: string,
+  rollout: RolloutStatus | undefined,
+  canUndo: boolean,
+): Advice[] {
+  const hold = rollout?.hold;
   if (hold === undefined) return [];
   const command = (verb: string) => shell`fleetctl ${noun} ${verb} ${name}`;
   const look = `find the cause: ${shell`fleetctl describe device ${hold.device ?? "NAME"}`}`;
@@ -59,8 +63,12 @@ export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | u
   const undo = canUndo ? `apply a fix, or go back: ${command("undo")}` : "apply a fix";
   const retry = `or try this one again: ${command("retry")}`;
   const byItself = `and the ${noun} continues by itself`;
+  // An agent tries a failed upgrade only once, but keeps trying to pull an image.
+  const download = noun === "release"
+    ? `if downloads failed, try again once the artifact host is back: ${command("retry")}`
+    : "if the registry was down, wait: devices pull again by themselves";
   const steps: Readonly<Record<string, string[]>> = {
-    CanaryFailed: [look, undo, retry],
+    CanaryFailed: [look, download, undo, retry],
     CanaryRestarted: [
       noun === "release" ? `on ${hold.device}, see why the agent ended: journalctl -u fleet-agent` : look,
       undo,
@@ -81,14 +89,16 @@ export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | u
     ],
     DevicesRestarting: [look, undo],
     BrakeApplied: [errors, undo],
-    WaveFailed: [errors, undo, retry],
+    WaveFailed: [errors, download, undo, retry],
     WaveStuck: [look, `fix it, ${byItself}`, undo],
   } satisfies Record<HoldReason, string[]>;
-  return [{
-    code: hold.reason,
-    problem: `The ${noun} is held: ${hold.message}`,
-    steps: [...steps[hold.reason] ?? [look, undo], `or accept the risk and continue: ${command("proceed")}`],
-  }];
+  const proceed = `or accept the risk and continue: ${command("proceed")}`;
+  if (hasSucceeded(rollout)) {
+    const problem = `The ${noun} has succeeded, but is held for devices that join: ${hold.message}`;
+    return [{ code: hold.reason, problem, steps: [look, `repair those devices, ${byItself}`, retry, proceed] }];
+  }
+  const problem = `The ${noun} is held: ${hold.message}`;
+  return [{ code: hold.reason, problem, steps: [...steps[hold.reason] ?? [look, undo], proceed] }];
 }
 
 export function pausedAdvice(noun: StagedNoun, name: string): Advice {

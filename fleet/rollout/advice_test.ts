@@ -4,7 +4,9 @@ import { rolloutFields } from "./advice.ts";
 
 function canariesText(waves: WaveStatus[]) {
   const begun = { identity: "a".repeat(64), startedAt: "2026-06-01T00:00:00.000Z", canaries: 0, canariesPassed: 0 };
-  return rolloutFields({ soakSeconds: 60 }, { ...begun, rule: "AllAtOnce", waves })[0]?.[1];
+  return rolloutFields({ soakSeconds: 60 }, { ...begun, rule: "AllAtOnce", waves }).find(([name]) =>
+    name === "Canaries"
+  )?.[1];
 }
 
 Deno.test("a rollout that skips its canaries, as an undo does, does not claim that there are none", () => {

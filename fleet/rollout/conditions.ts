@@ -1,12 +1,14 @@
 /**
- * What a rollout adds to the conditions of a release or a deployment. Every target may have a change and still not have
+ * The conditions and the state that releases and deployments share. Every target may have a change and still not have
  * succeeded with it: the soak may be under way, or devices may have died since.
  *
  * @module
  */
 import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rollout.ts";
-import { type ConditionInput, stalled } from "../conditions.ts";
+import { acceptedCondition, type ConditionInput, conditionOf, offlineTargetsLeft, stalled } from "../conditions.ts";
 import { counted } from "../display/format.ts";
+import type { StagedResource } from "../resource_store.ts";
+import { waveText } from "./waves.ts";
 
 /** Holds over devices that have the change. They matter even if no device waits. */
 const AFTER_SUCCESS: ReadonlySet<string> = new Set<HoldReason>(
@@ -15,61 +17,129 @@ const AFTER_SUCCESS: ReadonlySet<string> = new Set<HoldReason>(
 /** Holds that lift only if somebody acts. */
 const FINAL: ReadonlySet<string> = new Set<HoldReason>(["CanaryFailed", "CanaryRestarted", "DevicesRestarting"]);
 
-/**
- * A change that is everywhere, or has been superseded, holds nothing back and should raise no alert.
- *
- * @param succeeded How many of the targets run it
- */
+/** Where the kinds name the same thing differently. `behindSoak` means that targets wait while others soak. */
+const REASONS = {
+  release: { done: "AllCurrent", notDone: "NotAllCurrent", busy: "Upgrading", behindSoak: "Waiting" },
+  deployment: { done: "AllReady", notDone: "NotAllReady", busy: "Pending", behindSoak: "Soaking" },
+} as const;
+
+/** A release or a deployment, as far as its conditions depend on it. */
+export interface ConditionFacts {
+  readonly noun: keyof typeof REASONS;
+  readonly spec: StagedResource["spec"];
+  readonly rollout: RolloutStatus | undefined;
+  /** The counts are still those of an earlier spec. */
+  readonly isPlacing: boolean;
+  /** Numbers of targets. Those that are `waiting` have not been given the change. */
+  readonly counts: Readonly<Record<"targets" | "succeeded" | "failed" | "changing" | "waiting", number>>;
+  /** Whether an online target has started and not finished. */
+  readonly isUnderWay: boolean;
+  /** Whether every target that has not succeeded is offline or on hold. */
+  readonly areOthersAway: boolean;
+  /** The counts in the kind's own words. */
+  readonly texts: Readonly<Record<"ready" | "progress", string>>;
+}
+
+/** Whether the result is final, so that trouble is about devices and no longer about the change. */
+export function hasSucceeded(rollout: RolloutStatus | undefined): boolean {
+  return rollout?.phase === "Succeeded";
+}
+
+/** Why a change that every target has is no success yet. */
+export function unprovenState(rollout: RolloutStatus | undefined): "Held" | "Dying" | "Soaking" | undefined {
+  if (rollout === undefined || hasSucceeded(rollout)) return undefined;
+  const { dying, hold, soaking } = rollout;
+  if (AFTER_SUCCESS.has(hold?.reason ?? "")) return "Held";
+  if (dying) return "Dying";
+  return soaking || (isWithCanaries(rollout) && hold === undefined) ? "Soaking" : undefined;
+}
+
+export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
+  return rollout?.rule === "CanariesFirst" && rollout.openedAt === undefined;
+}
+
+/** A change that is everywhere, or has been superseded, holds nothing back and should raise no alert. */
 export function holdInForce(
   rollout: RolloutStatus | undefined,
   succeeded: number,
   targets: number,
 ): RolloutHold | undefined {
-  const hold = rollout?.hold;
-  return succeeded < targets || (targets > 0 && AFTER_SUCCESS.has(hold?.reason ?? "")) ? hold : undefined;
-}
-
-/** Why a change that every target has is no success yet. */
-export function unprovenState(rollout: RolloutStatus | undefined): "Held" | "Dying" | "Soaking" | undefined {
-  if (rollout === undefined) return undefined;
-  const { dying, hold, openedAt, rule, soaking } = rollout;
-  if (AFTER_SUCCESS.has(hold?.reason ?? "")) return "Held";
-  if (dying) return "Dying";
-  return soaking || (rule === "CanariesFirst" && openedAt === undefined && hold === undefined) ? "Soaking" : undefined;
-}
-
-/** Takes the place of a `Ready` that the counts alone would make true. */
-export function unproven(rollout: RolloutStatus | undefined): ConditionInput | undefined {
-  const reason = unprovenState(rollout);
-  if (reason === undefined) return undefined;
-  const message = {
-    Held: rollout?.hold?.message ?? "",
-    Dying: dyingText(rollout?.dying ?? 0),
-    Soaking: "the first devices have yet to pass the soak",
-  }[reason];
-  return { type: "Ready", status: "False", reason, message };
+  return succeeded < targets || (targets > 0 && unprovenState(rollout) === "Held") ? rollout?.hold : undefined;
 }
 
 export function dyingText(devices: number): string {
   return `${counted(devices, "device")} fell silent or began to restart soon after the change`;
 }
 
-/** @param hold See {@link holdInForce} */
-export function heldCondition(hold: RolloutHold | undefined, noun: string): ConditionInput {
-  if (hold === undefined) {
-    return { type: "Held", status: "False", reason: "NotHeld", message: `nothing holds the ${noun}` };
-  }
-  return { type: "Held", status: "True", reason: hold.reason as HoldReason, message: hold.message };
+/**
+ * The state that both kinds have, or undefined while targets are left and nothing stops them.
+ *
+ * @param isPaused Whether the kind counts its pause as stopping it
+ */
+export function rolloutState(
+  { metadata: { generation }, status }: StagedResource,
+  succeeded: number,
+  isPaused: boolean,
+) {
+  // Counts for another spec say nothing about this one.
+  if (status === undefined || (status.observedGeneration ?? generation) !== generation) return "New";
+  if (conditionOf({ status }, "Accepted")?.status === "False") return "NotAccepted";
+  if (conditionOf({ status }, "Ready")?.reason === "Placing") return "Placing";
+  if (status.targets === 0) return "NoTargets";
+  if (succeeded === status.targets) return unprovenState(status.rollout) ?? "Ready";
+  if (isPaused) return "Paused";
+  if (status.rollout?.hold !== undefined) return "Held";
+  return isWithCanaries(status.rollout) ? "Canaries" : undefined;
 }
 
-/** Makes Helm and Flux fail on a hold that will not lift by itself. On the others, they wait. */
-export function stalledByHold(
-  hold: RolloutHold | undefined,
-  { failed, underWay }: Readonly<Record<"failed" | "underWay", number>>,
-): ConditionInput | undefined {
-  if (hold === undefined) return undefined;
+/** @param own The kind's own conditions. A `Stalled` among them goes before that of a hold. */
+export function rolloutConditions(facts: ConditionFacts, own: readonly ConditionInput[]): ConditionInput[] {
+  const { counts, noun, rollout, spec } = facts;
+  const hold = holdInForce(rollout, counts.succeeded, counts.targets);
+  const held: ConditionInput = hold === undefined
+    ? { type: "Held", status: "False", reason: "NotHeld", message: `nothing holds the ${noun}` }
+    : { type: "Held", status: "True", reason: hold.reason as HoldReason, message: hold.message };
+  const stall = hold !== undefined && isFinal(hold, facts) ? [stalled("Held", `${hold.reason}: ${hold.message}`)] : [];
+  return [acceptedCondition(spec, noun), ready(facts), progressing(facts), ...own, held, ...stall];
+}
+
+function ready({ areOthersAway, counts, isPlacing, noun, rollout, spec, texts }: ConditionFacts): ConditionInput {
+  const notReady = { type: "Ready", status: "False", message: texts.ready } as const;
+  if (isPlacing) return { ...notReady, reason: "Placing" };
+  if (counts.targets === 0) return { ...notReady, reason: "NoTargets" };
+  const reason = unprovenState(rollout);
+  if (counts.succeeded < counts.targets) {
+    const isOpen = rollout === undefined || (rollout.openedAt !== undefined && rollout.hold === undefined);
+    // One target must have succeeded, or nothing would show that the change works.
+    const isEnough = spec.waitForOffline === false && areOthersAway && counts.succeeded > 0 && isOpen && !reason;
+    return isEnough ? offlineTargetsLeft(texts.ready) : { ...notReady, reason: REASONS[noun].notDone };
+  }
+  if (reason === undefined) return { ...notReady, status: "True", reason: REASONS[noun].done };
+  const messages = {
+    Held: rollout?.hold?.message ?? "",
+    Dying: dyingText(rollout?.dying ?? 0),
+    Soaking: "the first devices have yet to pass the soak",
+  };
+  return { ...notReady, reason, message: messages[reason] };
+}
+
+function progressing({ counts, isPlacing, noun, rollout, spec, texts }: ConditionFacts): ConditionInput {
+  const waves = counts.waiting > 0 && rollout?.openedAt !== undefined ? rollout.waves ?? [] : [];
+  const common = { type: "Progressing", message: [texts.progress, ...waves.map(waveText)].join("; ") } as const;
+  if (isPlacing) return { ...common, status: "True", reason: "Placing" };
+  if (counts.changing > 0) return { ...common, status: "True", reason: REASONS[noun].busy };
+  if (spec.paused) return { ...common, status: "False", reason: "Paused" };
+  if (counts.waiting > 0 && rollout?.hold) return { ...common, status: "False", reason: "Held" };
+  if (counts.succeeded > 0 && unprovenState(rollout) === "Soaking") {
+    return { ...common, status: "True", reason: counts.waiting > 0 ? REASONS[noun].behindSoak : "Soaking" };
+  }
+  if (counts.waiting > 0) return { ...common, status: "True", reason: "Waiting" };
+  return { ...common, status: "False", reason: "NothingLeft" };
+}
+
+/** Helm and Flux fail on a hold that will not lift by itself. On the others, they wait. */
+function isFinal(hold: RolloutHold, { counts, isPlacing, isUnderWay }: ConditionFacts): boolean {
   // Devices that are under way may still lift these two, and so may silent ones that return.
-  const isOverFailures = hold.reason === "BrakeApplied" || (hold.reason === "WaveFailed" && failed > 0);
-  const isFinal = FINAL.has(hold.reason) || (isOverFailures && underWay === 0);
-  return isFinal ? stalled("Held", `${hold.reason}: ${hold.message}`) : undefined;
+  const isOverFailures = hold.reason === "BrakeApplied" || (hold.reason === "WaveFailed" && counts.failed > 0);
+  return !isPlacing && (FINAL.has(hold.reason) || (isOverFailures && !isUnderWay));
 }

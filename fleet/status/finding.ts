@@ -4,9 +4,11 @@
  *
  * @module
  */
+import type { Device } from "../../contracts/device_resource.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
+import { isHeld, isSilent } from "../devices/health.ts";
 import { counted } from "../display/format.ts";
-import type { Tally } from "../rollout/tally.ts";
+import type { Standing, Tally } from "../rollout/tally.ts";
 
 /** In the order of a report: what can still be stopped comes first. Scripts match on these. */
 export const FINDING_CODES = [
@@ -100,19 +102,42 @@ export const REASONS_SHOWN_MAX = 3;
 /** What the failed devices have in common, and their most frequent reasons. */
 export function failureLines(tally: Tally | undefined, fallback: string | undefined): string[] {
   if (!tally?.failed.size) return fallback === undefined ? [] : [fallback];
-  const { failed, succeeded } = tally;
   const lines = tally.reasons().slice(0, REASONS_SHOWN_MAX).map(({ deviceId, devices, error, reason }) => {
     const where = devices === 1 ? deviceId : `${devices} devices, such as ${deviceId}`;
     // The errors of a run start with their reason.
     const cause = error?.startsWith(`${reason}: `) ? error.slice(reason.length + 2) : error;
     return `${reason} on ${where}${cause && cause !== reason ? `: ${cause}` : ""}`;
   });
+  return [...traitLines(tally, "succeeded"), ...lines];
+}
+
+/** @param silence Counts devices by {@link silenceStanding} */
+export function silenceLines(silence: Tally): string[] {
+  return traitLines(silence, "are online");
+}
+
+/** Lets a tally compare silent devices with online ones, as it compares failures with successes. */
+export function silenceStanding(device: Device): Standing {
+  const { spec, status } = device;
+  // Whoever holds a device may switch it off.
+  if (status === undefined || spec.retired !== undefined || isHeld(device)) return {};
+  if (isSilent(status)) return { device, outcome: { kind: "failed", atMs: 0 } };
+  return status.liveness === "Online" ? { device, outcome: { kind: "succeeded", atMs: 0 } } : {};
+}
+
+/** @param others Completes "of the 40 that" */
+function traitLines(tally: Tally, others: string): string[] {
+  const { failed, succeeded } = tally;
   const common = tally.commonTrait();
-  if (common === undefined) return lines;
+  if (common === undefined) return [];
   const share = common.failed === failed.size ? `All ${failed.size}` : `${common.failed} of ${failed.size}`;
   const left = common.unfinished === 0 ? "" : `; ${counted(common.unfinished, "such device")} still to go`;
-  return [
-    `${share} have ${common.trait}, against ${common.succeeded} of the ${succeeded.size} that succeeded${left}`,
-    ...lines,
-  ];
+  return [`${share} have ${common.trait}, against ${common.succeeded} of the ${succeeded.size} that ${others}${left}`];
+}
+
+/** Whether most of the failed devices could not download the change, as when an artifact host or a registry is down. */
+export function areDownloadsFailing(tally: Tally | undefined): boolean {
+  const reasons =
+    tally?.reasons().filter(({ reason }) => reason.startsWith("Fetch") || reason === "ImageUnavailable") ?? [];
+  return 2 * reasons.reduce((sum, { devices }) => sum + devices, 0) > (tally?.failed.size ?? 0);
 }

@@ -12,7 +12,7 @@ import { isStopped } from "../rollout/advice.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS, NOTHING_STARTS } from "./control_plane_findings.ts";
-import { type Finding, instantOf } from "./finding.ts";
+import { type Finding, instantOf, silenceLines } from "./finding.ts";
 import { bySite, SITE_LABEL } from "./fleet_counts.ts";
 import type { FleetView, OverdueWork } from "./fleet_view.ts";
 import { subjectOf } from "./resource_health.ts";
@@ -142,7 +142,11 @@ function* silence(view: FleetView, nowMs: number): Iterable<Finding> {
       what: `${burst.count} of ${counts.devices} devices fell silent within ${
         age(burst.lastMs - burst.firstMs + 1_000)
       }`,
-      why: ["No single site explains it, so check NATS, its certificate, DNS and the firewall", ...dark],
+      why: [
+        "No single site explains it, so check NATS, its certificate, DNS and the firewall",
+        ...dark,
+        ...silenceLines(view.silence),
+      ],
       since: instantOf(burst.firstMs),
     };
   } else if (counts.silent > sites.reduce((sum, { silent }) => sum + silent, 0)) {
@@ -153,7 +157,7 @@ function* silence(view: FleetView, nowMs: number): Iterable<Finding> {
       what: `No heartbeat from ${counts.silent} of ${counted(counts.devices, "device")}: ${
         partialList(names, counts.silent)
       }`,
-      why: ["A silent device is off, has no network, or cannot log in to NATS"],
+      why: ["A silent device is off, has no network, or cannot log in to NATS", ...silenceLines(view.silence)],
       since: instantOf(counts.longestSilentSinceMs),
     };
   }

@@ -19,6 +19,7 @@ import { ReleaseCounts } from "../releases/release_counts.ts";
 import type { StagedKind } from "../resource_store.ts";
 import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
+import { silenceStanding } from "./finding.ts";
 import { FleetCounts } from "./fleet_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 
@@ -57,6 +58,8 @@ export class FleetView {
 
   readonly counts = new FleetCounts();
   readonly releaseCounts = new ReleaseCounts();
+  /** What the silent devices have in common. */
+  readonly silence = new Tally();
   readonly #devices = new Map<string, Device>();
   readonly #affected = new Map<DeviceProblemCode, AffectedDevices>();
   readonly #upgradingSinceMs = new Map<string, number>();
@@ -100,6 +103,7 @@ export class FleetView {
     const { metadata: { name }, spec, status } = device;
     const problems = deviceProblems(device);
     for (const problem of problems) this.affectedBy(problem.code).count(name, problem, by);
+    this.silence.add(name, silenceStanding(device), by);
     const upgradingMs = upgradingSinceMs(device, problems);
     if (upgradingMs !== undefined && by > 0) this.#upgradingSinceMs.set(name, upgradingMs);
     else this.#upgradingSinceMs.delete(name);

@@ -8,18 +8,20 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { HISTORY_DEAD_MAX } from "../../contracts/limits.ts";
 import type { RolloutHold } from "../../contracts/rollout.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
 import { versionOf } from "../history/content.ts";
+import { isPlacedOn } from "../placement.ts";
 import type { StagedResource } from "../resource_store.ts";
-import { dyingText, holdInForce } from "../rollout/conditions.ts";
+import { dyingText, hasSucceeded, holdInForce } from "../rollout/conditions.ts";
 import { isDyingHold } from "../rollout/survival.ts";
-import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
+import { Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText } from "../secrets/catalog.ts";
-import type { Finding } from "./finding.ts";
+import { areDownloadsFailing, type Finding, silenceLines, silenceStanding } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
 
@@ -47,13 +49,46 @@ export function holdOn(resource: StagedResource): RolloutHold | undefined {
   return holdInForce(resource.status?.rollout, succeededOn(resource), resource.status?.targets ?? 0);
 }
 
-/** The end of a finding's `next`; empty if there is nothing to go back to. */
-export function undoHint(resource: StagedResource, { undoable }: FleetView): string {
-  const [{ kind, metadata }, change] = [resource, valueChangeOf(resource)];
+function cannotDownload({ kind, metadata }: StagedResource, view: FleetView): boolean {
+  if (kind === "AgentRelease") return areDownloadsFailing(view.releaseCounts.of(metadata.name));
+  return areDownloadsFailing(view.deploymentTallies.get(resourceIdentity(metadata).uid));
+}
+
+/** The end of a finding's `next`: what helps, if anything is known to. */
+export function remedyHint(resource: StagedResource, view: FleetView): string {
+  const undo = undoHint(resource, view);
+  if (!cannotDownload(resource, view)) return undo;
+  // An agent tries a failed upgrade only once, but keeps trying to pull an image.
+  const hint = resource.kind === "AgentRelease"
+    ? `once the artifact host is back, '${shell`fleetctl release retry ${resource.metadata.name}`}' tries again`
+    : "wait if the registry is down, because devices pull again by themselves";
+  // A mistyped address looks the same.
+  return `; ${hint}${undo.replace("; ", "; if the change is at fault, ")}`;
+}
+
+/** Empty if there is nothing to go back to, or the change is not to blame. */
+function undoHint(resource: StagedResource, { undoable }: FleetView): string {
+  const [{ kind, metadata, status }, change] = [resource, valueChangeOf(resource)];
+  if (hasSucceeded(status?.rollout)) return "";
   if (change !== undefined) return `; ${wayBackOf(change).text}`;
   return undoable.has(metadata.uid)
     ? `; '${shell`fleetctl ${WORDS[kind].noun} undo ${metadata.name}`}' takes it back`
     : "";
+}
+
+/** What the targets that fell silent during the rollout have in common. It walks the fleet, but only while devices die. */
+function silentTargetLines(resource: StagedResource, { devices }: FleetView): string[] {
+  const startedMs = Date.parse(resource.status?.rollout?.startedAt ?? "");
+  const silence = new Tally();
+  for (const [name, device] of devices) {
+    const { status } = device;
+    if (status === undefined || (isSilent(status) && Date.parse(status.livenessSince) < startedMs)) continue;
+    const isTarget = resource.kind === "AgentRelease"
+      ? status.desiredRelease === resource.metadata.name
+      : isPlacedOn(resource, device);
+    if (isTarget) silence.add(name, silenceStanding(device));
+  }
+  return silenceLines(silence);
 }
 
 /** @param failures What is known about the devices on which the change has failed */
@@ -68,13 +103,13 @@ export function holdFinding(
   const [proceed, undo] = [shell`fleetctl ${noun} proceed ${name}`, undoHint(resource, view)];
   const describe = shell`fleetctl describe ${noun} ${name}`;
   if (hold === undefined) {
-    return !status?.rollout?.dying ? undefined : {
+    return !status?.rollout?.dying || hasSucceeded(status.rollout) ? undefined : {
       code: dying,
       // They are one or two, or it will be clear within a minute whether an outage hit them.
       urgent: false,
       subject,
       what: `${title} may not work`,
-      why: [dyingText(status.rollout.dying), ...failures],
+      why: [dyingText(status.rollout.dying), ...silentTargetLines(resource, view), ...failures],
       since: undefined,
       next: `It does not count as a success until they recover${undo}`,
       command: shell`fleetctl ${noun} devices ${name}`,
@@ -82,6 +117,18 @@ export function holdFinding(
   }
   const common = { subject, since: conditionOf(resource, "Held")?.lastTransitionTime };
   const why = [`${hold.reason}: ${hold.message}`, ...failures];
+  const remedy = remedyHint(resource, view);
+  if (hasSucceeded(status?.rollout)) {
+    return {
+      ...common,
+      code: held,
+      urgent: false,
+      what: "It has succeeded, but devices that join are held back by trouble on others",
+      why,
+      next: `They wait until those devices recover, or someone runs '${proceed}'${remedy}`,
+      command: shell`fleetctl ${noun} devices ${name}`,
+    };
+  }
   if (!isDyingHold(hold)) {
     // It has stopped by itself and has done little harm, which is why nobody needs to get up.
     return {
@@ -90,7 +137,7 @@ export function holdFinding(
       urgent: false,
       what: `${title} is held at ${succeededOn(resource)} of ${counted(status?.targets ?? 0, "device")}`,
       why,
-      next: `No more devices get it until the cause is gone, or someone runs '${proceed}'${undo}`,
+      next: `No more devices get it until the cause is gone, or someone runs '${proceed}'${remedy}`,
       command: describe,
     };
   }
@@ -101,7 +148,7 @@ export function holdFinding(
     code: dying,
     urgent: true,
     what: `${title} is held: devices ${areSilent ? "fall silent" : "keep restarting or failing"} after they take it`,
-    why: why.toSpliced(1, 0, `One of them is ${hold.device}`),
+    why: why.toSpliced(1, 0, `One of them is ${hold.device}`, ...areSilent ? silentTargetLines(resource, view) : []),
     next: areSilent
       ? `No more devices get it until these are heard from again; if they were only switched off, run '${proceed}'`
       : "No more devices get it, but those that have it keep it until someone takes it back",

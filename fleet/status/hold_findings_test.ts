@@ -1,8 +1,17 @@
-import { assertEquals, assertMatch } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { FLEET_NOW_MS, MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
-import { addGoodRollout, conditionSince, heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
+import {
+  addDevices,
+  addGoodRollout,
+  conditionSince,
+  heldRollout,
+  silentFor,
+  target,
+} from "../../testing/fleetctl/troubled_fleet.ts";
+import { deploymentAdvice, deploymentState } from "../deployments/kind.ts";
+import { releaseAdvice } from "../releases/kind.ts";
 import { DeploymentTally } from "./fleet_view.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";
@@ -71,4 +80,81 @@ Deno.test("a deployment is under way while devices wait for it", async () => {
     3,
   ]]);
   assertEquals((await reportOn(READY)).underWay, []);
+});
+
+async function findingsOn(fleet: MemoryFleet) {
+  return statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
+}
+
+Deno.test("findings name the label of silent devices, and a rollout's count only those that fell silent in it", async () => {
+  const fleet = await MemoryFleet.open();
+  await addDevices(fleet, "new", 12, target("UpToDate"), { model: "new" });
+  await addDevices(fleet, "old", 4, { ...target("UpToDate"), ...silentFor(5) }, { model: "old" });
+  await addDevices(fleet, "shipped", 1, { ...target("Pending"), ...silentFor(600) }, { model: "new" });
+  const rollout = heldRollout("DevicesSilent");
+  await fleet.release("agent", {}, sampleReleaseStatus({ targets: 17, current: 16, rollout }));
+  await fleet.deployment("web", {}, { ...READY, rollout });
+  const lines = (await findingsOn(fleet)).map(({ code, why }) => [code, why.find((line) => line.includes("model"))]);
+  const rest = "have label model=old, against 0 of the 12 that are online";
+  assertEquals(lines, [
+    ["ReleaseDying", `All 4 ${rest}`],
+    ["DeploymentDying", `All 4 ${rest}`],
+    ["DevicesSilent", `4 of 5 ${rest}`],
+  ]);
+});
+
+Deno.test("failed downloads call for a retry of a release and for patience with a deployment, before any undo", async () => {
+  const fleet = await MemoryFleet.open();
+  const { upgrade } = target("RolledBack");
+  assert(upgrade !== undefined);
+  await addDevices(fleet, "d", 3, { ...target("Failed"), upgrade: { ...upgrade, reason: "FetchConnect" } });
+  const rollout = heldRollout("WaveFailed");
+  await fleet.release("agent", {}, sampleReleaseStatus({ targets: 3, failed: 3, rollout }));
+  await addGoodRollout(fleet, "AgentRelease", "agent");
+  assertMatch(
+    (await findingsOn(fleet))[0]?.next ?? "",
+    /; once .* 'fleetctl release retry agent' tries again; if the change is at fault, .*undo/,
+  );
+  const { findings } = await reportOn({ ...FAILED, rollout }, "ImageUnavailable");
+  assertEquals(findings.map(({ next }) => next.includes("wait if the registry is down")), [true, true]);
+});
+
+for (const reason of ["DevicesSilent", "DevicesRestarting", "BrakeApplied"] as const) {
+  Deno.test(`${reason} after a rollout has succeeded blames no change and advises no undo`, async () => {
+    const fleet = await MemoryFleet.open();
+    const rollout = { ...heldRollout(reason), phase: "Succeeded", dying: 3 } as const;
+    await fleet.release("agent", {}, sampleReleaseStatus({ targets: 4, current: 3, rollout }));
+    await fleet.deployment("web", {}, { ...FAILED, rollout });
+    await fleet.deployment("everywhere", {}, { ...READY, rollout });
+    await addGoodRollout(fleet, "AgentRelease", "agent");
+    await addGoodRollout(fleet, "FleetDeployment", "web");
+    const findings = await findingsOn(fleet);
+    assertEquals(findings.map(({ code }) => code), ["DeploymentFailing", "ReleaseHeld", "DeploymentHeld"]);
+    const deployments = await fleet.store.list("FleetDeployment");
+    assertEquals(deployments.map(deploymentState), ["Ready", "Held"]);
+    const advice = [
+      ...(await fleet.store.list("AgentRelease")).map((one) => releaseAdvice(one, true)),
+      ...deployments.map((one) => deploymentAdvice(one, true)),
+    ];
+    assertEquals(JSON.stringify([findings, advice]).match(/undo|Version \d|Workload \w/g), null);
+  });
+}
+
+Deno.test("findings and advice name the secret that is being rolled out, whatever the trouble", async () => {
+  const valueChange = { type: "secret", name: "db-password", group: "edge" } as const;
+  const { hold: _hold, ...open } = heldRollout("BrakeApplied");
+  const statuses = [
+    { ...FAILED, rollout: open },
+    { ...FAILED, rollout: heldRollout("BrakeApplied") },
+    { ...READY, rollout: { ...open, dying: 2 } },
+  ];
+  for (const status of statuses) {
+    const fleet = await MemoryFleet.open();
+    await fleet.deployment("web", {}, { ...status, valueChange });
+    const findings = await findingsOn(fleet);
+    assert(findings.length > 0);
+    for (const { what, why } of findings) assertStringIncludes([what, ...why].join(), "db-password");
+    const [advice] = (await fleet.store.list("FleetDeployment")).flatMap((one) => deploymentAdvice(one));
+    assertStringIncludes(advice?.problem ?? "", "db-password");
+  }
 });

@@ -13,11 +13,13 @@ import { age, counted, kebab, someNames } from "../display/format.ts";
 import { logsCommand } from "../logs_command.ts";
 import { problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
+import { hasSucceeded } from "../rollout/conditions.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { secretProblemText } from "../secrets/advice.ts";
+import { secretText } from "../secrets/catalog.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { changeTitle, holdFinding, holdOn, undoHint } from "./hold_findings.ts";
+import { changeTitle, holdFinding, holdOn, remedyHint } from "./hold_findings.ts";
 
 /** How far back a release's failures count as happening now, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
@@ -38,10 +40,19 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
     ...view.releases.values().flatMap((
       release,
     ) => [...failures(release, view, nowMs), ...obstacles(release, view, nowMs)]),
-    ...view.deployments.values().flatMap((
-      deployment,
-    ) => [...deploymentFailures(deployment, view, nowMs), ...deploymentObstacles(deployment, view)]),
+    ...view.deployments.values().flatMap((deployment) => {
+      const findings = [...deploymentFailures(deployment, view, nowMs), ...deploymentObstacles(deployment, view)];
+      return findings.map((finding) => withValueChange(finding, deployment));
+    }),
   ];
+}
+
+/** Without this, a reader would look for the cause in the workload. */
+function withValueChange(finding: Finding, { status }: FleetDeployment): Finding {
+  if (status?.valueChange === undefined || hasSucceeded(status.rollout)) return finding;
+  const name = secretText(status.valueChange);
+  if (finding.what.includes(name)) return finding;
+  return { ...finding, why: [`What is being rolled out is the new ${name}`, ...finding.why] };
 }
 
 function* failures(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
@@ -63,16 +74,18 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
     100 * recent > RELEASE_FAILING_PERCENT * (recent + succeeded.countFrom(fromMs));
   const worst = [...FAILING_STATES].reduce((a, b) => counts[b] > counts[a] ? b : a);
   const spreading = toCome === 0 ? "No more devices will start it" : `${counted(toCome, "more device")} will try it`;
+  const devices = `${failed.size} of ${counted(counts.targets, "device")}`;
+  const problems = problemText({ ...counts, ineligible: 0 });
   yield {
     code: "ReleaseFailing",
     urgent,
     subject,
-    what: `Version ${spec.version} went wrong on ${failed.size} of ${counted(counts.targets, "device")}: ${
-      problemText({ ...counts, ineligible: 0 })
-    }`,
+    what: hasSucceeded(release.status?.rollout)
+      ? `${devices} could not upgrade: ${problems}`
+      : `Version ${spec.version} went wrong on ${devices}: ${problems}`,
     why,
     since: instantOf(failed.firstMs) ?? conditionOf(release, "Degraded")?.lastTransitionTime,
-    next: `${spreading}; failed ones are not retried automatically${undoHint(release, view)}`,
+    next: `${spreading}; failed ones are not retried automatically${remedyHint(release, view)}`,
     command: urgent
       ? shell`fleetctl release pause ${name}`
       : shell`fleetctl release devices ${name} --phase ${kebab(worst)}`,
@@ -171,22 +184,24 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
     since,
     command: shell`fleetctl deployment devices ${name} --phase failed`,
   };
-  const [targets, undo] = [counted(status.targets, "device"), undoHint(deployment, view)];
+  const [targets, remedy] = [counted(status.targets, "device"), remedyHint(deployment, view)];
   if (failed > 0) {
     yield {
       ...common,
       code: "DeploymentFailing",
       urgent,
       what: `${status.failed} of ${targets} cannot run it`,
-      next: `Running containers stay up, and devices retry where that can help${undo}`,
+      next: `Running containers stay up, and devices retry where that can help${remedy}`,
     };
   } else if (rolledBack > 0) {
     yield {
       ...common,
       code: "DeploymentRolledBack",
       urgent: false,
-      what: `${changeTitle(deployment)} was rolled back on ${rolledBack} of ${targets}`,
-      next: `They run the previous workload, and do not try this one again${undo && `${undo} everywhere`}`,
+      what: hasSucceeded(status.rollout)
+        ? `${rolledBack} of ${targets} went back to an earlier workload`
+        : `${changeTitle(deployment)} was rolled back on ${rolledBack} of ${targets}`,
+      next: `They run the previous workload, and do not try this one again${remedy && `${remedy} everywhere`}`,
     };
   }
 }

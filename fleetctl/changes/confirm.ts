@@ -18,7 +18,7 @@ import type { CommandContext } from "../runner.ts";
 import { type FleetImpact, fleetImpact } from "./impact.ts";
 import { type FleetState, ofKind, withGeneration } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
-import { startLines } from "./rollout_preview.ts";
+import { type RolloutStart, startLines } from "./rollout_preview.ts";
 import { readRolloutSources } from "./rollout_targets.ts";
 import { earlyFailure, renderTaskPreview, type TaskImpact } from "./task_preview.ts";
 
@@ -50,6 +50,7 @@ export function readFleet(
  * terminal, so that scripts keep working.
  *
  * @param change Returns a named resource as it would be afterwards, or null if it would be gone
+ * @returns the effect, if it had to be predicted
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
  */
 export async function reviewChange<K extends ResourceKind>(
@@ -57,24 +58,31 @@ export async function reviewChange<K extends ResourceKind>(
   { kind, names, dryRun, yes }: Target<K> & ChangeOptions,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
   context: CommandContext,
-): Promise<void> {
+): Promise<FleetImpact | undefined> {
   const { terminal } = context;
-  if (!dryRun && (yes || !terminal.canAsk)) return;
+  if (!dryRun && (yes || !terminal.canAsk)) return undefined;
   const impact = await predictChange({ kind, names }, change, context);
   const named = new Set(names);
   const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
   const action = `${verb} ${partialList(shown, named.size)}`;
-  const hasEffect = impact.newAttempts > 0 || impact.workloadsChanged > 0;
-  // A retry gives a new revision to devices that run the workload already, but nothing starts on them.
-  const starts = hasEffect ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));
-  const lines = startLines(starts, terminal.paint, named.size === 1 ? shown[0] : undefined);
+  const lines = startLines(effectiveStarts(impact), terminal.paint, named.size === 1 ? shown[0] : undefined);
   if (dryRun) {
     await terminal.out(
       `${action} (dry run): this would ${impactText(impact)} ${GROUPS_CAVEAT}\n${indentedLines(lines)}`,
     );
-  } else if (hasEffect) {
+  } else if (hasEffect(impact)) {
     await confirmChange(`${action}? This would ${impactText(impact)}.`, lines, terminal);
   }
+  return impact;
+}
+
+function hasEffect({ newAttempts, workloadsChanged }: FleetImpact): boolean {
+  return newAttempts > 0 || workloadsChanged > 0;
+}
+
+/** A retry gives a new revision to devices that run the workload already, but nothing starts on them. */
+export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
+  return hasEffect(impact) ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));
 }
 
 /** @param change See {@link reviewChange} */

@@ -15,7 +15,7 @@ import { isPlacedOn } from "../../fleet/placement.ts";
 import type { DesiredReason } from "../../fleet/releases/attempt.ts";
 import { isAvailable } from "../../fleet/releases/rollout.ts";
 import { isCanary } from "../../fleet/rollout/canaries.ts";
-import { type DeviceChange, deviceChanges, isEarlier, obstacle, type Outlook } from "./outlook.ts";
+import { comingVersion, type DeviceChange, deviceChanges, obstacle, type Outlook } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { type Course, predictCourses, type RolloutStart } from "./rollout_preview.ts";
 import type { RolloutSources } from "./rollout_targets.ts";
@@ -32,7 +32,7 @@ export interface FleetImpact {
   readonly rollouts: readonly RolloutStart[];
   /** Devices in the whole fleet that would start an upgrade because of the change. */
   readonly newAttempts: number;
-  /** Those among them that would get an earlier version than they run. Absent if there are none. */
+  /** Those among them that would get an earlier version. Both count such a device on hold. Absent if there are none. */
   readonly downgrades?: number;
   /** Devices in the whole fleet that would create, replace or remove containers. */
   readonly workloadsChanged: number;
@@ -119,7 +119,7 @@ export function fleetImpact(
     const { device, was, will } = change;
     if (startsUpgrade(change, courses)) {
       newAttempts++;
-      if (isEarlier(will.upgradeTo ?? "", device.status?.agentVersion ?? "")) downgrades++;
+      if (will.downgradeTo !== undefined) downgrades++;
     }
     if (changesContainers(change, courses)) workloadsChanged++;
     for (const impact of releases) countForRelease(impact, changedReleases.get(impact.release), change);
@@ -140,9 +140,10 @@ export function fleetImpact(
 
 function startsUpgrade({ was, will }: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {
   const course = courses.get(qualifiedName("AgentRelease", will.release ?? ""));
-  if (will.upgradeTo === undefined || course?.isStopped) return false;
+  const version = comingVersion(will);
+  if (version === undefined || course?.isStopped) return false;
   // A device that is still waiting for one version is affected too if it gets another instead.
-  return will.upgradeTo !== was?.upgradeTo || course?.isRenewed === true;
+  return version !== comingVersion(was) || course?.isRenewed === true;
 }
 
 function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {

@@ -97,12 +97,12 @@ Deno.test("previewApply() names the release that keeps the devices by its priori
   assertEquals([...whyNothingStarts(elsewhere).values()], ["it targets no device"]);
 });
 
-Deno.test("previewApply() takes a device on hold for a target, but not one that is retired or in another group", () => {
+Deno.test("previewApply() counts a device on hold as a target and a downgrade, but not one that is retired or in another group", () => {
   const running = device("d1", ["edge"], { agentVersion: "1.1.0" });
   const having = (spec: Partial<Device["spec"]>): Device => ({ ...running, spec: { ...running.spec, ...spec } });
   const cases = [
     [running, 1, 1, ["first"]],
-    [having({ hold: { until: "2999-01-01T00:00:00.000Z", reason: "repair" } }), 1, undefined, ["first"]],
+    [having({ hold: { until: "2999-01-01T00:00:00.000Z", reason: "repair" } }), 1, 1, ["first"]],
     [having({ retired: { at: "2026-06-01T00:00:00.000Z" } }), 0, undefined, undefined],
     [having({ groups: ["core"] }), 0, undefined, undefined],
     [having({ groups: [] }), 0, undefined, undefined],

@@ -27,6 +27,8 @@ export interface Outlook {
   readonly reason: DesiredReason;
   /** The version of the attempt that it would write, if any. */
   readonly upgradeTo: string | undefined;
+  /** An earlier version than the device runs, which it would get now or when its hold ends. */
+  readonly downgradeTo: string | undefined;
   readonly deployments: ReadonlyMap<string, FleetDeployment>;
 }
 
@@ -65,18 +67,27 @@ export function outlookIn(fleet: FleetState, nowMs: number): (device: Device) =>
   return (device) => {
     const desired = selectRelease(releases, placementSubject(device));
     const release = desired.kind === "release" ? desired.release : undefined;
-    const { reason, write } = predictAttempt(device, desired, nowMs);
+    const leftAlone = whyLeftAlone(device, nowMs);
+    const { reason, write } = predictAttempt(device, desired, leftAlone);
+    const eventual = leftAlone === "OnHold" ? predictAttempt(device, desired, undefined).write : write;
+    const version = release?.spec.version;
+    const isDowngrade = eventual !== null && isEarlier(version ?? "", device.status?.agentVersion ?? "");
     return {
       desired,
       release: release?.metadata.name,
       reason,
-      upgradeTo: write === null ? undefined : release?.spec.version,
+      upgradeTo: write === null ? undefined : version,
+      downgradeTo: isDowngrade ? version : undefined,
       deployments: byName(deployments.filter((deployment) => isPlacedOn(deployment, device))),
     };
   };
 }
 
-function predictAttempt(device: Device, desired: Outlook["desired"], nowMs: number): AttemptDecision {
+function predictAttempt(
+  device: Device,
+  desired: Outlook["desired"],
+  leftAlone: ReturnType<typeof whyLeftAlone>,
+): AttemptDecision {
   const { metadata, status } = device;
   const rolledBack = status?.desiredReason === "RolledBack";
   return decideAttempt({
@@ -89,7 +100,7 @@ function predictAttempt(device: Device, desired: Outlook["desired"], nowMs: numb
     notRetried: status?.notRetried ?? status?.failedIdentities ?? [],
     quarantined: status?.quarantined ?? false,
     hasSharedId: status?.sharedIdSince !== undefined,
-    leftAlone: whyLeftAlone(device, nowMs),
+    leftAlone,
     desired,
   });
 }
@@ -103,10 +114,15 @@ function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
   return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
 }
 
+/** The version that a preview warns of. A hold only puts a downgrade off, and nobody is asked again when it ends. */
+export function comingVersion(outlook: Outlook | undefined): string | undefined {
+  return outlook?.upgradeTo ?? outlook?.downgradeTo;
+}
+
 const BY_NUMBERS = new Intl.Collator("en", { numeric: true });
 
 /** A prerelease comes before its release. */
-export function isEarlier(version: string, than: string): boolean {
+function isEarlier(version: string, than: string): boolean {
   const parts = (text: string) => /^([^-+]*)(?:-([^+]*))?/.exec(text)?.slice(1) ?? [];
   const [[core = "", prerelease], [otherCore = "", otherPrerelease]] = [parts(version), parts(than)];
   if (core !== otherCore) return BY_NUMBERS.compare(core, otherCore) < 0;

@@ -26,7 +26,7 @@ export interface RolloutStart {
   readonly name: string;
   /** The canaries that would start at once. */
   readonly canaries: readonly string[];
-  /** How many would start at once in their wave. The operator takes them in the order in which it comes to them. */
+  /** How many would start at once in their wave. The first wave is a sample of the targets. */
   readonly wave: number;
   /** How many would start at once because they have run it well before. */
   readonly returning: number;

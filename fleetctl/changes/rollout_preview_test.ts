@@ -95,6 +95,19 @@ Deno.test("retry and proceed preview the first wave once the only canary is gone
   assertStringIncludes((await runLine(fleet, "release proceed r --dry-run")).out, `first wave: ${FIRST_TEN}`);
 });
 
+Deno.test("retry says what its preview says, and that a hold or a pause stays", async () => {
+  const fleet = await heldFleet();
+  const preview = (await runLine(fleet, "release retry r --dry-run")).out.trimEnd().split("\n  ").slice(1);
+  const said = async () =>
+    (await runLine(fleet, "release retry r")).err.replaceAll("fleetctl: ", "").trimEnd().split("\n");
+  assertEquals(preview.length, 2);
+  assertEquals(await said(), ["the hold ends, the canaries are chosen again, and the waves start over", ...preview]);
+  await fleet.device("c2", ["edge"], sampleDeviceStatus({ liveness: "Stale" }), { canary: "true" });
+  assertStringIncludes((await said()).join(), "nothing will start: it is held, because every canary is offline");
+  await runLine(fleet, "release pause r");
+  assertEquals(await said(), ["nothing will start: it is paused until you run: fleetctl release resume r"]);
+});
+
 Deno.test("apply says why nothing will start", async () => {
   const said = async (changes: object) => (await apply(await heldFleet(), "", release({ name: "r", ...changes }))).err;
   assertStringIncludes(await said({ priority: 3 }), "nothing will start: it is held, because canary c1");

@@ -13,7 +13,7 @@ import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/fleet_access.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
-import { isEarlier, obstacle, type Outlook, outlookIn } from "./outlook.ts";
+import { comingVersion, obstacle, type Outlook, outlookIn } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";
 import { UNREPORTED } from "./rollout_targets.ts";
@@ -84,13 +84,15 @@ function asReported(device: Device, report: DeviceReport | undefined): Device {
   return { ...device, status: { ...status, ...(hasFailed && { upgrade }), ...report.status } };
 }
 
-function agentEffect({ status }: Device, was: Outlook | undefined, { desired, upgradeTo }: Outlook): Effect[] {
+function agentEffect({ status }: Device, was: Outlook | undefined, will: Outlook): Effect[] {
+  const { desired, downgradeTo } = will;
+  const upgradeTo = comingVersion(will);
   const from = status?.agentVersion;
   if (desired.kind !== "release" || from === undefined) return [];
-  if (upgradeTo === undefined || upgradeTo === was?.upgradeTo) return [];
+  if (upgradeTo === undefined || upgradeTo === comingVersion(was)) return [];
   const held = continuedRollout(desired.release)?.hold === undefined ? "" : ", which is held for now";
   const object = `the agent from ${from} to ${upgradeTo} (release/${desired.release.metadata.name}${held})`;
-  return [{ verb: isEarlier(upgradeTo, from) ? "downgrade" : "upgrade", object }];
+  return [{ verb: downgradeTo === undefined ? "upgrade" : "downgrade", object }];
 }
 
 /** A device reports no spec, so without one the generation of another workload counts as other containers. */

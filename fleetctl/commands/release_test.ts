@@ -1,4 +1,4 @@
-import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
 import { type Device, type DeviceStatus, LIVENESS } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
@@ -10,6 +10,7 @@ import { rolloutIdentity } from "../../fleet/releases/rollout.ts";
 import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../fleet/resource_store.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { EXIT } from "../errors.ts";
@@ -216,6 +217,18 @@ Deno.test("release status exits with 0 only if every target runs this spec", asy
   const codes = { done: ok, outdated: unfinished, busy: unfinished, paused: blocked, stuck: blocked, gone: notFound };
   for (const [name, code] of Object.entries(codes)) {
     assertEquals((await runLine(fleet, `release status ${name}`)).code, code, name);
+  }
+});
+
+Deno.test("describe shows a release's phase, and the state New until the operator has seen its spec", async () => {
+  const fleet = await MemoryFleet.open();
+  const { hold: _hold, ...open } = heldRollout("BrakeApplied");
+  const status = sampleReleaseStatus({ targets: 1, current: 1, rollout: { ...open, phase: "Observing" } });
+  await fleet.release("done", {}, status);
+  await fleet.release("outdated", {}, { ...status, observedGeneration: 0 });
+  for (const command of ["describe release", "release status"]) {
+    assertMatch((await runLine(fleet, `${command} done`)).out, /State: +Complete\n[^]*Phase: +Observing\n/);
+    assertMatch((await runLine(fleet, `${command} outdated`)).out, /State: +New\n/);
   }
 });
 

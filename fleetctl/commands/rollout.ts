@@ -15,12 +15,13 @@ import {
   addChangeOptions,
   type ChangeOptions,
   confirmChange,
+  effectiveStarts,
   predictChange,
   reviewChange,
   withSpec,
 } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
-import { startLines } from "../changes/rollout_preview.ts";
+import { type RolloutStart, startLines, whyStopped } from "../changes/rollout_preview.ts";
 import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indentedLines, renderDescription } from "../render/description.ts";
@@ -53,7 +54,7 @@ export function addRolloutCommands(parent: Command, kind: StagedKind, runner: Co
   const descriptions = {
     pause: `start no more ${attemptNoun}s; running ones finish`,
     resume: `continue a paused ${noun}`,
-    retry: `try again on devices where the ${noun} failed`,
+    retry: `start the waves over, so that failed devices try again`,
   };
   for (const change of ["pause", "resume", "retry"] as const) {
     addChangeOptions(parent.command(change)).description(descriptions[change])
@@ -74,8 +75,8 @@ ${example("status")}`;
     .addHelpText("after", statusHelp)
     .action((name: string, options: OutputOptions) => runner.connected(statusCommand, { ...options, kind, name }));
   const proceedHelp = `
-It accepts the current hold only: the other canaries and the later waves must still pass, and new
-failures apply the brake again. It retries no failed device, and ends no pause.
+It accepts the attempts so far, and the waves go on: later attempts must still pass, and new
+failures hold it again. It retries no failed device, and ends no pause.
 
 Examples:
 ${example("proceed")} --dry-run  show what you would accept
@@ -98,7 +99,11 @@ export async function changeRolloutCommand(
   const { fleet: { store }, terminal } = context;
   const { change, kind, names, dryRun } = options;
   const { verb, fields } = CHANGES[change];
-  await reviewChange(verb, options, (resource) => withSpec(resource, fields(resource)), context);
+  const edit = (resource: StagedResource) => withSpec(resource, fields(resource));
+  let impact = await reviewChange(verb, options, edit, context);
+  // A retry reports what its preview says, also to a script that has not asked for one.
+  if (change === "retry") impact ??= await predictChange(options, edit, context);
+  const starts = impact === undefined ? [] : effectiveStarts(impact);
   let exitCode: ExitCode = EXIT.ok;
   for (const name of new Set(names)) {
     if (dryRun) {
@@ -109,7 +114,8 @@ export async function changeRolloutCommand(
     if (result === null) exitCode = await notFound(kind, name, context);
     else {
       await terminal.out(`${qualifiedName(kind, name)} ${resultText(change, result)}\n`);
-      for (const text of consequences(change, result)) await note(terminal, text);
+      const start = starts.find((one) => one.kind === kind && one.name === name);
+      for (const text of consequences(change, result, start)) await note(terminal, text);
     }
   }
   return exitCode;
@@ -147,8 +153,12 @@ function resultText(change: RolloutChange, { changed, resource }: Outcome): stri
     : `unchanged (someone else just raised its revision to ${revision})`;
 }
 
-function consequences(change: RolloutChange, { changed, resource }: Outcome): string[] {
-  const { kind, metadata: { name }, spec, status } = resource;
+function consequences(
+  change: RolloutChange,
+  { changed, resource }: Outcome,
+  start: RolloutStart | undefined,
+): string[] {
+  const { kind, metadata: { name }, status } = resource;
   const { attemptNoun, noun } = STAGED[kind];
   if (kind === "FleetDeployment" && status?.observedGeneration && status.rollout === undefined) {
     return [
@@ -160,20 +170,25 @@ function consequences(change: RolloutChange, { changed, resource }: Outcome): st
     return [`the ${noun} is held, which resume does not change; see: ${shell`fleetctl ${noun} status ${name}`}`];
   }
   if (!changed || change === "resume") return [];
-  const { failed, running } = targetCounts(resource);
-  if (change === "pause") {
-    return running === 0 ? [] : [`${counted(running, `running ${attemptNoun}`)} will finish; no new ones will start`];
+  if (change === "retry") return start === undefined ? [] : retryConsequences(resource, start);
+  const { running } = targetCounts(resource);
+  return running === 0 ? [] : [`${counted(running, `running ${attemptNoun}`)} will finish; no new ones will start`];
+}
+
+function retryConsequences(resource: StagedResource, start: RolloutStart): string[] {
+  const stopped = whyStopped(start);
+  if (stopped !== undefined) return [`nothing will start: ${stopped}`];
+  const lines = startLines([start], (text) => text, qualifiedName(start.kind, start.name));
+  return [retrySummary(resource, start), ...lines];
+}
+
+function retrySummary(resource: StagedResource, { hold }: RolloutStart): string {
+  if (hold !== undefined) return `the waves start over, but it is held, because ${hold.message}`;
+  if (resource.status?.rollout?.hold !== undefined) {
+    return "the hold ends, the canaries are chosen again, and the waves start over";
   }
-  const effects = [
-    ...(failed > 0 ? [`${counted(failed, "device")} will try again`] : []),
-    ...(isHeld ? ["the hold ends, the canaries are chosen again, and the waves start over"] : []),
-  ];
-  return [
-    ...(effects.length > 0 ? effects : ["it has not failed on any device, so there is nothing to retry"]),
-    ...(spec.paused
-      ? [`the ${noun} is paused, so nothing starts until you run: ${shell`fleetctl ${noun} resume ${name}`}`]
-      : []),
-  ];
+  if (targetCounts(resource).failed > 0) return "the waves start over, and failed devices try again in their turn";
+  return "it has not failed on any device, so there is nothing to retry";
 }
 
 async function statusCommand(

@@ -8,16 +8,9 @@ import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts
 import type { RolloutStatus } from "../../contracts/rollout.ts";
 import type { SecretProblem, ValueChange } from "../../contracts/value_change.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
-import {
-  acceptedCondition,
-  type ConditionInput,
-  nextConditions,
-  offlineTargetsLeft,
-  stalled,
-} from "../../fleet/conditions.ts";
+import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
 import type { DeploymentFigures } from "../../fleet/deployments/deployment_counts.ts";
-import { heldCondition, holdInForce, stalledByHold, unproven, unprovenState } from "../../fleet/rollout/conditions.ts";
-import { waveText } from "../../fleet/rollout/waves.ts";
+import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
 /** The inputs of a deployment's status. */
 export interface DeploymentStatusFacts {
@@ -42,26 +35,7 @@ export function nextDeploymentStatus(
   previous: FleetDeploymentStatus | undefined,
   facts: DeploymentStatusFacts,
 ): FleetDeploymentStatus {
-  const { counts: { targets, ready, failed, pending, waiting, due }, generation, lastError, nowMs, rollout, spec } =
-    facts;
-  const hold = holdInForce(rollout, ready, targets);
-  // One target must be ready, or nothing would show that the containers work.
-  const isOnlyOfflineLeft = spec.waitForOffline === false && pending > 0 && due === 0 && !facts.placing && ready > 0 &&
-    failed === 0 && hold === undefined && unprovenState(rollout) === undefined;
-  // Devices try again, so a failure is final only if it holds the rollout, or if the workload breaks a rule that the
-  // API server does not check.
-  const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
-  const final = problem === undefined
-    ? stalledByHold(hold, { failed, underWay: Number(facts.isUnderWay ?? false) })
-    : stalled("InvalidWorkload", problem.message);
-  const stated = [
-    acceptedCondition(spec, "deployment"),
-    isOnlyOfflineLeft ? offlineTargetsLeft(readyCondition(facts).message) : readyCondition(facts),
-    progressing(facts),
-    degraded(facts),
-    heldCondition(hold, "deployment"),
-    ...final === undefined ? [] : [final],
-  ];
+  const { counts: { targets, ready, failed, pending, waiting }, generation, lastError, nowMs, rollout } = facts;
   return defined({
     targets,
     ready,
@@ -74,36 +48,32 @@ export function nextDeploymentStatus(
     lastGoodGeneration: facts.lastGoodGeneration,
     valueChange: facts.valueChange,
     secretProblems: facts.secretProblems,
-    conditions: nextConditions(previous?.conditions, stated, nowMs, generation),
+    conditions: nextConditions(previous?.conditions, deploymentConditions(facts), nowMs, generation),
     observedGeneration: generation,
   });
 }
 
-function readyCondition({ counts: { targets, ready }, placing, rollout }: DeploymentStatusFacts): ConditionInput {
-  const done = targets > 0 && ready === targets && !placing;
-  const reason = placing ? "Placing" : targets === 0 ? "NoTargets" : done ? "AllReady" : "NotAllReady";
-  const message = targets === 0 && !placing
-    ? "it is placed on no device"
-    : `${ready} of ${targets} targets are ready${placing ? ", and placement is still in progress" : ""}`;
-  return (done ? unproven(rollout) : undefined) ?? { type: "Ready", status: done ? "True" : "False", reason, message };
-}
-
-function progressing({ counts, placing, rollout, spec }: DeploymentStatusFacts): ConditionInput {
-  const { failed, pending, ready, waiting } = counts;
-  const waves = waiting > 0 && rollout?.openedAt !== undefined ? rollout.waves ?? [] : [];
-  const message = [
-    `${pending} pending${failed === 0 ? "" : `, ${failed} failed`}`,
-    ...waves.map(waveText),
-  ].join("; ");
-  if (placing) return { type: "Progressing", status: "True", reason: "Placing", message };
-  if (pending > waiting) return { type: "Progressing", status: "True", reason: "Pending", message };
-  if (spec.paused) return { type: "Progressing", status: "False", reason: "Paused", message };
-  if (pending > 0 && rollout?.hold) return { type: "Progressing", status: "False", reason: "Held", message };
-  if (ready > 0 && unprovenState(rollout) === "Soaking") {
-    return { type: "Progressing", status: "True", reason: "Soaking", message };
-  }
-  if (pending > 0) return { type: "Progressing", status: "True", reason: "Waiting", message };
-  return { type: "Progressing", status: "False", reason: "NothingLeft", message };
+function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
+  const { counts: { due, failed, pending, ready, targets, waiting }, isUnderWay = false, placing, rollout, spec } =
+    facts;
+  // Devices try again, so a failure is final only if it holds the rollout, or if the workload breaks a rule that the
+  // API server does not check.
+  const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
+  const invalid = problem === undefined ? [] : [stalled("InvalidWorkload", problem.message)];
+  const counted = `${ready} of ${targets} targets are ready${placing ? ", and placement is still in progress" : ""}`;
+  return rolloutConditions({
+    noun: "deployment",
+    spec,
+    rollout,
+    isPlacing: placing,
+    counts: { targets, succeeded: ready, failed, changing: pending - waiting, waiting },
+    isUnderWay,
+    areOthersAway: due === 0 && failed === 0,
+    texts: {
+      ready: targets === 0 && !placing ? "it is placed on no device" : counted,
+      progress: `${pending} pending${failed === 0 ? "" : `, ${failed} failed`}`,
+    },
+  }, [degraded(facts), ...invalid]);
 }
 
 function degraded({ counts: { failed } }: DeploymentStatusFacts): ConditionInput {

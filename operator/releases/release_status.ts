@@ -4,17 +4,10 @@
  * @module
  */
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
-import type { RolloutHold, RolloutStatus } from "../../contracts/rollout.ts";
-import {
-  acceptedCondition,
-  type ConditionInput,
-  nextConditions,
-  offlineTargetsLeft,
-  stalled,
-} from "../../fleet/conditions.ts";
+import type { RolloutStatus } from "../../contracts/rollout.ts";
+import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
 import type { TargetCounts, UpdaterCounts } from "../../fleet/releases/release_counts.ts";
-import { heldCondition, holdInForce, stalledByHold, unproven, unprovenState } from "../../fleet/rollout/conditions.ts";
-import { waveText } from "../../fleet/rollout/waves.ts";
+import { holdInForce, rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
 /** The inputs of a release's status. */
 export interface ReleaseStatusFacts {
@@ -61,15 +54,33 @@ export function nextReleaseStatus(
 }
 
 function releaseConditions(facts: ReleaseStatusFacts): ConditionInput[] {
-  return [
-    acceptedCondition(facts.spec, "release"),
-    isOnlyOfflineLeft(facts) ? offlineTargetsLeft(ready(facts).message) : ready(facts),
-    progressing(facts),
-    degraded(facts),
-    conflict(facts),
-    heldCondition(holdOf(facts), "release"),
-    ...obstacles(facts),
-  ];
+  const { counts, counts: { current, lost, pending, targets, upgrading }, isPlacing = false, rollout, spec, ties } =
+    facts;
+  return rolloutConditions({
+    noun: "release",
+    spec,
+    rollout,
+    isPlacing,
+    counts: { targets, succeeded: current, failed: failedOf(counts), changing: upgrading, waiting: pending },
+    isUnderWay: upgrading > 0,
+    // A lost target is offline too: it stays lost through every later release, and would make each of them time out.
+    areOthersAway: ties === 0 && awaited(facts) === 0 && current + pending + lost === targets,
+    texts: textsOf(facts),
+  }, [degraded(facts), conflict(facts), ...obstacles(facts)]);
+}
+
+function textsOf({ counts: { current, pending, targets, upgrading }, isPlacing, spec }: ReleaseStatusFacts) {
+  const placing = "the operator is still applying this spec to its targets";
+  if (isPlacing) return { ready: placing, progress: placing };
+  return {
+    ready: targets === 0 ? "the release decides for no device" : `${current} of ${targets} targets run ${spec.version}`,
+    progress: `${upgrading} upgrading, ${pending} waiting`,
+  };
+}
+
+/** Without the lost targets, which may come back. */
+function failedOf({ failed, quarantined, rolledBack }: TargetCounts): number {
+  return failed + rolledBack + quarantined;
 }
 
 /** The targets on their way that Helm and Flux wait for. */
@@ -79,66 +90,17 @@ export function awaited(
   return counts.upgrading + (spec.waitForOffline === false ? due : counts.pending);
 }
 
-/**
- * One target must run the version, or nothing would show that it works. A lost target is offline too: it stays lost
- * through every later release, and would make each of them time out.
- */
-function isOnlyOfflineLeft(facts: ReleaseStatusFacts): boolean {
-  const { counts: { current, lost, pending, targets }, isPlacing, rollout, spec, ties } = facts;
-  if (spec.waitForOffline !== false) return false;
-  if (isPlacing || ties > 0 || rollout?.hold !== undefined || awaited(facts) > 0) return false;
-  if (unprovenState(rollout) !== undefined) return false;
-  const hasOpened = rollout === undefined || rollout.openedAt !== undefined;
-  return hasOpened && current > 0 && current < targets && current + pending + lost === targets;
-}
-
-/** Why Helm and Flux should fail, or wait although the release is ready. */
+/** Why Helm and Flux should fail although nothing holds the release, or wait although it is ready. */
 function obstacles(facts: ReleaseStatusFacts): ConditionInput[] {
-  const { counts: { failed, ineligible, quarantined, rolledBack, upgrading }, isPlacing, ties } = facts;
+  const { awaitingUpdater = 0, counts, isPlacing, rollout, ties } = facts;
   if (isPlacing) return [];
-  const hold = holdOf(facts);
-  const final = stalledByHold(hold, { failed: failed + rolledBack + quarantined, underWay: upgrading });
-  if (final !== undefined) return [final];
   // A tool that replaces one release by another creates the new one first, so a tie is no failure.
   if (ties > 0) {
     return [{ type: "Reconciling", status: "True", reason: "PriorityTie", message: conflict(facts).message }];
   }
-  if (hold !== undefined || awaited(facts) > 0) return [];
-  // A lost device may come back.
-  if (failed + rolledBack + quarantined > 0) return [stalled("DevicesFailed", degraded(facts).message)];
-  return ineligible > (facts.awaitingUpdater ?? 0) ? [stalled("DevicesIneligible", degraded(facts).message)] : [];
-}
-
-const PLACING = { reason: "Placing", message: "the operator is still applying this spec to its targets" } as const;
-
-function ready({ spec, counts, isPlacing, rollout }: ReleaseStatusFacts): ConditionInput {
-  if (isPlacing) return { type: "Ready", status: "False", ...PLACING };
-  const done = counts.targets > 0 && counts.current === counts.targets;
-  const reason = counts.targets === 0 ? "NoTargets" : done ? "AllCurrent" : "NotAllCurrent";
-  const message = counts.targets === 0
-    ? "the release decides for no device"
-    : `${counts.current} of ${counts.targets} targets run ${spec.version}`;
-  if (!done) return { type: "Ready", status: "False", reason, message };
-  return unproven(rollout) ?? { type: "Ready", status: "True", reason, message };
-}
-
-function progressing({ spec, counts, isPlacing, rollout }: ReleaseStatusFacts): ConditionInput {
-  if (isPlacing) return { type: "Progressing", status: "True", ...PLACING };
-  const { upgrading, pending } = counts;
-  const waves = pending > 0 && rollout?.openedAt !== undefined ? rollout.waves ?? [] : [];
-  const message = [`${upgrading} upgrading, ${pending} waiting`, ...waves.map(waveText)].join("; ");
-  if (upgrading > 0) return { type: "Progressing", status: "True", reason: "Upgrading", message };
-  if (spec.paused) return { type: "Progressing", status: "False", reason: "Paused", message };
-  if (pending > 0 && rollout?.hold) return { type: "Progressing", status: "False", reason: "Held", message };
-  if (pending > 0) return { type: "Progressing", status: "True", reason: "Waiting", message };
-  if (counts.current > 0 && unprovenState(rollout) === "Soaking") {
-    return { type: "Progressing", status: "True", reason: "Soaking", message };
-  }
-  return { type: "Progressing", status: "False", reason: "NothingLeft", message };
-}
-
-function holdOf({ counts, rollout }: ReleaseStatusFacts): RolloutHold | undefined {
-  return holdInForce(rollout, counts.current, counts.targets);
+  if (holdInForce(rollout, counts.current, counts.targets) !== undefined || awaited(facts) > 0) return [];
+  if (failedOf(counts) > 0) return [stalled("DevicesFailed", degraded(facts).message)];
+  return counts.ineligible > awaitingUpdater ? [stalled("DevicesIneligible", degraded(facts).message)] : [];
 }
 
 function degraded({ counts }: ReleaseStatusFacts): ConditionInput {

@@ -218,8 +218,8 @@ spec:
                   maximum: 1000000
                   default: 0
                 soakSeconds:
-                  description: How long each canary must run the version without a restart. By default, for two more heartbeats. From 0 to
-                    86400.
+                  description: How long the first devices must run the version without a restart. By default, for two more heartbeats.
+                    From 0 to 86400.
                   type: integer
                   format: int64
                   minimum: 0

@@ -89,7 +89,7 @@ fleetctlTest("retries only the devices that failed", async (world) => {
     good = true;
     const retry = await world.command(["release", "retry", "agent-1-1"]);
     assertEquals([retry.code, retry.out], [0, "agentrelease/agent-1-1 retried (revision 1 -> 2)\n"]);
-    assert(retry.err.includes("1 device will try again"), retry.err);
+    assert(retry.err.includes("the waves start over"), retry.err);
     await fleet.untilRelease("agent-1-1", { targets: 2, current: 2, failed: 0 });
     assertEquals([bad.executed.length, fine.executed.length], [2, 1]);
     assertEquals(
