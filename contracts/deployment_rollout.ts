@@ -5,16 +5,19 @@
  *
  * @module
  */
-import { type Decoder, flag, integer, list, object, optional } from "./codec.ts";
+import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
 import { type DesiredDeployment, desiredDeployment, type FleetDeploymentSpec } from "./fleet_deployment.ts";
 import { sha256Hex, shortText, uuid } from "./formats.ts";
 import type { PodmanV0 } from "./podman_workload.ts";
+import type { RolloutRecord } from "./rollout.ts";
 import { secretVersion } from "./secrets.ts";
 import { type ValueChange, valueChange } from "./value_change.ts";
 
 /** Followed by a deployment's name, the key of its rollout record. */
 export const DEPLOYMENT_ROLLOUT_PREFIX = "_deployment.";
+/** Followed by a deployment's name, the key of the record that rolls out its secrets and labels. */
+export const VALUES_ROLLOUT_PREFIX = "_values.";
 /** Followed by a deployment's name, the key of its {@link goodWorkloads}. */
 export const GOOD_WORKLOADS_PREFIX = "_good.";
 
@@ -34,38 +37,30 @@ const valueRound = object({
   isGood: flag,
 });
 /** A rollout of changed secrets or labels. */
-export type ValueRound = {
-  readonly deploymentId: string;
-  /** When it began, in ms by the broker's clock. The entries that it gives out carry this number. */
-  readonly id: number;
-  /** The first round after the last good one. The devices of all rounds since have yet to prove their values. */
-  readonly since: number;
-  /** The identity of the workload, if that was good when the round began. */
-  readonly over?: string;
-  readonly change: ValueChange;
-  /** The versions of the groups' secrets that it rolls out, and those that were good before. */
-  readonly versions: string[];
-  readonly earlier: string[];
-  readonly isGood: boolean;
-};
+export type ValueRound = NonNullable<RolloutRecord["round"]>;
 
-/** The versions of groups' secrets that were last rolled out well. */
-export function goodVersions(round: ValueRound | undefined): string[] {
-  return (round?.isGood ? round.versions : round?.earlier) ?? [];
+/** The versions of groups' secrets that were last rolled out well, by the record of a deployment's values. */
+export function stableSecrets({ phase, round }: Pick<RolloutRecord, "phase" | "round"> = {}): string[] {
+  return (phase === "Observing" || phase === "Succeeded" ? round?.versions : round?.earlier) ?? [];
 }
 
-/** Decodes the workloads of a deployment that were rolled out well. */
+/** Decodes what operators kept before there were lists of stable versions, and records for values. */
 export const goodWorkloads: Decoder<GoodWorkloads> = object({
   schema: integer(1, GOOD_WORKLOADS_SCHEMA),
   entries: list(desiredDeployment, GOOD_WORKLOADS_MAX),
   round: optional(valueRound),
 });
-type GoodWorkloads = {
+export type GoodWorkloads = {
   readonly schema: number;
   /** The entries that devices got, without their values, newest first. No two have the same workload. */
   readonly entries: DesiredDeployment[];
   /** The latest round, if there has been one. */
-  readonly round?: ValueRound;
+  readonly round?: Omit<ValueRound, "revision"> & {
+    readonly deploymentId: string;
+    /** The identity of the workload, if that was good when the round began. */
+    readonly over?: string;
+    readonly isGood: boolean;
+  };
 };
 
 /** How many earlier workloads of its device an entry remembers. */
@@ -75,6 +70,8 @@ const devicePast = object({
   ranWell: optional(list(shortText, RAN_WELL_MAX)),
   retried: optional(integer(1)),
   round: optional(integer(1)),
+  suspect: optional(oneOf(["version", "values", "device"])),
+  recovered: optional(flag),
 });
 
 /** Decodes an entry with the members that only operators read. */
@@ -90,7 +87,14 @@ export type StagedEntry = DesiredDeployment & {
   readonly retried?: number;
   /** The round in which the device got its values. */
   readonly round?: number;
+  /** Default `values` if it belongs to the latest rounds, and else `version`. */
+  readonly suspect?: Suspect;
+  /** Set if it was rebuilt from the device's report, and so is younger than the change. */
+  readonly recovered?: boolean;
 };
+
+/** What a failure on a device is blamed on: its latest change, unless it was failing before that. */
+export type Suspect = "version" | "values" | "device";
 
 /** Long enough to tell the workloads of one deployment apart. */
 const WORKLOAD_VERSION_CHARS = 12;
@@ -117,10 +121,11 @@ export interface EntryContent {
   readonly generation: number;
   readonly version: string;
   readonly identity: string;
-  readonly attempt: string;
   readonly ranWell: readonly string[];
   readonly retried?: number;
   readonly round?: number;
+  readonly suspect?: Suspect;
+  readonly recovered?: boolean;
   /** The digest of its values, if it has any. */
   readonly values?: string;
 }

@@ -7,6 +7,8 @@ import { type Decoder, flag, integer, list, object, oneOf, optional } from "./co
 import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "./formats.ts";
 import { IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX } from "./limits.ts";
 import { described } from "./schema.ts";
+import { secretVersion } from "./secrets.ts";
+import { type ValueChange, valueChange } from "./value_change.ts";
 import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "./wave_limits.ts";
 
 /** Newest schema version of {@link rolloutRecord}. */
@@ -103,13 +105,30 @@ export type RolloutStatus = {
 
 const canary = object({
   id: deviceId,
-  soak: optional(object({ process: integer(0), since: instant, boot: optional(integer(Number.MIN_SAFE_INTEGER)) })),
+  soak: optional(object({
+    process: integer(0),
+    since: instant,
+    boot: optional(integer(Number.MIN_SAFE_INTEGER)),
+    order: optional(shortText),
+    pausedAt: optional(instant),
+    rebooted: optional(flag),
+  })),
 });
 /** A device that gets a release first. */
 export type Canary = {
   readonly id: string;
   /** The agent process that was first seen running the version, and since when, by the broker's clock. */
-  readonly soak?: { readonly process: number; readonly since: string; readonly boot?: number };
+  readonly soak?: {
+    readonly process: number;
+    readonly since: string;
+    readonly boot?: number;
+    /** What the process was started for. Another value starts the soak over. */
+    readonly order?: string;
+    /** When the device was last heard from, while it is silent. */
+    readonly pausedAt?: string;
+    /** Set once a reboot has started the soak over. */
+    readonly rebooted?: boolean;
+  };
 };
 
 const cohort = object({
@@ -122,8 +141,10 @@ const cohort = object({
   soaks: list(canary, FIRST_WAVE_SIZE),
   hasSoaked: optional(flag),
   excused: optional(integer(0)),
+  leaving: optional(list(deviceId, WAVE_SIZE_MAX)),
+  displaced: optional(integer(0)),
 });
-/** The devices of one architecture and build type. Each that has a place in their wave is in one of three lists. */
+/** The devices of one architecture and build type. Each that has a place in their wave is in one of four lists. */
 export type Cohort = {
   readonly name: string;
   readonly wave: number;
@@ -136,10 +157,14 @@ export type Cohort = {
   readonly succeeded: string[];
   /** The soaks that have begun in the first wave. */
   readonly soaks: Canary[];
-  /** Its canaries have soaked, so its first wave need not. */
+  /** Its canaries have soaked, so the other devices of a fleet of ten need not. */
   readonly hasSoaked?: boolean;
   /** How many unlucky devices a person has accepted. */
   readonly excused?: number;
+  /** They have lost their places, which are free once their attempts have been withdrawn. */
+  readonly leaving?: string[];
+  /** How often devices have had to give up their places. */
+  readonly displaced?: number;
 };
 
 /** Decodes a record in `release-rollout`. Operators change it by compare-and-set, and write only attempts it allows. */
@@ -156,6 +181,16 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   brakedOn: optional(object({ succeeded: integer(0), latest: instant })),
   doubtedAt: optional(instant),
   content: optional(object({ name: shortText, since: optional(instant) })),
+  stableAt: optional(instant),
+  churnPercent: optional(integer(0, 100)),
+  round: optional(object({
+    id: integer(1),
+    since: integer(1),
+    revision: integer(1),
+    change: valueChange,
+    versions: list(secretVersion, Infinity),
+    earlier: list(secretVersion, Infinity),
+  })),
 });
 /** The state of a rollout that operators share. */
 export type RolloutRecord = {
@@ -177,16 +212,33 @@ export type RolloutRecord = {
   readonly inFlight: string[];
   /** Absent if an operator without waves opened the rollout, which then stays open to all. */
   readonly cohorts?: Cohort[];
-  /** The release identities whose results the brake counts, newest last. */
+  /** Only earlier operators use it: the release identities whose results the brake counts. */
   readonly attempted: string[];
-  /** When a hold was last acknowledged. The brake ignores earlier results. */
+  /** When a hold was last acknowledged. The analysis ignores earlier attempts. */
   readonly proceededAt?: string;
-  /** How many attempts had ended when the brake was last judged to apply. */
+  /** Only earlier operators use it: how many attempts had ended when the brake was last judged to apply. */
   readonly brakedAfter?: number;
-  /** How many of those had not failed, and when the latest was reported. */
+  /** Only earlier operators use it: how many of those had not failed, and when the latest was reported. */
   readonly brakedOn?: { readonly succeeded: number; readonly latest: string };
   /** Since when silent devices may be either dying or in an outage. Nothing starts until that is clear. */
   readonly doubtedAt?: string;
-  /** What the devices are to run, and since when their deaths count against it. A retry keeps both. */
+  /** What the devices are to run, and since when their attempts count against it. A retry keeps both. */
   readonly content?: { readonly name: string; readonly since?: string };
+  /** When its observation period began. */
+  readonly stableAt?: string;
+  /** How many of the targets had fallen silent in the hour before it began. */
+  readonly churnPercent?: number;
+  /** Set in the record of a deployment's secrets and labels: the edit that it rolls out. */
+  readonly round?: {
+    /** When it began, in ms. The entries that it gives out carry this number. */
+    readonly id: number;
+    /** The first round after the last stable one. The devices of all rounds since have yet to prove their values. */
+    readonly since: number;
+    /** The deployment's, because a retry begins another round. */
+    readonly revision: number;
+    readonly change: ValueChange;
+    /** The versions of the groups' secrets that it rolls out, and those that were stable before. */
+    readonly versions: string[];
+    readonly earlier: string[];
+  };
 };

@@ -112,6 +112,7 @@ export class Operator {
       onPlacement,
       onPresence,
       isLost,
+      workloadChangedAtMs: (id) => deployments.changedAtMs(id),
       otherFacts: (id) => ({
         entryAtMs: this.#deployments.unansweredAtMs(id),
         systemUpgradedAtMs: upgradeTimes.of(id),
@@ -123,7 +124,12 @@ export class Operator {
       if (context.fleet.device(id)?.device?.status?.heartbeatIntervalMs !== undefined) this.#devices.enqueue(id);
     };
     this.#deployments = new Deployments(
-      { ...context, heartbeatIntervalMs: bounds.heartbeatIntervalMs, onEntry },
+      {
+        ...context,
+        heartbeatIntervalMs: bounds.heartbeatIntervalMs,
+        onEntry,
+        hasSeenAll: () => this.#devices.hasSeenAll,
+      },
       deployments,
     );
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs, upgradeTimes });

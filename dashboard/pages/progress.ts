@@ -20,7 +20,7 @@ import { reportedValue } from "../../fleet/fleet_access.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
 import { releaseOutcome, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
 import { rolloutOf } from "../../fleet/rollout/history.ts";
-import { waveText } from "../../fleet/rollout/waves.ts";
+import { waveText } from "../../fleet/rollout/places.ts";
 import { deploymentActivity, releaseActivity, runActivity } from "../../fleet/status/report.ts";
 import {
   isInPhase,

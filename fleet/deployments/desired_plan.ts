@@ -12,7 +12,7 @@ import type { StagedEntry } from "../../contracts/deployment_rollout.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { place, type PlacementSubject } from "../../contracts/placement.ts";
-import type { Assignment } from "./staging.ts";
+import type { Assignment } from "./assignment.ts";
 
 /** The parts of a deployment that planning needs. */
 export interface PlacedDeployment {

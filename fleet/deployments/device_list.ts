@@ -6,25 +6,17 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { DEPLOYMENT_TARGET_STATES, entryState } from "./deployment_counts.ts";
 import type { Column } from "../display/blocks.ts";
 import { type DeploymentOnDevice, reportedValue } from "../fleet_access.ts";
 import { isPlacedOn } from "../placement.ts";
-import { sameJson } from "../same_json.ts";
 import { SecretCatalog } from "../secrets/catalog.ts";
-import { latestValues, sourceOf } from "../secrets/device_values.ts";
+import { sourceOf } from "../secrets/device_values.ts";
 import { deploymentPhaseCell, deploymentStatusColumns } from "./kind.ts";
-import { deploymentChange } from "./rollout.ts";
+import { DEPLOYMENT_TARGET_STATES, type DeploymentTargetState, foundReport } from "./reports.ts";
+import { workloadGenerationOf } from "./rollout.ts";
+import { type DeploymentStanding, leftOverStanding, standingOf } from "./standing.ts";
 
 export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES];
-
-/** A target's state is how the present workload and revision went on it. */
-function targetState(deployment: FleetDeployment, { entry, status }: DeploymentOnDevice) {
-  // The operator counts with the same function, so a list always matches its count.
-  return entry?.identity === deploymentChange(deployment).identity
-    ? entryState(entry.generation, reportedValue(status), entry.values)
-    : "pending";
-}
 
 /**
  * @param devices All devices, because one that waits for its first workload has no entry
@@ -36,7 +28,13 @@ export function targetsOfDeployment(
   devices: ReadonlyMap<string, Device>,
   catalog = new SecretCatalog(),
 ) {
-  const { metadata, spec, status } = deployment;
+  const { metadata, status } = deployment;
+  const staged = {
+    resource: deployment,
+    workloadGeneration: workloadGenerationOf(deployment),
+    stable: [],
+    records: {},
+  };
   const byId = new Map(found.map((one) => [one.deviceId, one]));
   const waiting = new Set(
     status?.waiting
@@ -54,11 +52,19 @@ export function targetsOfDeployment(
   return [...ids].sort().map((deviceId) => {
     const target: DeploymentOnDevice = byId.get(deviceId) ?? { ...absent, deviceId };
     const desiredGeneration = reportedValue(target.desired)?.generation ?? null;
-    const [device, held] = [devices.get(deviceId), target.entry?.document];
-    const waitsForValues = device !== undefined && waiting.has(deviceId) &&
-      !sameJson(latestValues(spec.podmanV0, sourceOf(device, device.spec.groups, catalog), held), held?.values);
-    return { ...target, desiredGeneration, state: waitsForValues ? "pending" : targetState(deployment, target) };
+    const [device, { entry }, report] = [devices.get(deviceId), target, foundReport(target)];
+    if (device === undefined || !isPlacedOn(deployment, device)) {
+      return { ...target, desiredGeneration, state: stateOf(leftOverStanding(deployment, entry, report)) };
+    }
+    const source = status?.waiting ? sourceOf(device, device.spec.groups, catalog) : undefined;
+    const view = { device, entry, report, source, isOnHold: false, isUncounted: false, heartbeatAtMs: undefined };
+    // The operator counts with the same function, so a list matches its count.
+    return { ...target, desiredGeneration, state: stateOf(standingOf(staged, view)) };
   });
+}
+
+function stateOf({ outcome }: DeploymentStanding): DeploymentTargetState {
+  return outcome?.kind === "succeeded" ? "ready" : outcome?.kind ?? "pending";
 }
 
 type Target = ReturnType<typeof targetsOfDeployment>[number];

@@ -13,42 +13,40 @@ import {
   workloadIdentity,
   workloadVersion,
 } from "../../contracts/deployment_rollout.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { type DesiredDeployment, entrySchemaOf, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import {
+  type DesiredDeployment,
+  entrySchemaOf,
+  type FleetDeployment,
+  type FleetDeploymentSpec,
+} from "../../contracts/fleet_deployment.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 
-/** Tells a workload and revision from the same ones of an earlier deployment with the same name. */
-export function attemptOf(uid: string, identity: string): string {
-  return sha256Hex(`${uid} ${identity}`);
-}
-
-/** The entry of a deployment's present spec. */
-export function presentEntry({ metadata, spec }: FleetDeployment, generation: number): DesiredDeployment {
-  const { podmanV0, revision, rollBack } = spec;
+/** The entry that gives a device this workload, without what belongs to the device. */
+export function workloadEntry(
+  { metadata, metadata: { name } }: FleetDeployment,
+  { podmanV0, revision, rollBack }: Pick<FleetDeploymentSpec, "podmanV0" | "revision" | "rollBack">,
+  generation: number,
+): DesiredDeployment {
   const { uid: deploymentId } = resourceIdentity(metadata);
-  const { name } = metadata;
-  return defined({ schema: entrySchemaOf(podmanV0), deploymentId, name, generation, revision, rollBack, podmanV0 });
+  const [schema, version] = [entrySchemaOf(podmanV0), workloadVersion(podmanV0)];
+  return defined({ schema, deploymentId, name, generation, version, revision, rollBack, podmanV0 });
 }
 
-export function entryContent({ ranWell = [], retried, round, ...document }: StagedEntry): EntryContent {
-  const { deploymentId, generation, podmanV0 } = document;
-  const identity = workloadIdentity(document);
-  const attempt = attemptOf(deploymentId, identity);
-  const [version, values] = [workloadVersion(podmanV0), valuesDigest(document.values)];
-  return defined({ document, generation, version, identity, attempt, ranWell, retried, round, values });
+export function entryContent(entry: StagedEntry): EntryContent {
+  const { ranWell = [], recovered, retried, round, suspect, ...document } = entry;
+  const { generation, podmanV0 } = document;
+  const digests = { version: workloadVersion(podmanV0), identity: workloadIdentity(document) };
+  const values = valuesDigest(document.values);
+  return defined({ document, generation, ...digests, ranWell, retried, round, suspect, recovered, values });
 }
 
 /** The reverse of {@link entryContent}. */
-export function storedEntry({ document, ranWell, retried, round }: EntryContent): StagedEntry {
-  return defined({ ...document, ranWell: ranWell.length > 0 ? [...ranWell] : undefined, retried, round });
-}
-
-/** An entry without what belongs to its device. */
-export function sharedEntry({ logins: _logins, values, ...entry }: DesiredDeployment): DesiredDeployment {
-  return values === undefined ? entry : { ...entry, schema: entrySchemaOf(entry.podmanV0) };
+export function storedEntry({ document, ranWell, recovered, retried, round, suspect }: EntryContent): StagedEntry {
+  const past = ranWell.length > 0 ? [...ranWell] : undefined;
+  return defined({ ...document, ranWell: past, retried, round, suspect, recovered });
 }
 
 /**

@@ -10,8 +10,8 @@ import { type DeploymentChangeRecord, HISTORY_SCHEMA, historyFilter } from "../.
 import type { RolloutSnapshot, Versioned } from "../rollout/history.ts";
 import { Tally } from "../rollout/tally.ts";
 import type { SecretCatalog } from "../secrets/catalog.ts";
-import { type Contribution, deploymentOutcome } from "./deployment_counts.ts";
 import { deploymentChange } from "./rollout.ts";
+import type { DeploymentStanding } from "./standing.ts";
 
 export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 } }: FleetDeployment): Versioned {
   return { metadata, spec: { version: workloadVersion(podmanV0), revision, podmanV0 } };
@@ -31,21 +31,16 @@ export function roundRecord(
   return [key, defined({ schema: HISTORY_SCHEMA, name, uid, generation, at, author, valueChange })];
 }
 
-/** @param contributions Of all its targets, by device id */
 export function deploymentSnapshot(
-  { resource }: { readonly resource: FleetDeployment },
-  contributions: Iterable<readonly [string, Contribution]>,
+  resource: FleetDeployment,
+  standings: ReadonlyMap<string, DeploymentStanding>,
   nowMs: number,
 ): RolloutSnapshot {
   const { identity, summary } = deploymentChange(resource);
   const tally: RolloutSnapshot["tally"] = new Tally();
-  for (const [id, contribution] of contributions) {
-    const outcome = contribution.identity === identity ? deploymentOutcome(contribution) : undefined;
-    const count = outcome?.kind === "succeeded"
-      ? "current"
-      : outcome?.reason === "RolledBack"
-      ? "rolledBack"
-      : "failed";
+  for (const [id, { outcome }] of standings) {
+    const failure = outcome?.reason === "RolledBack" ? "rolledBack" : "failed";
+    const count = outcome?.kind === "succeeded" ? "current" : failure;
     tally.add(id, { counts: { targets: 1, [count]: Number(outcome !== undefined) }, outcome });
   }
   const isOwn = typeof summary === "object" && summary.identity === identity;

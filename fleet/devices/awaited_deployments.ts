@@ -11,7 +11,7 @@ import { deploymentChange } from "../deployments/rollout.ts";
 import type { Advice } from "../display/blocks.ts";
 import type { DeploymentOnDevice } from "../fleet_access.ts";
 import { isWithCanaries } from "../rollout/conditions.ts";
-import { cohortName } from "../rollout/waves.ts";
+import { cohortName } from "../rollout/target.ts";
 import type { DeviceDetails } from "./sections.ts";
 
 const AWAITED = {

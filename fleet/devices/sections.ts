@@ -15,7 +15,7 @@ import {
   type SystemUpgradeSummary,
 } from "../../contracts/system_upgrade.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { entryState } from "../deployments/deployment_counts.ts";
+import { entryState, foundReport } from "../deployments/reports.ts";
 import { deploymentStatusColumns } from "../deployments/kind.ts";
 import { type Block, type CellValue, type Field, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
@@ -188,7 +188,7 @@ function deploymentsBlock({ deployments: { found, problem }, nowMs }: DeviceDeta
 /** Whether a device has yet to report a result for the workload in its entry. */
 export function isReportOutdated({ desired, entry, status }: DeploymentOnDevice): boolean {
   return desired.kind === "value" &&
-    entryState(desired.value.generation, reportedValue(status), entry?.values) === "pending";
+    entryState(entry ?? { generation: desired.value.generation }, foundReport({ status })) === "pending";
 }
 
 function desiredCell({ desired }: DeploymentOnDevice): CellValue {

@@ -14,7 +14,7 @@ import { describeReleaseProgress, pendingCount, releaseProgress } from "../relea
 import { releaseChange } from "../releases/rollout.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../resource_store.ts";
 import type { Progress, StagedNoun } from "../rollout/advice.ts";
-import type { Change } from "../rollout/rollout.ts";
+import type { Change } from "../rollout/change.ts";
 
 interface StagedDefinition {
   readonly noun: StagedNoun;

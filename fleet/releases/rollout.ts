@@ -3,32 +3,38 @@
  *
  * @module
  */
-import {
-  type AgentRelease,
-  type AgentReleaseSpec,
-  matchArtifact,
-  releaseIdentity,
-} from "../../contracts/agent_release.ts";
-import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import { type AgentRelease, type AgentReleaseSpec, matchArtifact } from "../../contracts/agent_release.ts";
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { StableVersion } from "../../contracts/stable_versions.ts";
 import { conditionOf, isRefusal } from "../conditions.ts";
 import { extraSilenceMs } from "../liveness.ts";
 import { joined } from "../display/format.ts";
-import type { Target } from "../rollout/canaries.ts";
+import type { Change } from "../rollout/change.ts";
 import type { Entrant } from "../rollout/gate.ts";
-import type { Change } from "../rollout/rollout.ts";
-import type { IndexEntry } from "../rollout/rollout_index.ts";
-import { type Life, silenceOf } from "../rollout/survival_index.ts";
-import { cohortName } from "../rollout/waves.ts";
+import { agentChangedAtMs, cohortName, silentSinceMs, SOON_AFTER_MS, type Target } from "../rollout/target.ts";
 import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
+import { releaseTarget } from "./desired_release.ts";
 
 /** Leaves out the URLs: renewing a signed one must not restart the canaries or release the brake. */
+function binariesOf(artifacts: AgentReleaseSpec["artifacts"]): string[] {
+  return artifacts.map(({ arch, form, sha256 }) => `${arch} ${form} ${sha256}`).sort();
+}
+
 export function rolloutIdentity({ artifacts, revision, version }: AgentReleaseSpec): string {
-  const binaries = artifacts.map(({ arch, form, sha256 }) => `${arch} ${form} ${sha256}`).sort();
-  return canonicalDigest({ version, revision, binaries });
+  return canonicalDigest({ version, revision, binaries: binariesOf(artifacts) });
+}
+
+/** A release's spec, as the list of stable versions would hold it. */
+export function releaseVersion(
+  { artifacts, revision, version }: Pick<AgentReleaseSpec, "artifacts" | "revision" | "version">,
+  generation: number,
+): StableVersion {
+  const digest = canonicalDigest({ version, binaries: binariesOf(artifacts) });
+  return { digest, generation, revision, release: { version, artifacts } };
 }
 
 /** Every device's plan asks for the change, and its digests are costly. */
@@ -37,16 +43,16 @@ const CHANGES = new WeakMap<AgentRelease, Change>();
 export function releaseChange(release: AgentRelease): Change {
   const known = CHANGES.get(release);
   if (known !== undefined) return known;
-  const { metadata, spec, spec: { artifacts, revision, version }, status } = release;
+  const { metadata, spec, spec: { version }, status } = release;
   const wasHandled = status?.observedGeneration === metadata.generation && !isRefusal(status);
   const change: Change = {
     noun: "release",
     attemptNoun: "upgrade",
     title: `version ${version}`,
+    processText: "its agent after the upgrade",
     uid: resourceIdentity(metadata).uid,
     identity: rolloutIdentity(spec),
     content: version,
-    attempts: artifacts.map((artifact) => releaseIdentity({ version, revision, artifact })),
     settings: spec,
     summary: status?.rollout ?? (wasHandled ? "unguarded" : undefined),
   };
@@ -60,10 +66,12 @@ export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReas
 }
 
 /** What the operator knows about a device. */
-export interface DeviceView extends Pick<Target, "hasCanaryLabel" | "heartbeatAtMs" | "process" | "reportRevision"> {
+export interface DeviceView extends Pick<Target, "labels" | "heartbeatAtMs" | "process" | "reportRevision"> {
   /** The status that it would have if no rollout held it back: `Pending` means that it needs an attempt. */
   readonly status: DeviceStatus;
   readonly intent?: { readonly identity: string | undefined; readonly receivedAtMs: number } | undefined;
+  /** When it last changed the containers of a deployment. */
+  readonly otherChangeAtMs?: () => number;
 }
 
 export function entrantOf(
@@ -71,38 +79,52 @@ export function entrantOf(
   { arch, form, goodBinaries }: Pick<DeviceStatus, "arch" | "form" | "goodBinaries">,
 ): Entrant {
   const artifact = goodBinaries && matchArtifact(spec.artifacts, arch ?? "", form ?? "");
-  return { cohort: cohortName(arch, form), hasRunBefore: goodBinaries?.includes(artifact?.sha256 ?? "") ?? false };
-}
-
-/** Undefined if the device is not a target of this release. */
-export function targetOf(release: AgentRelease | undefined, view: DeviceView | undefined): Target | undefined {
-  if (release === undefined || view?.status.desiredRelease !== release.metadata.name) return undefined;
-  const { hasCanaryLabel, heartbeatAtMs, intent, process, reportRevision, status } = view;
-  const { cohort, hasRunBefore } = entrantOf(release, status);
-  const deferred = conditionOf({ status }, "UpgradeDeferred");
   return {
-    hasCanaryLabel,
-    heartbeatAtMs,
-    process,
-    reportRevision,
-    cohort,
-    hasRunBefore,
-    life: lifeOf(status),
-    toldAtMs: intent && releaseChange(release).attempts.includes(intent.identity ?? "")
-      ? Math.max(intent.receivedAtMs, Date.parse(status.livenessSince))
-      : undefined,
-    slot: slotOf(status, deferred !== undefined),
-    isOnline: status.liveness === "Online",
-    extraSilenceMs: extraSilenceMs(status),
-    // The reason of a device that is up to date does not show its hold.
-    isOnHold: conditionOf({ status }, "OnHold") !== undefined,
-    deferral: deferred && { reason: deferred.reason, sinceMs: Date.parse(deferred.lastTransitionTime) },
-    // Last: members that follow a spread are several times slower to add, and every step builds this for each device.
-    ...stageOf(status),
+    cohort: cohortName(arch, form),
+    prior: goodBinaries?.includes(artifact?.sha256 ?? "") ? "ranWell" : "healthy",
   };
 }
 
-function stageOf(status: DeviceStatus): Pick<Target, "stage" | "problem"> {
+/** Where a device stands with a release. Undefined if it is not a target. */
+export function targetOf(
+  release: AgentRelease,
+  stable: readonly StableVersion[],
+  view: DeviceView | undefined,
+): Target | undefined {
+  if (view?.status.desiredRelease !== release.metadata.name) return undefined;
+  const { heartbeatAtMs, labels, otherChangeAtMs, process, reportRevision, status } = view;
+  const entrant = entrantOf(release, status);
+  const prior = entrant.prior === "ranWell" ? entrant.prior : priorOf(release, stable, status);
+  const deferred = conditionOf({ status }, "UpgradeDeferred");
+  const { problem, stage } = stageOf(status);
+  const tookAtMs = tookAt(release, status, stage);
+  const isOvertaken = tookAtMs !== undefined && status.liveness !== "Online" && (otherChangeAtMs?.() ?? 0) > tookAtMs;
+  const restartingSinceMs = status.restartingSince === undefined ? undefined : Date.parse(status.restartingSince);
+  const fault = faultOf(status, stage, tookAtMs) ?? (isOvertaken ? "laterChange" : undefined);
+  return {
+    stage,
+    problem,
+    fault: fault === "change" && prior === "failing" ? "device" : fault,
+    prior,
+    cohort: entrant.cohort,
+    labels,
+    isOnline: status.liveness === "Online",
+    // The reason of a device that is up to date does not show its hold.
+    isOnHold: conditionOf({ status }, "OnHold") !== undefined,
+    toldAtMs: toldAt(release, view, stage),
+    tookAtMs,
+    failingSinceMs: prior === "failing" ? restartingSinceMs : undefined,
+    silentSinceMs: silentSinceMs(status),
+    extraSilenceMs: extraSilenceMs(status),
+    heartbeatAtMs,
+    process,
+    deferral: deferred && { reason: deferred.reason, sinceMs: Date.parse(deferred.lastTransitionTime) },
+    slot: slotOf(status, deferred !== undefined),
+    reportRevision,
+  };
+}
+
+function stageOf(status: DeviceStatus): Pick<Target, "stage"> & Partial<Pick<Target, "problem">> {
   const { desiredReason, step } = status;
   if (desiredReason === "UpToDate") return { stage: "done" };
   if (desiredReason === "Pending") return { stage: "due" };
@@ -125,61 +147,63 @@ function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
   return isDue && !isDeferring ? "wants" : undefined;
 }
 
-function lifeOf(status: DeviceStatus): Life | undefined {
-  const { agentVersion, desiredReason, restartingSince, sharedIdSince, upgrade } = status;
-  if (agentVersion === undefined || desiredReason === "Retired" || conditionOf({ status }, "OnHold")) return undefined;
+/** A restore loses the intent, but the status still shows the attempt. A renewed URL gives it another identity. */
+function toldAt(release: AgentRelease, { intent, status }: DeviceView, stage: Target["stage"]): number | undefined {
+  const { arch = "", form = "", livenessSince, upgrade } = status;
+  const identity = releaseTarget(release, arch, form)?.identity;
+  if (identity === undefined) return undefined;
+  if (intent?.identity === identity) return Math.max(intent.receivedAtMs, Date.parse(livenessSince) || 0);
+  const hasTried = stage === "failed" || stage === "underWay"
+    ? upgrade?.targetVersion === release.spec.version
+    : stage === "done" && upgrade?.releaseIdentity === identity;
+  return hasTried && upgrade ? Math.max(Date.parse(upgrade.updatedAt), Date.parse(livenessSince) || 0) : undefined;
+}
+
+function tookAt({ spec }: AgentRelease, status: DeviceStatus, stage: Target["stage"]): number | undefined {
+  const { agentVersion, desiredReason, sharedIdSince, upgrade } = status;
   // Two machines that take turns look like one that restarts.
   if (sharedIdSince !== undefined) return undefined;
-  const common = { cohort: cohortName(status.arch, status.form), ...silenceOf(status) };
-  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) {
-    // A version may take its device down before that can report how the upgrade went. A download cannot.
-    const { phase, targetVersion: content, updatedAt } = upgrade;
-    if (common.silentSinceMs === undefined || phase === "preparing" || content === undefined) return undefined;
-    return { ...common, content, tookAtMs: Date.parse(updatedAt), restartingSinceMs: undefined };
+  const isOwn = upgrade?.targetVersion === spec.version;
+  if (stage !== "failed") {
+    return isOwn && (agentVersion === spec.version || upgrade.phase !== "complete")
+      ? agentChangedAtMs(status)
+      : undefined;
   }
-  const wasUpgraded = upgrade?.phase === "complete" && upgrade.targetVersion === agentVersion;
-  return {
-    ...common,
-    content: agentVersion,
-    tookAtMs: wasUpgraded ? Date.parse(upgrade.updatedAt) : 0,
-    restartingSinceMs: restartingSince === undefined ? undefined : Date.parse(restartingSince),
-  };
+  // A device that has tried something else since remembers no more than that it rolled back.
+  const isToBlame = isOwn && upgrade.failureClass !== undefined
+    ? upgrade.failureClass === "version"
+    : desiredReason === "RolledBack";
+  const failedAt = failureOf(status)?.updatedAt;
+  return isToBlame && failedAt !== undefined ? Date.parse(failedAt) : undefined;
 }
 
-type Report = Pick<AgentUpgradeStatus, "phase" | "failureClass" | "reason" | "releaseIdentity" | "artifactSha256"> & {
-  readonly receivedAtMs: number;
-};
-
-/** Undefined for a device without a release. */
-export function indexEntry(
-  status: DeviceStatus | undefined,
-  report: Report | null | undefined,
-): IndexEntry | undefined {
-  if (status?.desiredRelease === undefined) return undefined;
-  const { failureClass, phase, receivedAtMs: atMs = 0, releaseIdentity: identity } = report ?? {};
-  const isToBlame = phase !== "complete" && failureClass === "version";
-  return {
-    rollout: status.desiredRelease,
-    cohort: cohortName(status.arch, status.form),
-    line: lineOf(status),
-    life: lifeOf(status),
-    taken: takenBy(status, report),
-    ended: identity !== undefined && phase && isTerminalPhase(phase) ? { identity, isToBlame, atMs } : undefined,
-  };
+function faultOf(status: DeviceStatus, stage: Target["stage"], tookAtMs: number | undefined): Target["fault"] {
+  if (stage === "failed") return tookAtMs === undefined ? "device" : "change";
+  return tookAtMs !== undefined && restartsSince(status, tookAtMs) ? "crash" : undefined;
 }
 
-/** See `IndexEntry.taken`. The status still shows the attempt if a restore has lost its report. */
-export function takenBy({ goodBinaries, upgrade }: DeviceStatus, report?: Report | null): string | undefined {
-  const { artifactSha256 = "", reason, releaseIdentity } = report ?? upgrade ?? {};
-  return reason === "Withdrawn" || goodBinaries?.includes(artifactSha256) ? undefined : releaseIdentity;
+/** Whether the agent began to restart soon after this time. */
+function restartsSince({ restartingSince }: DeviceStatus, atMs: number): boolean {
+  const afterMs = Date.parse(restartingSince ?? "") - atMs;
+  return afterMs >= 0 && afterMs <= SOON_AFTER_MS;
 }
 
-const WAITING: ReadonlySet<string | undefined> = new Set(["WaitingForCanaries", "WaitingForWave", "ReleaseHeld"]);
-
-function lineOf({ desiredReason, liveness }: DeviceStatus): IndexEntry["line"] {
-  if (WAITING.has(desiredReason)) return liveness === "Online" ? "ready" : "offline";
-  if (liveness !== "Online") return undefined;
-  return desiredReason === "Queued" ? "queued" : desiredReason === "Upgrading" ? "underWay" : undefined;
+function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], status: DeviceStatus): Target["prior"] {
+  const { agentVersion, earlierFailures = [], restartingSince, upgrade } = status;
+  const isStable = (version: string | undefined) => stable.some(({ release }) => release?.version === version);
+  const changedAtMs = agentChangedAtMs(status);
+  const isUnproven = changedAtMs !== undefined && (agentVersion === spec.version || !isStable(agentVersion));
+  if (restartingSince !== undefined) {
+    if (!isUnproven || !restartsSince(status, changedAtMs)) return "failing";
+    return agentVersion === spec.version ? "healthy" : "broken";
+  }
+  // It cannot start a version that works elsewhere.
+  const last = stable.find(({ release }) => release?.version !== spec.version)?.release?.version;
+  const failures = [...earlierFailures, ...upgrade ? [upgrade] : []];
+  const isChronic = failures.some(({ rolledBack, targetVersion }) => rolledBack && targetVersion === last);
+  if (isChronic && agentVersion !== last) return "failing";
+  if (upgrade?.failureClass === "version") return "broken";
+  return isUnproven && stable.length > 0 ? "unproven" : "healthy";
 }
 
 /**

@@ -7,8 +7,8 @@ import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice, Field } from "../display/blocks.ts";
 import { hasSucceeded } from "./conditions.ts";
-import type { RolloutSettings } from "./rollout.ts";
-import { waveText } from "./waves.ts";
+import type { RolloutSettings } from "./change.ts";
+import { waveText } from "./places.ts";
 
 /** Also the command under which `fleetctl` steers such a resource. */
 export type StagedNoun = "release" | "deployment";

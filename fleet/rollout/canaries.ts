@@ -1,135 +1,102 @@
 /**
- * Which devices are canaries, which of them a rollout chooses, and whether each has passed. Times are the broker's.
+ * Which canaries a rollout chooses, and whether they have passed.
  *
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
-import type { Canary, HoldReason } from "../../contracts/rollout.ts";
-import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
-import type { Life } from "./survival_index.ts";
+import { type Canary, HOLD_REASONS, type HoldReason, type RolloutRecord } from "../../contracts/rollout.ts";
+import { partialList } from "../display/format.ts";
+import { judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";
+import { isReturn, type RolloutFacts } from "./change.ts";
+import { listedIn } from "./gate.ts";
+import type { Problem } from "./holds.ts";
+import type { Member } from "./sample.ts";
+import { isCanary, isImpaired, type Target, type Targets } from "./target.ts";
 
 /** How long a canary may defer its attempt before the rollout is held, in ms. A busy updater is usually free by then. */
 export const CANARY_DEFERRAL_MAX_MS = 600_000;
+/** How many devices a message names. */
+const NAMED_MAX = 3;
 
-/** Default soak, in heartbeats after the upgrade: one could have been sent at the very start. */
-const SOAK_DEFAULT_HEARTBEATS = 2;
-
-/** Half an interval less, so that jitter does not add a heartbeat. */
-export function defaultSoakMs(heartbeatIntervalMs: number): number {
-  return (SOAK_DEFAULT_HEARTBEATS - 0.5) * heartbeatIntervalMs;
+export function namesText(ids: readonly string[]): string {
+  return partialList(ids.slice(0, NAMED_MAX), ids.length);
 }
 
-/** A device as a rollout sees it: how far it would be with the change if no gate held it back. */
-export interface Target {
-  /** `due` needs an attempt. `waiting` cannot take one yet, for a reason that will pass, and `incapable` never can. */
-  readonly stage: "waiting" | "due" | "underWay" | "done" | "failed" | "incapable";
-  /** Why it is `failed` or `incapable`. Completes "canary NAME …". */
-  readonly problem?: string;
-  /** Whether it loads the network now, or would as soon as it got its attempt. */
-  readonly slot: "uses" | "wants" | undefined;
-  /** See `cohortName`. */
-  readonly cohort: string;
-  /** Whether it ran exactly this content well before this rollout. It then skips the canaries and the waves. */
-  readonly hasRunBefore: boolean;
-  /** Whether it is known to refuse the change. It proves nothing, so it gets a place in a wave only if nobody else wants one. */
-  readonly isUnfit?: boolean;
-  /** Whether it may have the change already, although the record of that was lost. */
-  readonly goesFirst?: boolean;
-  readonly isOnline: boolean;
-  readonly isOnHold: boolean;
-  readonly hasCanaryLabel: boolean;
-  /** Identifies the process that has to survive the soak, and has been up at least since `sinceMs`. */
-  readonly process: { readonly id: number; readonly boot?: number | undefined; readonly sinceMs: number } | undefined;
-  /** Whether that process is a deployment's containers, not the agent. Their report may come later than that of a boot. */
-  readonly soaksContainers?: boolean;
-  readonly life?: Life | undefined;
-  readonly heartbeatAtMs: number | undefined;
-  /** See `extraSilenceMs`. */
-  readonly extraSilenceMs?: number;
-  /** Since when it has been online with its attempt, if it has one. */
-  readonly toldAtMs?: number | undefined;
-  /** Why it is putting off its attempt, such as a full disk. */
-  readonly deferral: { readonly reason: string; readonly sinceMs: number } | undefined;
-  /** Revision of its latest report on an attempt. */
-  readonly reportRevision: number | undefined;
-}
-
-/** Tasks share this rule. */
-export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<string, string>> }): boolean {
-  return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;
+/** Completes "canary NAME …". */
+export function retirementText(retired: DeviceSpec["retired"]): string | undefined {
+  if (retired?.replacedBy !== undefined) return `was replaced by ${retired.replacedBy}`;
+  return retired && `was ${retired.revokedAt ? "revoked" : "retired"}`;
 }
 
 /**
- * A canary that cannot start now is not chosen, so it blocks nothing. They get their places in the order of the result.
- *
- * @param candidates The targets that have the canary label; undefined for one that cannot be read
+ * A canary that has run the content well has nothing to prove, and the change that is being undone may have killed it.
+ * One that is impaired is left out too, unless all are: the change must not go on untried.
  */
-export function chooseCanaries(candidates: ReadonlyMap<string, Target | undefined>): Canary[] {
-  const ids = [...candidates].filter(([, target]) => target?.isOnline && !target.isOnHold).map(([id]) => id);
-  const rank = (id: string) => candidates.get(id)?.goesFirst ? 0 : 1;
-  return ids.sort().sort((a, b) => rank(a) - rank(b)).slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
+function candidatesOf(targets: Targets): Member[] {
+  const labeled = targets.entries().filter(([, target]) => isCanary(target)).toArray();
+  const fit = labeled.filter(([, target]) => !isImpaired(target));
+  return (fit.length > 0 ? fit : labeled).filter(([, { prior }]) => prior !== "ranWell");
 }
 
-/**
- * Whether a canary was chosen only because it was quiet, and has turned out to be gone. One that gets a change returns
- * to the usual pace, so the change has not reached this one.
- */
-export function wasGoneAlready(target: Target | undefined): boolean {
-  const { extraSilenceMs = 0, isOnline, stage } = target ?? {};
-  return !isOnline && extraSilenceMs > 0 && (stage === "due" || stage === "waiting");
+/** A canary that cannot start now is not chosen, so it blocks nothing. */
+export function chooseCanaries(targets: Targets): Canary[] {
+  const ids = candidatesOf(targets).filter(([, { isOnHold, isOnline }]) => isOnline && !isOnHold).map(([id]) => id);
+  return ids.sort().slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
 }
 
-export interface CanaryVerdict {
-  /** With its soak, once that has begun. */
+/** Going back does not wait for canaries. */
+export function absentCanaries(facts: RolloutFacts): Problem | undefined {
+  const devices = candidatesOf(facts.targets).map(([id]) => id).sort();
+  if (devices.length === 0 || chooseCanaries(facts.targets).length > 0 || isReturn(facts)) return undefined;
+  return { reason: "NoCanaryOnline", message: `every canary is offline or on hold (${namesText(devices)})`, devices };
+}
+
+export interface JudgedCanary {
   readonly canary: Canary;
-  readonly state: "passed" | "waiting" | HoldReason;
-  /** Completes "canary NAME …". */
-  readonly problem?: string;
+  readonly hasPassed: boolean;
+  /** The text completes "canary NAME …". */
+  readonly hold: readonly [HoldReason, text: string | undefined] | undefined;
 }
 
-/** The verdict on a canary that is no longer a target. */
-export function withdrawnCanary(canary: Canary, retired: DeviceSpec["retired"], noun: string): CanaryVerdict {
-  const how = retired?.replacedBy === undefined
-    ? `was ${retired?.revokedAt ? "revoked" : "retired"}`
-    : `was replaced by ${retired.replacedBy}`;
-  return { canary, state: "CanaryWithdrawn", problem: retired ? how : `is no longer a target of this ${noun}` };
+/** Leaves out a canary that has gone before it started, as if it had not been there when they were chosen. */
+export function judgeCanaries(record: RolloutRecord, facts: RolloutFacts & SoakFacts): JudgedCanary[] {
+  return record.members.flatMap(({ id, soak: stored }) => {
+    const target = facts.targets.get(id);
+    const isGone = target === undefined
+      ? stored === undefined && !listedIn(record).taken.has(id)
+      : !target.isOnline && (target.stage === "due" || target.stage === "waiting");
+    if (isGone) return [];
+    const { result, soak } = judgeAttempt(target, stored, facts);
+    const withdrawal = facts.retirement(id) ?? `is no longer a target of this ${facts.change.noun}`;
+    const hold = target === undefined ? ["CanaryWithdrawn", withdrawal] as const : holdOf(result, target, facts);
+    return { canary: defined({ id, soak }), hasPassed: result === "passed", hold };
+  });
 }
 
-/** Whether the device has booted since its soak began. A report on containers does not show that: they are ready again. */
-export function hasRebooted({ soak }: Canary, target: Target | undefined): boolean {
-  const boot = target?.process?.boot;
-  return soak?.boot !== undefined && boot !== undefined && boot !== soak.boot;
+function holdOf(result: Result, target: Target, { change }: RolloutFacts): JudgedCanary["hold"] {
+  const { deferral, heartbeatAtMs = 0, isOnline, problem, stage } = target;
+  if (result === "failed" || result === "inconclusive") return ["CanaryFailed", problem ?? "keeps restarting"];
+  if (result === "restarted") return ["CanaryRestarted", `restarted ${change.processText}`];
+  if (result === "rebooted") return ["CanaryRestarted", "rebooted twice during its soak"];
+  if (result === "withdrawn") return ["CanaryWithdrawn", "is on hold"];
+  if (!isOnline) return ["CanarySilent", "has stopped sending heartbeats"];
+  if (stage === "incapable") return ["CanaryIncapable", problem];
+  if (stage === "done" || deferral === undefined) return undefined;
+  const isTooLong = heartbeatAtMs - deferral.sinceMs >= CANARY_DEFERRAL_MAX_MS;
+  return isTooLong ? ["CanaryDeferred", `keeps deferring its upgrade: ${deferral.reason}`] : undefined;
 }
 
-/** Whether another process runs than the one that began the soak. */
-export function hasRestarted({ soak }: Canary, target: Target | undefined): boolean {
-  return soak !== undefined && target?.process !== undefined && target.process.id !== soak.process;
-}
-
-export function judgeCanary(canary: Canary, target: Target, soakMs: number): CanaryVerdict {
-  const { deferral, heartbeatAtMs = 0, problem = "", process, stage } = target;
-  const held = (state: HoldReason, problem: string) => ({ canary, state, problem });
-  if (stage === "failed") return held("CanaryFailed", problem);
-  // Whoever holds a device may restart it or switch it off. That says nothing about the change, so its soak starts over.
-  if (target.isOnHold) return { canary: { id: canary.id }, state: "CanaryWithdrawn", problem: "is on hold" };
-  if (hasRestarted(canary, target)) {
-    const what = target.soaksContainers ? "a container during its soak" : "its agent after the upgrade";
-    return held("CanaryRestarted", `restarted ${what}`);
+/** If canaries have different problems, the first in `HOLD_REASONS` wins. */
+export function canaryProblem(canaries: readonly JudgedCanary[]): Problem | undefined {
+  for (const reason of HOLD_REASONS) {
+    const affected = canaries.filter(({ hold }) => hold?.[0] === reason);
+    const [first] = affected;
+    if (first === undefined) continue;
+    const others = affected.length === 1 ? "" : ` (and ${affected.length - 1} more)`;
+    const message = `canary ${first.canary.id}${others} ${first.hold?.[1]}`;
+    return { reason, message, devices: affected.map(({ canary }) => canary.id) };
   }
-  if (hasRebooted(canary, target)) return held("CanaryRestarted", "rebooted during its soak");
-  if (!target.isOnline) return held("CanarySilent", "has stopped sending heartbeats");
-  if (stage === "done" && process !== undefined) {
-    const { boot, id, sinceMs } = process;
-    const { soak = defined({ process: id, since: new Date(sinceMs).toISOString(), boot }) } = canary;
-    // Time alone proves nothing: the process must have been heard from after the soak.
-    const hasPassed = soakMs === 0 || heartbeatAtMs >= Date.parse(soak.since) + soakMs;
-    return { canary: { ...canary, soak }, state: hasPassed ? "passed" : "waiting" };
-  }
-  const isDue = stage === "due" || stage === "underWay";
-  if (isDue && deferral !== undefined && heartbeatAtMs - deferral.sinceMs >= CANARY_DEFERRAL_MAX_MS) {
-    return held("CanaryDeferred", `keeps deferring its upgrade: ${deferral.reason}`);
-  }
-  return stage === "incapable" ? held("CanaryIncapable", problem) : { canary, state: "waiting" };
+  return undefined;
 }

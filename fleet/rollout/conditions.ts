@@ -8,14 +8,8 @@ import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rol
 import { acceptedCondition, type ConditionInput, conditionOf, offlineTargetsLeft, stalled } from "../conditions.ts";
 import { counted } from "../display/format.ts";
 import type { StagedResource } from "../resource_store.ts";
-import { waveText } from "./waves.ts";
-
-/** Holds over devices that have the change. They matter even if no device waits. */
-const AFTER_SUCCESS: ReadonlySet<string> = new Set<HoldReason>(
-  ["CanaryRestarted", "CanarySilent", "DevicesRestarting", "DevicesSilent", "WaveFailed"],
-);
-/** Holds that lift only if somebody acts. */
-const FINAL: ReadonlySet<string> = new Set<HoldReason>(["CanaryFailed", "CanaryRestarted", "DevicesRestarting"]);
+import { holdRule } from "./holds.ts";
+import { waveText } from "./places.ts";
 
 /** Where the kinds name the same thing differently. `behindSoak` means that targets wait while others soak. */
 const REASONS = {
@@ -49,7 +43,7 @@ export function hasSucceeded(rollout: RolloutStatus | undefined): boolean {
 export function unprovenState(rollout: RolloutStatus | undefined): "Held" | "Dying" | "Soaking" | undefined {
   if (rollout === undefined || hasSucceeded(rollout)) return undefined;
   const { dying, hold, soaking } = rollout;
-  if (AFTER_SUCCESS.has(hold?.reason ?? "")) return "Held";
+  if (holdRule(hold)?.outlastsTargets) return "Held";
   if (dying) return "Dying";
   return soaking || (isWithCanaries(rollout) && hold === undefined) ? "Soaking" : undefined;
 }
@@ -139,7 +133,7 @@ function progressing({ counts, isPlacing, noun, rollout, spec, texts }: Conditio
 
 /** Helm and Flux fail on a hold that will not lift by itself. On the others, they wait. */
 function isFinal(hold: RolloutHold, { counts, isPlacing, isUnderWay }: ConditionFacts): boolean {
-  // Devices that are under way may still lift these two, and so may silent ones that return.
-  const isOverFailures = hold.reason === "BrakeApplied" || (hold.reason === "WaveFailed" && counts.failed > 0);
-  return !isPlacing && (FINAL.has(hold.reason) || (isOverFailures && !isUnderWay));
+  const ends = holdRule(hold)?.ends;
+  // Without a failure, the hold is over silent devices, which may return.
+  return !isPlacing && (ends === "action" || (ends === "results" && counts.failed > 0 && !isUnderWay));
 }

@@ -14,10 +14,10 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { type Block, numberColumn, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
-import { brakeApplies } from "./brake.ts";
-import { type Peers, SYMPTOMS } from "./survival_index.ts";
+import { areMany } from "./analysis.ts";
+import type { Verdict } from "./stable.ts";
 import type { Tally } from "./tally.ts";
-import type { Verdict } from "./verdict.ts";
+import type { Targets } from "./target.ts";
 
 /** A resource, with what tells one of its rollouts from the next. */
 export interface Versioned {
@@ -44,12 +44,12 @@ export interface Deaths {
   readonly acceptedAt: string | undefined;
 }
 
-export function deathsOf({ content, hold, proceededAt }: RolloutRecord, peers: readonly Peers[]): Deaths {
-  const symptom = SYMPTOMS.find((symptom) => symptom === hold?.reason);
-  const dead = peers.flatMap((group) => symptom && group.content === content?.name ? group.dead[symptom] : []);
-  const devices = dead.values().flatMap(({ ids }) => ids).take(HISTORY_DEAD_MAX).toArray().sort();
-  const at = new Date(Math.max(0, ...dead.map(({ times }) => times.lastMs ?? 0))).toISOString();
-  return { died: devices.length === 0 ? undefined : { at, devices }, acceptedAt: proceededAt };
+/** @param dead The devices that the record's hold is about, if it is urgent */
+export function deathsOf({ proceededAt }: RolloutRecord, dead: readonly string[], targets: Targets): Deaths {
+  const diedAtMs = (id: string) => targets.get(id)?.silentSinceMs ?? targets.get(id)?.tookAtMs ?? 0;
+  const at = new Date(dead.reduce((last, id) => Math.max(last, diedAtMs(id)), 0)).toISOString();
+  const died = dead.length === 0 ? undefined : { at, devices: dead.slice(0, HISTORY_DEAD_MAX) };
+  return { died, acceptedAt: proceededAt };
 }
 
 /** The dead stay on record when the hold ends, because it also ends when another resource takes them over. */
@@ -174,7 +174,7 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
 /** Whether a rollout is one to go back to. The record of an earlier operator is judged by its counts. */
 export function wentWell({ current, failed, good, lost, quarantined, rolledBack }: RolloutHistoryRecord): boolean {
   const bad = failed + rolledBack + quarantined + lost;
-  return good ?? (current > bad && !brakeApplies({ ended: current + bad, failed: bad }));
+  return good ?? (current > bad && !areMany({ size: current + bad, hit: bad }));
 }
 
 /** `3 DiskFull, 1 Lost` */

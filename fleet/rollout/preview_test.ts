@@ -1,9 +1,10 @@
 import { assertEquals } from "@std/assert";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { RUN_ID } from "../../testing/samples/task_samples.ts";
-import type { Target } from "./canaries.ts";
+import type { Target } from "./target.ts";
 import { previewRollout } from "./preview.ts";
-import { type Change, currentRollout } from "./rollout.ts";
+import { currentRollout } from "./recovery.ts";
+import { type Change } from "./change.ts";
 import { resumedCohort } from "./waves.ts";
 
 const NOW_MS = Date.parse("2026-03-01T12:00:00.000Z");

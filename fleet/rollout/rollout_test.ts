@@ -14,9 +14,10 @@ import { assertRejected } from "../../testing/assert/strict_decoder.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
 import { brakeApplies } from "./brake.ts";
-import type { Target } from "./canaries.ts";
+import type { Target } from "./target.ts";
 import { resumedCohort } from "./waves.ts";
-import { currentRollout, nextRollout, type RolloutFacts, rolloutSummary } from "./rollout.ts";
+import { nextRollout, type RolloutFacts, rolloutSummary } from "./rollout.ts";
+import { currentRollout } from "./recovery.ts";
 
 const RELEASE = release({ name: "r", maxInFlight: IN_FLIGHT_MAX, soakSeconds: SOAK_MAX_S });
 

@@ -1,333 +1,279 @@
 /**
- * Waves: a change reaches ten devices, and ten times as many once those have succeeded.
- *
- * Each cohort widens on its own successes, but the cohorts of one architecture share the first wave. A wave includes the
- * waves before it. The record lists its devices, so whatever makes a device a target, it meets the same limit.
+ * Waves: a change reaches ten devices, and ten times as many once those have passed. Each cohort widens on its own, but
+ * the cohorts of one architecture share the first wave.
  *
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import type { Canary, Cohort, WaveStatus } from "../../contracts/rollout.ts";
-import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
-import { BRAKE_FAILURES_MIN } from "./brake.ts";
-import { judgeCanary, type Target } from "./canaries.ts";
+import type { Cohort, RolloutRecord } from "../../contracts/rollout.ts";
+import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
+import { BRAKE_FAILURES_MIN } from "./analysis.ts";
+import type { Result } from "./attempt.ts";
+import { namesText } from "./canaries.ts";
+import { isTurnOf, placesOf } from "./gate.ts";
+import type { Problem } from "./holds.ts";
+import { attemptIn, isIdle, newCohort, type WaveFacts } from "./places.ts";
+import { firstInLine, kindLabels, type Member, sample, traitOf } from "./sample.ts";
+import { isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
 
 /** How many times as large as the wave before it a wave is. */
 const GROWTH = 10;
-const UNKNOWN_ARCHITECTURE = "unknown";
 /** A wave widens without waiting for one in this many of its devices. Some are always slow. */
 const SLOW_ONE_IN = 5;
-/** It widens although one in this many has been unlucky. If the change is to blame, the brake acts sooner. */
-const UNLUCKY_ONE_IN = 2;
-/** How long an online device may take before its wave stops counting on it, in ms: longer than a slow download. */
+/** It widens although one in this many is lost. If the change is to blame, the analysis acts sooner. */
+const LOST_ONE_IN = 2;
+/** How long an attempt may stand still before its wave stops counting on it, in ms: longer than a slow download. */
 const LATE_AFTER_MS = 3_600_000;
 
-/** Devices that have taken the change, or that wait: able to start now, offline, or online but unable to run it. */
-export type WaveLine = "taken" | WaitingLine;
-export type WaitingLine = "ready" | "offline" | "unfit";
+/** What a device means to its wave. A `spared` one could not take part, and another gets a place in its stead. */
+type Role = "passed" | "busy" | "paused" | "late" | "lost" | "spared";
 
-export interface WaveFacts {
-  readonly nowMs: number;
-  readonly soakMs: number;
-  /** How long a deferring device keeps its place. It then waits for another, so this spaces out its attempts. */
-  readonly deferralMs: number;
-  /** After how long without a heartbeat a device may have died, although it still counts as online. */
-  readonly overdueMs: number;
-  readonly cohorts: Iterable<string>;
-  /** Longest waiting first. It may name devices that do not belong. */
-  readonly inLine: (cohort: string, line: WaveLine) => Iterable<string>;
-  readonly target: (deviceId: string) => Target | undefined;
-  /** False for a device that must wait for the canaries. */
-  readonly isItsTurn: (deviceId: string) => boolean;
-  /** Devices that may have started without `target` showing it yet. */
-  readonly uncounted: ReadonlySet<string>;
+interface Place {
+  readonly id: string;
+  readonly target: Target | undefined;
+  readonly result: Result;
+  readonly role: Role;
 }
 
-/** A cohort's name begins with its architecture. */
-export function cohortName(arch: string | undefined, form?: string): string {
-  const name = arch ?? UNKNOWN_ARCHITECTURE;
-  return form === undefined ? name : `${name} ${form}`;
+/** The cohorts whose places count together, as they stand now. */
+interface Wave {
+  readonly cohorts: readonly Cohort[];
+  readonly number: number;
+  readonly size: number;
+  /** Without the spared ones. */
+  readonly places: readonly Place[];
+  readonly spared: readonly Place[];
+  /** How many of its devices a person has accepted as lost. */
+  readonly excused: number;
+  /** The devices whose turn it would be if they had a place. */
+  readonly waiting: readonly Member[];
 }
 
-function newCohort(name: string): Cohort {
-  return { name, wave: 1, size: FIRST_WAVE_SIZE, offered: [], started: [], succeeded: [], soaks: [] };
-}
-
-/** The devices that have a place in the cohort's wave. */
-export function placesOf({ offered, started, succeeded }: Cohort): string[] {
-  return [...succeeded, ...started, ...offered];
-}
-
-/** Whether any device has passed with the change. One that has no waves counts as having worked. */
-export function hasWorked(cohorts: readonly Cohort[] | undefined): boolean {
-  return cohorts?.some(({ hasSoaked, succeeded, wave }) => wave > 1 || hasSoaked || succeeded.length > 0) ?? true;
-}
-
-/** While nobody else takes a change, devices that cannot run it get the first wave's places, and report the cause. */
-function isLeftToUnfit(cohorts: readonly Cohort[], { target }: WaveFacts): boolean {
-  return !hasWorked(cohorts) && cohorts.flatMap(placesOf).every((id) => target(id)?.isUnfit);
-}
-
-/** Records which devices have started and succeeded since the last step. */
-export function followWaves(known: readonly Cohort[], facts: WaveFacts): Cohort[] {
-  const added = [...new Set(facts.cohorts)].filter((name) => !known.some((cohort) => cohort.name === name));
-  const all = [...known, ...added.sort().map(newCohort)].slice(0, COHORTS_MAX);
-  const keepsUnfit = isLeftToUnfit(all, facts);
-  return all.map((cohort) => cohort.size === undefined ? cohort : follow(cohort, facts, keepsUnfit));
-}
-
-function follow(cohort: Cohort, facts: WaveFacts, keepsUnfit: boolean): Cohort {
-  const listed = new Set(placesOf(cohort));
-  // After a lost record or a restore, only the devices know that they have taken the change.
-  const unlisted = Iterator.from(facts.inLine(cohort.name, "taken"))
-    .filter((id) => !listed.has(id) && belongs(cohort, facts.target(id)) && hasStarted(facts.target(id)))
-    .take(WAVE_SIZE_MAX - listed.size);
-  const offered = cohort.offered.filter((id) => !hasStarted(facts.target(id)));
-  const taken = new Set([...cohort.started, ...cohort.offered, ...unlisted]).difference(new Set(offered));
-  const verdicts = [...taken].filter((id) => !facts.target(id)?.isUnfit).map((id) => judge(cohort, id, facts));
-  const keepsOffer = (id: string) => {
-    const target = facts.target(id);
-    if (target?.isUnfit) return keepsUnfit;
-    return facts.uncounted.has(id) || (belongs(cohort, target) && target.stage !== "incapable" && facts.isItsTurn(id));
-  };
-  const unfinished = verdicts.filter(({ state }) => state !== "succeeded").map(({ place }) => place);
-  return {
-    ...cohort,
-    offered: offered.filter(keepsOffer),
-    started: unfinished.map(({ id }) => id),
-    succeeded: [...cohort.succeeded, ...verdicts.filter(({ state }) => state === "succeeded").map((v) => v.place.id)],
-    soaks: unfinished.filter(({ soak }) => soak !== undefined).slice(0, FIRST_WAVE_SIZE),
-  };
-}
-
-function belongs({ name }: Cohort, target: Target | undefined, isUnfit = false): target is Target {
-  return target?.cohort === name && !target.hasRunBefore && (target.isUnfit ?? false) === isUnfit;
-}
-
-/** A device that defers its attempt may have announced it, but has changed nothing. */
-function hasStarted(target: Target | undefined): boolean {
-  const { deferral, isUnfit, stage } = target ?? {};
-  if (isUnfit) return false;
-  return stage === "done" || stage === "failed" || (stage === "underWay" && deferral === undefined);
-}
-
-/** Judges a device that has started. An unlucky one may still recover. */
-function judge(
-  cohort: Cohort,
-  id: string,
-  facts: WaveFacts,
-): { place: Canary; state: "succeeded" | "busy" | "unlucky" } {
-  const place = cohort.soaks.find((soaking) => soaking.id === id) ?? { id };
-  const target = facts.target(id);
-  if (target === undefined) return { place, state: "unlucky" };
-  const { canary, state } = judgeCanary(place, target, mustSoak(cohort) ? facts.soakMs : 0);
-  if (state === "passed") return { place, state: "succeeded" };
-  return { place: mustSoak(cohort) ? canary : place, state: state === "waiting" ? "busy" : "unlucky" };
-}
-
-function mustSoak({ hasSoaked, wave }: Cohort): boolean {
-  return wave === 1 && !hasSoaked;
-}
-
-function unluckyOf(cohort: Cohort, facts: WaveFacts): string[] {
-  return cohort.started.filter((id) => judge(cohort, id, facts).state === "unlucky");
-}
-
-/** Nothing is known to be wrong with these devices, but they have had their attempt for too long. */
-function lateOf({ offered, started }: Cohort, { nowMs, target }: WaveFacts): string[] {
-  return [...offered, ...started].filter((id) => {
-    const { deferral, isOnHold, isOnline, stage, toldAtMs = nowMs } = target(id) ?? {};
-    const isExpected = isOnline && !isOnHold && deferral === undefined && (stage === "due" || stage === "underWay");
-    return isExpected && nowMs - toldAtMs >= LATE_AFTER_MS;
-  });
-}
-
-/** Lets every wave do without the devices that are unlucky or late now. */
-export function excuseUnlucky(cohorts: readonly Cohort[], facts: WaveFacts): Cohort[] {
-  return cohorts.map((cohort) => ({
-    ...cohort,
-    excused: unluckyOf(cohort, facts).length + lateOf(cohort, facts).length,
-  }));
-}
-
-/**
- * The cohorts whose places count against this one's size, including itself. A device that has never reported may turn
- * out to have any architecture.
- */
-function sharing(cohort: Cohort, all: readonly Cohort[]): Cohort[] {
+function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
+  const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];
   const architecture = ({ name }: Cohort) => name.split(" ")[0];
-  if (cohort.wave > 1) return [cohort];
-  const mayBeAlike = (other: Cohort) =>
-    architecture(other) === architecture(cohort) || [cohort, other].map(architecture).includes(UNKNOWN_ARCHITECTURE);
-  return all.filter((other) => other.wave === 1 && mayBeAlike(other));
+  // A device that has never reported may turn out to have any architecture.
+  const shareFirstWave = (a: Cohort, b: Cohort) =>
+    a.wave === 1 && b.wave === 1 &&
+    (architecture(a) === architecture(b) || architecture(a) === UNKNOWN_ARCHITECTURE);
+  const pools = limited.map((cohort) => limited.filter((other) => other === cohort || shareFirstWave(cohort, other)));
+  const distinct = new Map(pools.map((pool) => [pool.map(({ name }) => name).join(), pool]));
+  return [...distinct.values()].map((pool) => waveOf(pool, record, facts));
 }
 
-function roomIn(cohort: Cohort, all: readonly Cohort[]): number {
-  return (cohort.size ?? Infinity) - sharing(cohort, all).flatMap(placesOf).length;
+function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFacts): Wave {
+  const { size = 0, wave: number = 1 } = cohorts[0] ?? {};
+  const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
+  const { impaired = [], unlucky = [] } = Object.groupBy(
+    all.filter(({ result }) => result === "inconclusive"),
+    ({ target }) => target !== undefined && isImpaired(target) ? "impaired" : "unlucky",
+  );
+  // If no device gets the change to run, or too many do not, the cause may well be the change.
+  const hasPass = all.some(({ role }) => role === "passed");
+  const spared = new Set([...impaired, ...unlucky.slice(0, hasPass ? size : 0)]);
+
+  const listed = new Set(record.cohorts?.flatMap(placesOf));
+  const names = cohorts.map(({ name }) => name);
+  const waits = ([id, target]: Member) =>
+    target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
+    !listed.has(id) && isTurnOf(record, id) &&
+    // An impaired device may start by itself later, so only a few may be left with a change that has worked nowhere.
+    (hasPass || all.length < size || !isImpaired(target));
+  return {
+    cohorts,
+    number,
+    size,
+    places: all.filter((place) => !spared.has(place)),
+    spared: [...spared],
+    excused: cohorts.reduce((sum, { excused = 0 }) => sum + excused, 0),
+    waiting: facts.targets.entries().filter(waits).toArray(),
+  };
 }
 
-/** Whether the cohort's wave can do without this many of its devices. */
-function canSpare(cohort: Cohort, devices: number, oneIn: number): boolean {
-  const places = placesOf(cohort).length;
-  return places > 0 && (devices - (cohort.excused ?? 0)) * oneIn <= places;
+function judgePlaces(cohort: Cohort, facts: WaveFacts): Place[] {
+  const { leaving = [], offered, started, succeeded } = cohort;
+  const placeOf = (id: string, result: Result): Place => {
+    const target = facts.targets.get(id);
+    return { id, target, result, role: roleOf(result, target, facts.nowMs) };
+  };
+  return [
+    ...succeeded.map((id) => placeOf(id, "passed")),
+    ...started.map((id) => placeOf(id, attemptIn(cohort, id, facts).result)),
+    ...offered.map((id) => placeOf(id, "underWay")),
+    ...leaving.map((id) => placeOf(id, "paused")),
+  ];
 }
 
-function hasSucceeded(cohort: Cohort, facts: WaveFacts): boolean {
-  const unfinished = cohort.offered.length + cohort.started.length;
-  return canSpare(cohort, unfinished, unluckyOf(cohort, facts).length === unfinished ? UNLUCKY_ONE_IN : SLOW_ONE_IN);
+function roleOf(result: Result, target: Target | undefined, nowMs: number): Role {
+  if (result === "passed") return "passed";
+  const { deferral, isOnline, stage, toldAtMs = nowMs } = target ?? {};
+  const isLate = nowMs - toldAtMs >= LATE_AFTER_MS;
+  if (result === "paused") return isLate ? "lost" : "paused";
+  if (result !== "underWay") return "lost";
+  // A soak may be as long as the spec says.
+  return isLate && isOnline && stage !== "done" && deferral === undefined ? "late" : "busy";
 }
 
-/** Widens each full wave that has succeeded, and gives the free places to the devices that wait. */
-export function advanceWaves(before: readonly Cohort[], facts: WaveFacts): Cohort[] {
-  const cohorts = before.map((cohort) => {
-    const isOver = roomIn(cohort, before) <= 0 && hasSucceeded(cohort, facts);
-    return isOver && isFirstWaveAlive(cohort, facts) ? widened(cohort) : cohort;
-  });
-  // Offline devices get only the places that nobody else wants.
-  for (const line of ["ready", "offline"] as const) {
-    for (const { name } of before) admit(cohorts, name, line, facts);
-  }
-  if (isLeftToUnfit(cohorts, facts)) { for (const { name } of before) admit(cohorts, name, "unfit", facts); }
-  return cohorts;
+function having({ places }: Wave, ...roles: Role[]): Place[] {
+  return places.filter(({ role }) => roles.includes(role));
+}
+
+function roomIn({ places, size, spared }: Wave): number {
+  return Math.min(size, WAVE_SIZE_MAX - spared.length) - places.length;
+}
+
+function canSpare({ excused, places }: Wave, devices: number, oneIn: number): boolean {
+  return (devices - excused) * oneIn <= places.length;
+}
+
+/** Silent devices are waited for like slow ones, because an outage may hide that the change has killed them. */
+function hasPassed(wave: Wave): boolean {
+  const unfinished = wave.places.length - having(wave, "passed").length;
+  if (canSpare(wave, unfinished, SLOW_ONE_IN)) return true;
+  const isSettled = having(wave, "busy", "late").length === 0 &&
+    canSpare(wave, having(wave, "paused").length, SLOW_ONE_IN);
+  return isSettled && canSpare(wave, unfinished, LOST_ONE_IN);
 }
 
 /** Later waves do not soak, and silence takes minutes to show. So a wave waits while the first devices are overdue. */
-function isFirstWaveAlive({ succeeded }: Cohort, { nowMs, overdueMs, target }: WaveFacts): boolean {
-  const first = succeeded.slice(0, FIRST_WAVE_SIZE).map(target);
-  const heardAtMs = ({ heartbeatAtMs = nowMs, process }: Target) => Math.max(heartbeatAtMs, process?.sinceMs ?? 0);
-  const overdue = first.filter((device) =>
-    device?.isOnline && nowMs - heardAtMs(device) > overdueMs + (device.extraSilenceMs ?? 0)
+function areFirstAlive(wave: Wave, { nowMs, overdueMs }: WaveFacts): boolean {
+  const first = having(wave, "passed").slice(0, FIRST_WAVE_SIZE).flatMap(({ target }) => target ?? []);
+  const overdue = first.filter(({ extraSilenceMs, heartbeatAtMs = nowMs, isOnline, process }) =>
+    isOnline && nowMs - Math.max(heartbeatAtMs, process?.sinceMs ?? 0) > overdueMs + extraSilenceMs
   );
   return overdue.length * SLOW_ONE_IN <= first.length;
 }
 
-function widened(cohort: Cohort): Cohort {
-  const places = placesOf(cohort).length;
-  const wave = cohort.wave + 1;
-  if (places < WAVE_SIZE_MAX) return { ...cohort, wave, size: Math.min(places * GROWTH, WAVE_SIZE_MAX), soaks: [] };
-  return resumedCohort({ cohort: cohort.name, number: wave });
+/** A kind of device that waits for the second wave, although none of that kind has passed the first. */
+interface Gap {
+  readonly waiting: readonly Member[];
+  readonly tried: readonly Place[];
 }
 
-/** Changes `cohorts`. A device that can start takes the place of one that cannot, if there is no other. */
-function admit(cohorts: Cohort[], name: string, line: WaitingLine, facts: WaveFacts): void {
-  const cohort = cohorts.find((known) => known.name === name);
-  if (cohort?.size === undefined) return;
-  const room = roomIn(cohort, cohorts);
-  const idle = line !== "ready" ? [] : sharing(cohort, cohorts).flatMap(({ offered }) => offered)
-    .filter((id) => !facts.uncounted.has(id) && isIdle(facts.target(id), facts));
-  const admitted = [...waiting(cohort, line, facts).take(Math.max(0, room + idle.length))];
-  if (admitted.length === 0) return;
-  const displaced = new Set(idle.slice(0, Math.max(0, admitted.length - room)));
-  for (const [index, other] of cohorts.entries()) {
-    const offered = other.offered.filter((id) => !displaced.has(id));
-    cohorts[index] = { ...other, offered: other === cohort ? [...offered, ...admitted] : offered };
+/** A kind is given up once three have tried and ended. Had they failed because of the change, the analysis would hold it. */
+function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
+  const able = wave.waiting.filter(([, target]) => target.isOnline && !isImpaired(target));
+  if (wave.number > 1 || able.length === 0) return [];
+  const gaps = kindLabels(facts.targets.values()).flatMap((key) =>
+    Array.from(Map.groupBy(able, ([, target]) => traitOf(target, key)), ([trait, waiting]): Gap => ({
+      waiting,
+      tried: [...wave.places, ...wave.spared].filter(({ target }) => target && traitOf(target, key) === trait),
+    }))
+  );
+  return gaps.filter(({ tried }) => !tried.some(({ role }) => role === "passed"))
+    .filter(({ tried }) =>
+      tried.length < BRAKE_FAILURES_MIN || tried.some(({ role }) => role === "busy" || role === "paused")
+    );
+}
+
+/** Widens each full wave that has passed, and gives the free places to the devices that wait. */
+export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] {
+  let cohorts = record.cohorts ?? [];
+  // Each change to a wave changes those that share its cohorts, so the waves are judged anew after it.
+  for (const step of [widen, displace, admit]) {
+    let waves = wavesOf({ ...record, cohorts }, facts);
+    for (let index = 0; index < waves.length; index++) {
+      const changed = step(waves[index] as Wave, facts, record);
+      if (changed.length === 0) continue;
+      cohorts = cohorts.map((cohort) => changed.find(({ name }) => name === cohort.name) ?? cohort);
+      waves = wavesOf({ ...record, cohorts }, facts);
+    }
   }
+  return cohorts;
 }
 
-function isIdle(target: Target | undefined, { deferralMs, nowMs }: WaveFacts): boolean {
-  if (target === undefined || !target.isOnline || target.isOnHold || target.stage === "waiting") return true;
-  if (target.isUnfit) return true;
-  return target.deferral !== undefined && nowMs - target.deferral.sinceMs >= deferralMs;
+function isOver(wave: Wave, facts: WaveFacts): boolean {
+  return roomIn(wave) <= 0 && hasPassed(wave) && areFirstAlive(wave, facts);
 }
 
-function* waiting(cohort: Cohort, line: WaitingLine, facts: WaveFacts): Generator<string> {
-  const seen = new Set(placesOf(cohort));
-  for (const id of facts.inLine(cohort.name, line)) {
-    if (seen.has(id)) continue;
-    seen.add(id);
-    const target = facts.target(id);
-    if (!belongs(cohort, target, line === "unfit") || target.stage !== "due" || target.isOnHold) continue;
-    if (target.isOnline === (line !== "offline")) yield id;
-  }
+/** A cohort in which nothing has passed stays behind, and gets a first wave of its own. */
+function widen(wave: Wave, facts: WaveFacts): Cohort[] {
+  if (!isOver(wave, facts) || gapsIn(wave, facts).length > 0) return [];
+  const size = FIRST_WAVE_SIZE * GROWTH ** wave.number;
+  return wave.cohorts.filter(({ excused = 0, succeeded }) => succeeded.length + excused > 0).map((cohort) => {
+    const wider = { ...cohort, wave: wave.number + 1, size, soaks: [] };
+    return size <= WAVE_SIZE_MAX ? wider : defined({ ...newCohort(cohort.name), wave: wider.wave, size: undefined });
+  });
 }
 
-/** A wave that has too many unlucky or late devices to widen, while others wait for it. */
-export interface FailedWave {
-  readonly reason: "WaveFailed" | "WaveStuck";
-  readonly cohorts: readonly string[];
-  readonly number: number;
-  readonly places: number;
-  /** The unlucky ones, or the late ones if it is stuck. */
-  readonly devices: readonly string[];
+/** Devices that cannot start give their places to those that can. A canary that defers holds the rollout instead. */
+function displace(wave: Wave, facts: WaveFacts, { openedAt }: RolloutRecord): Cohort[] {
+  const leaving = wave.cohorts.flatMap(({ leaving = [] }) => leaving);
+  const needed = wave.waiting.filter(([, { isOnline }]) => isOnline).length - Math.max(0, roomIn(wave)) -
+    leaving.length;
+  const canLeave = (id: string) =>
+    isIdle(facts.targets.get(id), facts) && (openedAt !== undefined || facts.targets.get(id)?.deferral === undefined);
+  const displaced = new Set(
+    wave.cohorts.flatMap(({ offered }) => offered).filter(canLeave).slice(0, Math.max(0, needed)),
+  );
+  if (displaced.size === 0) return [];
+  return wave.cohorts.map(({ displaced: before = 0, leaving = [], offered, ...cohort }) => {
+    const told = offered.filter((id) => displaced.has(id) && facts.targets.get(id)?.toldAtMs !== undefined);
+    return defined({
+      ...cohort,
+      offered: offered.filter((id) => !displaced.has(id)),
+      leaving: leaving.length + told.length === 0 ? undefined : [...leaving, ...told],
+      displaced: before + 1,
+    });
+  });
 }
 
-export function failedWave(cohorts: readonly Cohort[], facts: WaveFacts): FailedWave | undefined {
-  for (const cohort of cohorts) {
-    if (roomIn(cohort, cohorts) > 0) continue;
-    const wave = sharing(cohort, cohorts).filter((member) => placesOf(member).length > 0);
-    const viable = wave.filter((member) => canSpare(member, unluckyOf(member, facts).length, UNLUCKY_ONE_IN));
-    if (viable.some((member) => !isStuck(member, facts))) continue;
-    if (waiting(cohort, "ready", facts).next().done) continue;
-    const [reason, devicesOf] = viable.length > 0 ? ["WaveStuck", lateOf] as const : ["WaveFailed", unluckyOf] as const;
-    return {
-      reason,
-      cohorts: wave.map(({ name }) => name),
-      number: cohort.wave,
-      places: wave.flatMap(placesOf).length,
-      devices: wave.flatMap((member) => devicesOf(member, facts)),
+function admit(wave: Wave, facts: WaveFacts): Cohort[] {
+  const admitted = nextMembers(wave, facts);
+  return admitted.length === 0 ? [] : wave.cohorts.map((cohort) => {
+    const ids = admitted.filter(([, target]) => target.cohort === cohort.name).map(([id]) => id);
+    return { ...cohort, offered: [...cohort.offered, ...ids] };
+  });
+}
+
+function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
+  const room = roomIn(wave);
+  if (wave.waiting.length === 0) return [];
+  if (wave.number > 1) return room > 0 ? firstInLine(wave.waiting, room) : [];
+  const draw = (waiting: readonly Member[], count: number) =>
+    sample(waiting, count, {
+      placed: [...wave.places, ...wave.spared].flatMap(({ target }) => target ?? []),
+      keys: kindLabels(facts.targets.values()),
+      // With the same lots, a device that has given up its place would get it again.
+      seed: [facts.change.identity, ...wave.cohorts.map(({ displaced }) => displaced)].join(),
+    });
+  if (room > 0) return draw(wave.waiting, room);
+  const open = isOver(wave, facts) ? gapsIn(wave, facts) : [];
+  const more = open.filter(({ tried }) => !tried.some(({ role }) => role === "busy"))
+    .flatMap(({ tried, waiting }) => draw(waiting, BRAKE_FAILURES_MIN - tried.length));
+  const unpassed = wave.places.length - having(wave, "passed").length - wave.excused;
+  return [...new Map(more)].slice(0, Math.max(0, FIRST_WAVE_SIZE - Math.max(0, unpassed)));
+}
+
+/** Why a wave cannot widen, or has not survived its soak. */
+export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | undefined {
+  for (const wave of wavesOf(record, facts)) {
+    const problem = (reason: Problem["reason"], places: readonly Place[], what: string): Problem => {
+      const devices = places.map(({ id }) => id);
+      const names = wave.cohorts.filter((cohort) => placesOf(cohort).length > 0).map(({ name }) => name).join(" and ");
+      const where = `${wave.places.length} devices in wave ${wave.number} of ${names}`;
+      return { reason, message: `${devices.length} of ${where} ${what} (${namesText(devices)})`, devices };
     };
+    // Even if nobody waits, or a small fleet would succeed with anything.
+    const fallen = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");
+    const hasFallen = fallen.length - wave.excused >= BRAKE_FAILURES_MIN || !canSpare(wave, fallen.length, LOST_ONE_IN);
+    if (hasFallen && record.phase !== "Succeeded") return problem("WaveFailed", fallen, "restarted during the soak");
+
+    if (roomIn(wave) > 0 || !wave.waiting.some(([, { isOnline }]) => isOnline)) continue;
+    const [lost, late] = [having(wave, "lost"), having(wave, "late")];
+    if (!canSpare(wave, lost.length, LOST_ONE_IN)) {
+      return problem("WaveFailed", lost, "failed, restarted or fell silent");
+    }
+    if (late.length === 0 || canSpare(wave, late.length + lost.length, SLOW_ONE_IN)) continue;
+    return problem("WaveStuck", late, "have not finished within an hour");
   }
   return undefined;
 }
 
-function isStuck(cohort: Cohort, facts: WaveFacts): boolean {
-  const late = lateOf(cohort, facts).length;
-  return late > 0 && !canSpare(cohort, late + unluckyOf(cohort, facts).length, SLOW_ONE_IN);
-}
-
-export function isAwaited(cohorts: readonly Cohort[], facts: WaveFacts): boolean {
-  return cohorts.some((cohort) =>
-    (["ready", "offline"] as const).some((line) => !waiting(cohort, line, facts).next().done)
-  );
-}
-
-/** A first wave that nobody waits for must pass its soak all the same, or a small fleet would succeed with anything. */
-export function failedSoak(cohorts: readonly Cohort[], facts: WaveFacts): FailedWave | undefined {
-  const first = cohorts.filter((cohort) => mustSoak(cohort) && placesOf(cohort).length > 0);
-  const hasRun = (target: Target | undefined) => target?.stage === "done" && !target.isOnHold;
-  const unlucky = first.flatMap((cohort) =>
-    unluckyOf(cohort, facts).filter((id) => hasRun(facts.target(id)) && cohort.soaks.some((soak) => soak.id === id))
-  );
-  const fallen = first.reduce((left, { excused = 0 }) => left - excused, unlucky.length);
-  const isMost = cohorts.every(({ wave }) => wave === 1) && 2 * fallen > cohorts.flatMap(placesOf).length;
-  if (fallen < BRAKE_FAILURES_MIN && !isMost) return undefined;
-  const places = first.flatMap(placesOf).length;
-  return { reason: "WaveFailed", cohorts: first.map(({ name }) => name), number: 1, places, devices: unlucky };
-}
-
-/** How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already. */
-export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
-  return cohorts.filter(mustSoak).flatMap((cohort) => [
-    ...cohort.offered.filter((id) => !isIdle(facts.target(id), facts)),
-    ...cohort.started.filter((id) => judge(cohort, id, facts).state === "busy"),
-  ]).length;
-}
-
-/** Whether time alone can change the waves: a soak ends, a device defers too long, or an overdue heartbeat comes. */
-export function dependsOnTime(cohorts: readonly Cohort[]): boolean {
-  return cohorts.some((cohort) => cohort.soaks.length > 0 || roomIn(cohort, cohorts) <= 0);
-}
-
-export function waveStatus({ name, size, soaks, started, succeeded, wave }: Cohort): WaveStatus {
-  if (size === undefined) return { cohort: name, number: wave };
-  return defined({
-    cohort: name,
-    number: wave,
-    size,
-    started: started.length + succeeded.length,
-    succeeded: succeeded.length,
-    soaking: soaks.length || undefined,
-  });
-}
-
-/** A cohort in the wave that a status remembers. Its places are found again by {@link followWaves}. */
-export function resumedCohort({ cohort, number, size }: WaveStatus): Cohort {
-  return defined({ ...newCohort(cohort), wave: number, size });
-}
-
-/** Such as `wave 1 of aarch64 compiled (up to 10 devices): 10 started, 3 soaking, 6 succeeded`. */
-export function waveText({ cohort, number, size, soaking, started = 0, succeeded = 0 }: WaveStatus): string {
-  if (size === undefined) return `wave ${number} of ${cohort}: all remaining devices`;
-  const progress = [`${started} started`, ...soaking ? [`${soaking} soaking`] : [], `${succeeded} succeeded`];
-  return `wave ${number} of ${cohort} (up to ${size} devices): ${progress.join(", ")}`;
+/** Lets every wave do without the devices that have not passed and are not at work. */
+export function excuseLosses(cohorts: readonly Cohort[], facts: WaveFacts): Cohort[] {
+  return cohorts.map((cohort) => ({
+    ...cohort,
+    excused: judgePlaces(cohort, facts).filter(({ role }) => role !== "passed" && role !== "busy").length,
+  }));
 }

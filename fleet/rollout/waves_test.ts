@@ -3,9 +3,9 @@ import { DEVICE_ID_MAX_CHARS, IN_FLIGHT_MAX, ROLLOUT_MAX_BYTES } from "../../con
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
-import type { Target } from "./canaries.ts";
+import type { Target } from "./target.ts";
 import { previewRollout } from "./preview.ts";
-import type { RolloutSettings } from "./rollout.ts";
+import type { RolloutSettings } from "./change.ts";
 
 const DUE: Target = {
   stage: "due",

@@ -104,7 +104,7 @@ function keptVersion(name: string, source: ValueSource, held: Held | undefined):
 
 /**
  * What a device gets until then: the values that it has, except that a group's secret moves forward to its last good
- * version. For a label or a secret of its own that is new to it, there is only the latest value.
+ * version. For a label or a secret that is new to it and has no good version, there is only the latest value.
  *
  * @param good The versions of groups' secrets that have been rolled out well
  */
@@ -122,6 +122,7 @@ export function interimValues(
     const versions = record?.versions.map(({ version }) => version) ?? [];
     if (record?.group === undefined) return before?.secrets.includes(name) ? kept : versions[0];
     const at = versions.findIndex((version) => good.has(version));
+    if (at === -1 && !before?.secrets.includes(name)) return versions[0];
     return at !== -1 && (kept === undefined || versions.indexOf(kept) > at) ? versions[at] : kept;
   });
 }

@@ -7,7 +7,13 @@ import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buck
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { GOOD_WORKLOADS_PREFIX, goodVersions, goodWorkloads } from "../../contracts/deployment_rollout.ts";
+import {
+  GOOD_WORKLOADS_PREFIX,
+  goodWorkloads,
+  stableSecrets,
+  VALUES_ROLLOUT_PREFIX,
+} from "../../contracts/deployment_rollout.ts";
+import { rolloutRecord } from "../../contracts/rollout.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { SECRET_SCHEMA } from "../../contracts/secrets.ts";
 import {
@@ -55,13 +61,17 @@ export class SecretStore {
 
   /** The versions that any deployment last rolled out well. */
   async goodVersions(): Promise<Set<string>> {
-    const good = new Set<string>();
-    await (await this.#bus.bucket(BUCKETS.releaseRollout)).snapshot(`${GOOD_WORKLOADS_PREFIX}>`, ({ value }) => {
-      for (const version of goodVersions(decoded(goodWorkloads, value, BUCKETS.releaseRollout)?.round)) {
-        good.add(version);
-      }
+    const lists: string[][] = [];
+    const bucket = await this.#bus.bucket(BUCKETS.releaseRollout);
+    await bucket.snapshot(`${VALUES_ROLLOUT_PREFIX}>`, ({ value }) => {
+      lists.push(stableSecrets(decoded(rolloutRecord, value, BUCKETS.releaseRollout)));
     });
-    return good;
+    // An earlier operator keeps them with its good workloads.
+    await bucket.snapshot(`${GOOD_WORKLOADS_PREFIX}>`, ({ value }) => {
+      const { round } = decoded(goodWorkloads, value, BUCKETS.releaseRollout) ?? {};
+      if (round !== undefined) lists.push(round.isGood ? round.versions : round.earlier);
+    });
+    return new Set(lists.flat());
   }
 
   async #bucket(): Promise<KvBucket> {

@@ -9,14 +9,12 @@ import { extraSilenceMs } from "../liveness.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { addCount, type Burst, Timeline } from "../rollout/timeline.ts";
+import { SITE_LABEL } from "../rollout/target.ts";
 
 /** Time within which silences across the fleet count as one, in ms, so that everyday outages do not add up. */
 const FLEET_SILENT_WINDOW_MS = 3_600_000;
 /** Time within which most of a site's devices fall silent if the site has lost power or its network, in ms. */
 const SITE_SILENT_WINDOW_MS = 5 * 60_000;
-
-/** Devices with the same value of this label are assumed to share power and network. */
-export const SITE_LABEL = "site";
 
 /** How long an online device may stay in one phase of an upgrade, in ms: several times the longest bound of one. */
 export const UPGRADE_STALLED_AFTER_MS = 3_600_000;

@@ -37,7 +37,7 @@ import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
 import { releaseState } from "../releases/kind.ts";
-import { isDyingHold } from "../rollout/survival.ts";
+import { holdRule } from "../rollout/holds.ts";
 import type { Finding } from "./finding.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";
@@ -201,7 +201,7 @@ Deno.test("every state of a release is healthy or reported", async () => {
     );
   }
   await walk(
-    [...HOLD_REASONS, NEWER].filter((reason) => !isDyingHold({ reason })),
+    [...HOLD_REASONS, NEWER].filter((reason) => !holdRule({ reason })?.isUrgent),
     [],
     (reason) => (fleet) => fleet.release("a", {}, sampleReleaseStatus(held(reason))),
   );

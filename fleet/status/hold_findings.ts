@@ -17,7 +17,7 @@ import { versionOf } from "../history/content.ts";
 import { isPlacedOn } from "../placement.ts";
 import type { StagedResource } from "../resource_store.ts";
 import { dyingText, hasSucceeded, holdInForce } from "../rollout/conditions.ts";
-import { isDyingHold } from "../rollout/survival.ts";
+import { holdRule } from "../rollout/holds.ts";
 import { Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText } from "../secrets/catalog.ts";
@@ -129,7 +129,7 @@ export function holdFinding(
       command: shell`fleetctl ${noun} devices ${name}`,
     };
   }
-  if (!isDyingHold(hold)) {
+  if (!holdRule(hold)?.isUrgent) {
     // It has stopped by itself and has done little harm, which is why nobody needs to get up.
     return {
       ...common,

@@ -8,7 +8,7 @@ import { OPERATOR_HEARTBEAT_MS } from "../../contracts/limits.ts";
 import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
-import { deploymentOutcome } from "../deployments/deployment_counts.ts";
+import { deploymentOutcome, foundReport } from "../deployments/reports.ts";
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { overdueLiveness, staleAtMs } from "../liveness.ts";
 import { isReportOutdated } from "../devices/sections.ts";
@@ -167,7 +167,7 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
       continue;
     }
     const report = status.kind === "value" ? { ...status.value, receivedAtMs: status.receivedAtMs } : null;
-    const outcome = deploymentOutcome({ ...entry, report });
+    const outcome = deploymentOutcome(entry, foundReport({ status }));
     const device = view.devices.get(deviceId);
     tally.add(deviceId, { device, outcome });
     const isWaiting = outcome === undefined && desired.kind === "value" && device !== undefined;

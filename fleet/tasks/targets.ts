@@ -8,7 +8,7 @@ import { place } from "../../contracts/placement.ts";
 import type { LeftOutReason, TaskRunSpec } from "../../contracts/task_run.ts";
 import { whyLeftAlone } from "../devices/holds.ts";
 import type { LeftOutDevice } from "../fleet_access.ts";
-import { isCanary } from "../rollout/canaries.ts";
+import { isCanary } from "../rollout/target.ts";
 import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 

@@ -14,7 +14,7 @@ import { continuedRollout } from "../../fleet/kinds/staged.ts";
 import { isPlacedOn } from "../../fleet/placement.ts";
 import type { DesiredReason } from "../../fleet/releases/attempt.ts";
 import { isAvailable } from "../../fleet/releases/rollout.ts";
-import { isCanary } from "../../fleet/rollout/canaries.ts";
+import { isCanary } from "../../fleet/rollout/target.ts";
 import { comingVersion, type DeviceChange, deviceChanges, obstacle, type Outlook } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { type Course, predictCourses, type RolloutStart } from "./rollout_preview.ts";

@@ -9,7 +9,7 @@ import { RESOURCE_KINDS, type ResourceKind, type StoredMetadata } from "../../co
 import { type FieldChange, fieldChanges } from "../../fleet/display/field_changes.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
-import { isCanary } from "../../fleet/rollout/canaries.ts";
+import { isCanary } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";

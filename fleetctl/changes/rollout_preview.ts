@@ -9,16 +9,15 @@ import type { RolloutHold } from "../../contracts/rollout.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { changeOf, isStaged, STAGED } from "../../fleet/kinds/staged.ts";
-import { takenBy } from "../../fleet/releases/rollout.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
-import type { Target } from "../../fleet/rollout/canaries.ts";
+import { type Silence, silenceOf, type Target } from "../../fleet/rollout/target.ts";
 import { previewRollout, type RolloutPreview } from "../../fleet/rollout/preview.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Paint } from "../render/terminal.ts";
 import type { DeviceChange } from "./outlook.ts";
 import { type FleetState, isEdited, keyOf } from "./plan.ts";
-import { type RolloutSources, runsAlready, targetsOf } from "./rollout_targets.ts";
+import { isStableIn, type RolloutSources, runsAlready, targetsOf } from "./rollout_targets.ts";
 
 /** How a rollout would go on. `apply --dry-run -o json` prints it. */
 export interface RolloutStart {
@@ -75,18 +74,24 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
     if (source === undefined) continue;
     let isShown = isEdited(was, resource) || itemized.some((item) => item.kind === kind && item.name === name);
     const targets = new Map<string, Target>();
-    const takers: string[] = [];
-    const { attempts } = changeOf(resource);
+    const others: Silence[] = [];
     const targetOf = targetsOf(resource, source, nowMs);
     for (const change of changes) {
       const target = targetOf(change);
-      if (target === undefined) continue;
       const { metadata: { name: id }, status } = change.device;
+      if (target === undefined) {
+        if (status !== undefined) others.push(silenceOf(status));
+        continue;
+      }
       targets.set(id, target);
-      if (status !== undefined && attempts.includes(takenBy(status) ?? "")) takers.push(id);
       isShown ||= change.isEdited || (kind === "AgentRelease" && change.was?.release !== name);
     }
-    const start = startOf(resource, targets, previewRollout(changeOf(resource), targets, nowMs, source.record, takers));
+    const change = { ...changeOf(resource), isStable: isStableIn(source, resource) };
+    const start = startOf(
+      resource,
+      targets,
+      previewRollout(source.record, { change, targets, nowMs, others: () => others }),
+    );
     courses.set(keyOf(resource), {
       start,
       isShown,
@@ -109,10 +114,10 @@ function startOf(
   const roles = Object.groupBy(gates.keys(), (id) => {
     const gate = paused ? undefined : gates.get(id);
     const target = targets.get(id);
-    if (gate === "open" && target?.isUnfit && !members.has(id)) return "unfit";
-    if ((gate === "open" || gate === "Queued") && target?.hasRunBefore && !target.isOnline) return "offline";
+    if (gate === "open" && target?.prior === "unfit" && !members.has(id)) return "unfit";
+    if ((gate === "open" || gate === "Queued") && target?.prior === "ranWell" && !target.isOnline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
-    return target?.hasRunBefore ? "returning" : members.has(id) ? "canaries" : "wave";
+    return target?.prior === "ranWell" ? "returning" : members.has(id) ? "canaries" : "wave";
   });
   const { canaries = [], offline = [], queued = [], returning = [], waiting = [], wave = [] } = roles;
   const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];

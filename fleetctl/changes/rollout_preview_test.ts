@@ -3,7 +3,8 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { releaseChange } from "../../fleet/releases/rollout.ts";
-import { currentRollout, rolloutSummary } from "../../fleet/rollout/rollout.ts";
+import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
+import { currentRollout } from "../../fleet/rollout/recovery.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import {
   FLEET_NOW_MS,

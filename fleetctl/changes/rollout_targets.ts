@@ -4,20 +4,24 @@
  * @module
  */
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { reportedState } from "../../fleet/deployments/deployment_counts.ts";
-import { deploymentTarget, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import type { StableVersion } from "../../contracts/stable_versions.ts";
+import { recover } from "../../fleet/deployments/recovery.ts";
+import { foundReport } from "../../fleet/deployments/reports.ts";
+import { deploymentChange, stableVersionOf, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import { standingOf } from "../../fleet/deployments/standing.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { versionOf } from "../../fleet/history/content.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
 import { isPlacedOn } from "../../fleet/placement.ts";
-import { type DeviceView, targetOf } from "../../fleet/releases/rollout.ts";
+import { type DeviceView, releaseVersion, targetOf } from "../../fleet/releases/rollout.ts";
 import type { StagedResource } from "../../fleet/resource_store.ts";
-import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
+import { isRolloutOf } from "../../fleet/rollout/rollout.ts";
+import type { Target } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { DeviceChange } from "./outlook.ts";
 import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
@@ -25,16 +29,16 @@ import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 /** What a rollout's step depends on, besides the resources. */
 export interface RolloutSource {
   readonly record: RolloutRecord | undefined;
-  /** By device id. This and `good` are empty for a release. */
+  /** By device id. Empty for a release. */
   readonly entries: ReadonlyMap<string, DeploymentOnDevice>;
-  readonly good: readonly DesiredDeployment[];
+  readonly stable: readonly StableVersion[];
   /** Of the devices that are soaking, or that a stuck wave waits for. */
   readonly vitals: ReadonlyMap<string, Vitals>;
 }
 
 type Vitals = Pick<DeviceView, "heartbeatAtMs" | "process" | "intent">;
 
-const NO_SOURCE: RolloutSource = { record: undefined, entries: new Map(), good: [], vitals: new Map() };
+const NO_SOURCE: RolloutSource = { record: undefined, entries: new Map(), stable: [], vitals: new Map() };
 
 /** By qualified name. Only these rollouts are predicted. */
 export type RolloutSources = ReadonlyMap<string, RolloutSource>;
@@ -72,7 +76,11 @@ async function readSource(fleet: FleetAccess, { kind, metadata }: StagedResource
   const record = reportedValue(await fleet.rolloutRecord(kind, metadata.name));
   const deploymentId = resourceIdentity(metadata).uid;
   const entries = kind === "FleetDeployment" ? (await fleet.deployments({ deploymentId })).found : [];
-  const good = kind === "FleetDeployment" ? (await fleet.goodWorkloads(metadata.name, deploymentId)).found : [];
+  const listed = (await fleet.stableVersions(kind, metadata.name, deploymentId)).found;
+  const isEarlier = listed === undefined && kind === "FleetDeployment";
+  const stable = isEarlier
+    ? (await fleet.goodWorkloads(metadata.name, deploymentId)).found.map(stableVersionOf)
+    : listed ?? [];
   const soaking = [...record?.members ?? [], ...record?.cohorts?.flatMap(({ soaks }) => soaks) ?? []]
     .filter(({ soak }) => soak !== undefined);
   const stuck = kind === "AgentRelease" && record?.hold?.reason === "WaveStuck" ? record.cohorts ?? [] : [];
@@ -81,7 +89,7 @@ async function readSource(fleet: FleetAccess, { kind, metadata }: StagedResource
     ...stuck.flatMap(({ offered, started }) => [...offered, ...started]),
   ]);
   const vitals = await Promise.all(Array.from(ids, async (id) => [id, await readVitals(fleet, id)] as const));
-  return { record, good, entries: new Map(entries.map((entry) => [entry.deviceId, entry])), vitals: new Map(vitals) };
+  return { record, stable, entries: new Map(entries.map((entry) => [entry.deviceId, entry])), vitals: new Map(vitals) };
 }
 
 async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
@@ -112,9 +120,9 @@ export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs
   if (resource.kind === "FleetDeployment") return deploymentTargets(resource, source, nowMs);
   return ({ device: { metadata, status = UNREPORTED }, will: { reason, release } }) => {
     if (release !== resource.metadata.name) return undefined;
-    return targetOf(resource, {
+    return targetOf(resource, source.stable, {
       status: { ...status, desiredRelease: release, desiredReason: reason === "Paused" ? "Pending" : reason },
-      hasCanaryLabel: isCanary(metadata),
+      labels: metadata.labels ?? {},
       reportRevision: undefined,
       ...source.vitals.get(metadata.name) ?? assumedVitals(status, nowMs),
     });
@@ -130,18 +138,20 @@ function assumedVitals({ liveness, livenessSince, upgrade }: DeviceStatus, nowMs
 
 function deploymentTargets(
   deployment: FleetDeployment,
-  { entries, good, vitals }: RolloutSource,
+  { entries, record, stable, vitals }: RolloutSource,
   nowMs: number,
 ): Predict {
   const resource = { ...deployment, spec: { ...deployment.spec, paused: false } };
-  const staged = { resource, good, workloadGeneration: workloadGenerationOf(resource) };
+  const records = { version: record && isRolloutOf(deploymentChange(resource), record) ? record : undefined };
+  const staged = { resource, stable, records, workloadGeneration: workloadGenerationOf(resource) };
   return ({ device, device: { metadata: { name: id } }, will }) => {
     if (!will.deployments.has(resource.metadata.name)) return undefined;
-    const { entry, status } = entries.get(id) ?? {};
-    const report = status?.kind === "value" ? reportedState(status.value, status.receivedAtMs) : undefined;
+    const found = entries.get(id);
+    const [entry, report] = [found?.entry, found && foundReport(found)];
     const { heartbeatAtMs, process } = vitals.get(id) ?? {};
     const info = process && { boot: process.boot, receivedAtMs: process.sinceMs };
-    return deploymentTarget(staged, { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs, info });
+    const view = { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs, info, source: undefined };
+    return standingOf(staged, recover(staged, { ...view, isUncounted: entry === undefined })).version;
   };
 }
 
@@ -149,4 +159,10 @@ function deploymentTargets(
 export function runsAlready({ spec }: StagedResource, { entries }: RolloutSource, deviceId: string): boolean {
   const { entry, status } = entries.get(deviceId) ?? {};
   return entry?.version === versionOf(spec) && status !== undefined && reportedValue(status)?.phase !== "failed";
+}
+
+/** Whether the resource's version is among its stable ones. */
+export function isStableIn({ stable }: RolloutSource, resource: StagedResource): boolean {
+  const digest = resource.kind === "AgentRelease" ? releaseVersion(resource.spec, 1).digest : versionOf(resource.spec);
+  return stable.some((version) => version.digest === digest);
 }

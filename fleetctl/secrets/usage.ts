@@ -8,7 +8,7 @@ import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { SecretRef } from "../../contracts/stored_secret.ts";
-import { entryState } from "../../fleet/deployments/deployment_counts.ts";
+import { entryState, foundReport } from "../../fleet/deployments/reports.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { grantedGroups } from "../../fleet/placement.ts";
@@ -34,7 +34,7 @@ export async function readUses(fleet: FleetAccess, deviceId?: string): Promise<U
   const useOf = ({ deviceId, entry, status }: DeploymentOnDevice): Use[] => {
     const device = devices.get(deviceId);
     if (device === undefined || entry === undefined) return [];
-    return [{ device, entry, isReady: entryState(entry.generation, reportedValue(status), entry.values) === "ready" }];
+    return [{ device, entry, isReady: entryState(entry, foundReport({ status })) === "ready" }];
   };
   const uses: Use[][] = [];
   for (const scope of scopes) uses.push((await fleet.deployments(scope)).found.flatMap(useOf));

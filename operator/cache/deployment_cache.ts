@@ -8,35 +8,25 @@ import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import {
-  type Contribution,
-  DeploymentCounts,
-  type DeploymentFigures,
-} from "../../fleet/deployments/deployment_counts.ts";
 import type {
   DeploymentFacts,
   GenerationFacts,
   HeldDesired,
   PlacedDeployment,
 } from "../../fleet/deployments/desired_plan.ts";
-import { sharedEntry } from "../../fleet/deployments/entries.ts";
+import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
+import { changedAtMs, hasWorkload } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
-import { deploymentIndexEntry, partIn, type Turn } from "../../fleet/deployments/turn.ts";
-import { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
-import { addCount } from "../../fleet/rollout/timeline.ts";
-import { sameJson } from "../../fleet/same_json.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
 import { Deletions } from "./deletions.ts";
 import type { HeldEntry, HeldReport } from "./deployment_documents.ts";
 import { type ResourceChange, resourceChange } from "./fleet_cache.ts";
-import { ValueIndex } from "./value_index.ts";
 
 export interface KnownDeployment extends PlacedDeployment {
   readonly resource: FleetDeployment;
   /** Of its workload and revision. */
   readonly identity: string;
-  readonly attempt: string;
   readonly workloadGeneration: number;
 }
 
@@ -44,8 +34,6 @@ type Held = Pick<HeldDesired, "generation"> & { readonly entries: ReadonlyMap<st
 
 interface DeviceRecord extends HeldDesired {
   readonly entries: Map<string, HeldEntry>;
-  /** By the UID of each deployment that is placed on the device. */
-  readonly turns: Map<string, Turn>;
   generation: GenerationFacts | null;
   readonly reports: Map<string, HeldReport>;
 }
@@ -53,15 +41,12 @@ interface DeviceRecord extends HeldDesired {
 /** Filled by the informers, and by the operator's own writes. Putting null removes a document. */
 export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly deletions: Deletions;
-  readonly counts = new DeploymentCounts();
-  readonly rollouts = new RolloutIndex();
-  readonly values = new ValueIndex();
+  /** By name, as of each deployment's last step. */
+  readonly surveys = new Map<string, DeploymentSurvey>();
   /** Deployments whose devices have not all been reconciled since the spec changed. */
   readonly placing = new Set<string>();
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
-  /** How many devices have a turn, by the deployment's name. */
-  readonly #turns = new Map<string, number>();
   readonly #devices = new Map<string, DeviceRecord>();
 
   constructor(clock?: Clock) {
@@ -99,49 +84,28 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return this.#devices.get(id)?.reports ?? NO_REPORTS;
   }
 
-  /** Devices that have an entry with this deployment name or UID, or wait for one. */
+  /** Devices that have an entry with this deployment name or UID. */
   *holders(name: string, uid: string | undefined): Generator<string, void, undefined> {
-    for (const [id, { entries, turns }] of this.#devices) {
-      const has = uid !== undefined && (entries.has(uid) || turns.has(uid));
-      if (has || [...entries.values()].some((entry) => entry.name === name)) yield id;
+    for (const [id, { entries }] of this.#devices) {
+      if (entries.has(uid ?? "") || entries.values().some((entry) => entry.name === name)) yield id;
     }
   }
 
-  countsOf({ identity, uid }: KnownDeployment): DeploymentFigures {
-    return this.counts.countsOf(uid, identity);
-  }
-
-  /** Whether any device has been found to be a target of the deployment. */
-  hasTurns(name: string): boolean {
-    return this.#turns.has(name);
-  }
-
-  /** Whether the device's last plan left it out of a round, and it has been in none from `since` on. */
-  isBystander(id: string, uid: string, since: number): boolean {
-    const record = this.#devices.get(id);
-    const [turn, entry] = [record?.turns.get(uid), record?.entries.get(uid)?.content];
-    return turn !== undefined && partIn(turn, entry) === "bystander" && (entry?.round ?? 0) < since;
-  }
-
-  /** The devices that cannot run the deployment, by their last plans. Scans the whole fleet, but plans nobody. */
-  *unfit(name: string): Generator<string, void, undefined> {
-    const uid = this.named(name)?.uid ?? "";
-    for (const [id, { turns }] of this.#devices) if (turns.get(uid)?.isUnfit) yield id;
-  }
-
-  /** Scans the whole fleet. */
-  *contributions(uid: string): Generator<readonly [id: string, Contribution], void, undefined> {
-    for (const [id, record] of this.#devices) {
-      const contribution = contributionOf(record, uid);
-      if (contribution !== undefined) yield [id, contribution];
+  /** When a device last changed the containers of any deployment but one; 0 if it never has. */
+  changedAtMs(id: string, exceptUid?: string): number {
+    let latestMs = 0;
+    for (const [uid, held] of this.held(id).entries) {
+      const [entry, report] = [deviceEntry(held), this.reports(id).get(uid)];
+      if (uid === exceptUid || entry === undefined || !hasWorkload(entry, report)) continue;
+      latestMs = Math.max(latestMs, changedAtMs(entry, report) ?? 0);
     }
+    return latestMs;
   }
 
   /** Scans the fleet until it finds one. */
   entryOfGeneration(uid: string, generation: number): DesiredDeployment | undefined {
     const contents = this.#devices.values().map(({ entries }) => entries.get(uid)?.content);
-    const found = contents.find((content) => content?.generation === generation);
-    return found && sharedEntry(found.document);
+    return contents.find((content) => content?.generation === generation)?.document;
   }
 
   /** The deployment names in all entries and reports. Scans the whole fleet. */
@@ -168,10 +132,10 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     this.deletions.delete(name);
     if (before !== undefined && before.uid !== uid) this.#names.delete(before.uid);
     this.#names.set(uid, name);
-    const { attempts: [attempt = ""], identity } = deploymentChange(resource);
+    const { identity } = deploymentChange(resource);
     const workloadGeneration = workloadGenerationOf(resource, before);
     const { spec } = resource;
-    this.#byName.set(name, { uid, name, spec, creationTimestamp, resource, identity, attempt, workloadGeneration });
+    this.#byName.set(name, { uid, name, spec, creationTimestamp, resource, identity, workloadGeneration });
     return change;
   }
 
@@ -185,25 +149,11 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     else this.deletions.delete(name);
   }
 
-  /** @returns whether the deployment's counts may have changed */
-  putEntry(id: string, token: string, entry: HeldEntry | null): boolean {
-    return this.#change(id, token, ({ entries }) => {
-      if (entry === null) entries.delete(token);
-      else entries.set(token, entry);
-    });
-  }
-
-  /** Replaces all turns of a device. @returns the UIDs of the deployments whose turn has changed */
-  putTurns(id: string, turns: ReadonlyMap<string, Turn>): string[] {
-    const before = this.#devices.get(id)?.turns ?? new Map<string, Turn>();
-    // Old ones first: a deployment may have taken the name of another.
-    const changed = [...new Set([...before.keys(), ...turns.keys()])]
-      .filter((uid) => !sameJson(before.get(uid), turns.get(uid)));
-    for (const uid of changed) {
-      const turn = turns.get(uid);
-      this.#change(id, uid, (record) => turn === undefined ? record.turns.delete(uid) : record.turns.set(uid, turn));
-    }
-    return changed;
+  putEntry(id: string, token: string, entry: HeldEntry | null): void {
+    const record = this.#record(id);
+    if (entry === null) record.entries.delete(token);
+    else record.entries.set(token, entry);
+    this.#forgetIfEmpty(id, record);
   }
 
   putGeneration(id: string, generation: GenerationFacts | null): void {
@@ -212,15 +162,16 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     this.#forgetIfEmpty(id, record);
   }
 
-  /** @returns whether the deployment's counts may have changed; null if the device has too many reports */
-  putReport(id: string, uid: string, report: HeldReport | null): boolean | null {
-    const { entries, reports } = this.#record(id);
+  /** @returns false if the device has too many reports */
+  putReport(id: string, uid: string, report: HeldReport | null): boolean {
+    const record = this.#record(id);
+    const { entries, reports } = record;
     // A device writes its keys itself: it must not fill the operator's memory.
-    if (report !== null && !reports.has(uid) && !entries.has(uid) && reports.size >= DESIRED_ENTRIES_MAX) return null;
-    return this.#change(id, uid, (record) => {
-      if (report === null) record.reports.delete(uid);
-      else record.reports.set(uid, report);
-    });
+    if (report !== null && !reports.has(uid) && !entries.has(uid) && reports.size >= DESIRED_ENTRIES_MAX) return false;
+    if (report === null) reports.delete(uid);
+    else reports.set(uid, report);
+    this.#forgetIfEmpty(id, record);
+    return true;
   }
 
   /** The cached revision of a device's entry or generation. */
@@ -244,53 +195,22 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return keys;
   }
 
-  #change(id: string, token: string, change: (record: DeviceRecord) => void): boolean {
-    const record = this.#record(id);
-    const before = contributionOf(record, token);
-    this.#index(id, token, record, false);
-    change(record);
-    this.#index(id, token, record, true);
-    const moved = this.counts.move(token, id, before, contributionOf(record, token));
-    this.#forgetIfEmpty(id, record);
-    return moved;
-  }
-
-  #index(id: string, uid: string, { entries, reports, turns }: DeviceRecord, isPresent: boolean): void {
-    const turn = turns.get(uid);
-    if (turn === undefined) return;
-    addCount(this.#turns, turn.name, isPresent ? 1 : -1);
-    this.values.set(id, turn, isPresent);
-    const view = { entry: deviceEntry(entries.get(uid)), report: reports.get(uid) };
-    this.rollouts.set(id, deploymentIndexEntry(turn, view), isPresent);
-  }
-
   #record(id: string): DeviceRecord {
     let record = this.#devices.get(id);
     if (record === undefined) {
-      record = { entries: new Map(), turns: new Map(), generation: null, reports: new Map() };
+      record = { entries: new Map(), generation: null, reports: new Map() };
       this.#devices.set(id, record);
     }
     return record;
   }
 
-  #forgetIfEmpty(id: string, { entries, generation, reports, turns }: DeviceRecord): void {
-    if (entries.size + reports.size + turns.size === 0 && generation === null) this.#devices.delete(id);
+  #forgetIfEmpty(id: string, { entries, generation, reports }: DeviceRecord): void {
+    if (entries.size + reports.size === 0 && generation === null) this.#devices.delete(id);
   }
 }
 
 const NOTHING: Held = { entries: new Map(), generation: null };
 const NO_REPORTS: ReadonlyMap<string, HeldReport> = new Map();
-
-function contributionOf({ entries, reports, turns }: DeviceRecord, uid: string): Contribution | undefined {
-  const [entry, turn] = [entries.get(uid), turns.get(uid)];
-  if (entry === undefined && turn === undefined) return undefined;
-  const { generation = 0, identity, values } = entry?.content ?? {};
-  const isAvailable = turn !== undefined && turn.isOnline && !turn.isOnHold;
-  const contribution = { identity, generation, values, report: reports.get(uid) ?? null, isAvailable };
-  if (turn?.latest === undefined) return contribution;
-  if (values !== turn.latest.values) return { ...contribution, identity: undefined };
-  return { ...contribution, isBystander: partIn(turn, entry?.content) === "bystander" };
-}
 
 export function deviceEntry(held: HeldEntry | undefined): DeviceEntry | undefined {
   return held?.content && { receivedAtMs: held.receivedAtMs, ...held.content };

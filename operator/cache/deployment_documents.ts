@@ -10,7 +10,7 @@ import type { EntryContent } from "../../contracts/deployment_rollout.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { deploymentStatus, desiredEntry, desiredGeneration } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { type ReportedState, reportedState } from "../../fleet/deployments/deployment_counts.ts";
+import { type Report, reportOf } from "../../fleet/deployments/reports.ts";
 import type { EntryFacts, GenerationFacts } from "../../fleet/deployments/desired_plan.ts";
 import { readEntryContent } from "../../fleet/deployments/entries.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
@@ -29,7 +29,7 @@ export interface HeldEntry extends EntryFacts {
 }
 
 /** A device's report on a deployment. */
-export interface HeldReport extends ReportedState {
+export interface HeldReport extends Report {
   readonly revision: number;
   /** The deployment's name, if the device knows it. */
   readonly name?: string;
@@ -79,12 +79,13 @@ export function readReport(entry: BusEntry, id: string, uid: string, interner: I
   const { name, phase } = value;
   const failure = phase === "failed" ? value.error ?? value.reason : undefined;
   const error = failure && interner.text(bounded(failure, DEPLOYMENT_ERROR_KEPT_MAX_CHARS));
-  const reason = failure && value.reason && interner.text(value.reason);
+  const reason = value.reason && interner.text(value.reason);
   return {
     held: defined({
-      ...reportedState(value, receivedAtMs),
+      ...reportOf(value, receivedAtMs),
       revision,
       name: name && interner.text(name),
+      version: value.version && interner.text(value.version),
       values: value.values && interner.text(value.values),
       reason,
       error,

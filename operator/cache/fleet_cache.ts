@@ -12,10 +12,8 @@ import { type Beat, type BeatHistory, isShared, nextBeatHistory } from "../../fl
 import { nextRestarts } from "../../fleet/devices/vitals.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
-import { indexEntry } from "../../fleet/releases/rollout.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
-import { isCanary } from "../../fleet/rollout/canaries.ts";
-import { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
+import { isCanary } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
 import type { Position } from "../../lib/bus/position.ts";
@@ -64,7 +62,6 @@ export class FleetCache {
   readonly counts = new ReleaseCounts();
   /** Devices with the canary label. */
   readonly canaries = new Set<string>();
-  readonly rollouts = new RolloutIndex();
   readonly fleetCounts = new FleetCounts();
 
   constructor(clock?: Clock) {
@@ -156,10 +153,8 @@ export class FleetCache {
   putDocument<B extends DeviceBucket>(bucket: B, id: string, document: HeldDocument<B> | null): void {
     const record = this.#record(id);
     const infoBefore = record.documents[BUCKETS.deviceInfo]?.value;
-    if (bucket === BUCKETS.upgradeStatus) this.#index(record, false);
     // TypeScript cannot correlate the bucket's name with its document type through the type parameter.
     (record.documents as Record<DeviceBucket, unknown>)[bucket] = document;
-    if (bucket === BUCKETS.upgradeStatus) this.#index(record, true);
     const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat } = record.documents;
     if (infoBefore && info?.value && infoBefore !== info.value) {
       record.restarts = nextRestarts(record.restarts ?? 0, infoBefore, info.value);
@@ -235,10 +230,8 @@ export class FleetCache {
     return new Set([...this.#releases.keys(), ...this.#unreadableReleases]);
   }
 
-  #index({ device, documents, id }: DeviceRecord, isPresent: boolean): void {
+  #index({ device, id }: DeviceRecord, isPresent: boolean): void {
     if (device !== null && isCanary(device.metadata)) this.canaries[isPresent ? "add" : "delete"](id);
-    const entry = indexEntry(device?.status, documents[BUCKETS.upgradeStatus]?.value);
-    if (entry !== undefined) this.rollouts.set(id, entry, isPresent);
   }
 
   #record(id: string): DeviceRecord {

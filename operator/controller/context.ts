@@ -38,6 +38,8 @@ export interface OperatorContext {
   readonly statusWriteIntervalMs: number;
   /** Delay before reacting to a write by another operator, whose caches may be ahead of ours. */
   readonly foreignWriteSettleMs: number;
+  /** How long work may keep the event loop. */
+  readonly sliceMs?: number;
   readonly clock: Clock;
   readonly log: Logger;
   /** Registers an informer. Sources are first listed one by one, in the order of registration. */

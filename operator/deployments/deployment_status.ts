@@ -9,7 +9,7 @@ import type { RolloutStatus } from "../../contracts/rollout.ts";
 import type { SecretProblem, ValueChange } from "../../contracts/value_change.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
-import type { DeploymentFigures } from "../../fleet/deployments/deployment_counts.ts";
+import type { DeploymentFigures } from "../../fleet/deployments/figures.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
 /** The inputs of a deployment's status. */

@@ -6,13 +6,15 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeError } from "../../contracts/codec.ts";
-import type { ValueRound } from "../../contracts/deployment_rollout.ts";
 import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../../fleet/conditions.ts";
+import { showsValues } from "../../fleet/deployments/figures.ts";
 import { deploymentSnapshot, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
-import { hasAnswered, isOnlyValues } from "../../fleet/deployments/rollout.ts";
+import { hasAnswered } from "../../fleet/deployments/reports.ts";
+import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
+import { verdictOn } from "../../fleet/rollout/stable.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
@@ -34,10 +36,13 @@ import { Staging } from "./staging.ts";
  * a deployment affects, so the deployment is placed when the marker comes up.
  */
 const PLACED_MARK = "=";
+const NO_TARGETS = { targets: 0 };
 
 /** The operator's context, and the interval that the default soak follows from. */
 export interface DeploymentsContext extends OperatorContext {
   readonly heartbeatIntervalMs: number;
+  /** Whether the groups of every device have been looked up. */
+  readonly hasSeenAll: () => boolean;
   /** An entry of a device's desired state was written. */
   readonly onEntry?: (id: string) => void;
 }
@@ -55,8 +60,6 @@ export class Deployments {
   readonly #deployments: Queue;
   /** Markers that have come up once. They go round again so that reconciles still in flight can finish. */
   readonly #almostPlaced = new Set<string>();
-  /** Deployments that were under way before this operator saw them, or have begun a round, until they are placed. */
-  readonly #resuming = new Set<string>();
   readonly #unreadable = new Set<string>();
 
   constructor(context: DeploymentsContext, cache: DeploymentCache = new DeploymentCache()) {
@@ -71,7 +74,7 @@ export class Deployments {
     this.#staging = new Staging({
       ...context,
       secrets,
-      onRound: (name, round) => this.#onRound(name, round),
+      onRound: (resource, round) => this.#history.record(...roundRecord(resource, round, secrets.catalog)),
       enqueue: (name) => this.#deployments.add(name),
       enqueueDevice: (id, priority) => this.enqueueDevice(id, priority),
     }, cache);
@@ -82,17 +85,20 @@ export class Deployments {
         const known = cache.named(name);
         return this.#unreadable.has(name) ? "unreadable" : known && versionedDeployment(known.resource);
       },
-      hasTargets: (name) => cache.hasTurns(name),
+      hasTargets: (name) =>
+        (cache.surveys.get(name)?.counts ?? cache.named(name)?.resource.status ?? NO_TARGETS).targets > 0,
       snapshots: (names) =>
-        names.flatMap((name) => cache.named(name) ?? []).map((known) =>
-          deploymentSnapshot(known, cache.contributions(known.uid), time.nowMs())
-        ),
+        names.flatMap((name) => cache.named(name)?.resource ?? [])
+          .filter((resource) => this.#staging.rollouts.version.stepOf(resource) !== undefined)
+          .map((resource) =>
+            deploymentSnapshot(resource, this.#staging.standings.of(resource.metadata.name), time.nowMs())
+          ),
     });
     this.#desired = new DesiredStateReconciler(
       { ...context, secrets },
       cache,
       this.#staging,
-      (uid) => this.#enqueueByUid(uid),
+      (id, uid) => this.#touch(id, cache.nameOf(uid)),
     );
     this.#status = new StatusWriter("FleetDeployment", context, (written) => cache.putDeployment(written));
     this.#devices = queue("desired-state", (key) => this.#reconcileDeviceOrMarker(key));
@@ -145,40 +151,34 @@ export class Deployments {
   async reconcile(name: string): Promise<number | null> {
     const deployment = this.#cache.named(name);
     if (deployment === undefined) return await this.#cleanUp(name);
-    // The brake would judge by the few devices that a starting operator has looked at.
-    if (this.#resuming.has(name)) return null;
     const retryMs = await this.#staging.step(deployment);
-    // A bad secret says nothing against the workload, which must stay one to go back to.
-    if (!isOnlyValues(this.#staging.staged(deployment))) {
-      this.#history.onDeaths(name, this.#staging.rollouts.deaths(deployment.resource));
-      this.#history.onVerdict(name, this.#staging.verdict(deployment));
-    }
+    const step = this.#staging.rollouts.version.stepOf(deployment.resource);
+    this.#history.onDeaths(name, step?.deaths);
+    this.#history.onVerdict(name, step && verdictOn(step.record));
     return soonest(retryMs, await this.#writeStatus(name));
   }
 
   async #writeStatus(name: string): Promise<number | null> {
-    const deployment = this.#cache.named(name);
-    const rollout = deployment && this.#staging.summary(deployment);
+    const [known, survey] = [this.#cache.named(name), this.#cache.surveys.get(name)];
     // A status without a rollout would pass for that of an older operator, whose deployments have no waves.
-    if (deployment === undefined || rollout === undefined) return null;
-    const { identity, resource, uid, workloadGeneration } = deployment;
+    if (known === undefined || survey === undefined || !this.#staging.isCurrent(known.resource)) return null;
+    const { identity, resource, workloadGeneration } = known;
     const placing = this.#cache.placing.has(name);
     // An operator restart must not send a placed deployment back to `Placing`.
     if (placing && wasPlaced(resource)) return null;
-    const staged = this.#staging.staged(deployment);
+    const deployment = this.#staging.staged(resource);
+    const record = deployment.records[showsValues(deployment, survey) ? "values" : "version"];
+    if (record === undefined) return null;
     const status = nextDeploymentStatus(resource.status, {
+      ...survey,
       nowMs: this.#context.time.nowMs(),
       generation: resource.metadata.generation,
       spec: resource.spec,
-      counts: this.#cache.countsOf(deployment),
       placing,
-      rollout,
-      isUnderWay: !Iterator.from(this.#cache.rollouts.inLine(name, "underWay")).next().done,
+      rollout: { ...rolloutSummary(record), identity },
       workloadGeneration,
-      lastGoodGeneration: staged.good[0]?.generation,
-      valueChange: isOnlyValues(staged) && !staged.round.isGood ? staged.round.change : undefined,
-      secretProblems: this.#cache.values.problemsOf(name),
-      lastError: this.#cache.counts.lastErrorOf(uid, identity),
+      lastGoodGeneration: deployment.stable[0]?.generation,
+      valueChange: record.round?.change,
     });
     return await this.#status.write(resource, status);
   }
@@ -192,13 +192,16 @@ export class Deployments {
   }
 
   async #reconcileDeviceOrMarker(key: string): Promise<number | null> {
-    if (!key.startsWith(PLACED_MARK)) return await this.#desired.reconcile(key);
+    if (!key.startsWith(PLACED_MARK)) {
+      // It may be no target of these any more.
+      for (const name of this.#staging.standings.namesOf(key)) this.#touch(key, name);
+      return await this.#desired.reconcile(key);
+    }
     const name = key.slice(PLACED_MARK.length);
     if (!this.#almostPlaced.delete(name)) {
       this.#almostPlaced.add(name);
       return LOST_RACE_PAUSE_MS;
     }
-    this.#resuming.delete(name);
     if (this.#cache.placing.delete(name)) this.#deployments.add(name);
     return null;
   }
@@ -211,7 +214,6 @@ export class Deployments {
     this.#unreadable.delete(name);
     const before = this.#cache.named(name);
     this.#history.beforeChange(name, before?.resource ?? null, resource);
-    if (before === undefined && resource.status?.rollout !== undefined) this.#resuming.add(name);
     const change = this.#cache.putDeployment(resource);
     if (change === "status") this.#deployments.addAfter(name, foreignWriteSettleMs);
     if (change !== "spec") return;
@@ -223,23 +225,12 @@ export class Deployments {
     this.#devices.add(PLACED_MARK + name);
   }
 
-  /** The rollout waits for every device's plan, so that those that have a bad change keep their places. */
-  #onRound(name: string, round: ValueRound | undefined): void {
-    const known = this.#cache.named(name);
-    if (known && round) this.#history.record(...roundRecord(known.resource, round, this.#secrets.catalog));
-    this.#resuming.add(name);
-    this.#cache.placing.add(name);
-    this.#almostPlaced.delete(name);
-    this.#devices.add(PLACED_MARK + name);
-  }
-
   #onDeploymentGone(name: string, how: Deletion | "unreadable"): void {
     const isDeleted = how === "deleted";
     this.#desired.forget(name);
     const before = this.#cache.named(name);
     if (isDeleted) this.#history.beforeChange(name, before?.resource ?? null, null);
     this.#unreadable[how === "unreadable" ? "add" : "delete"](name);
-    this.#resuming.delete(name);
     this.#cache.dropDeployment(name, isDeleted);
     if (isDeleted) {
       for (const id of this.#cache.holders(name, before?.uid)) this.enqueueDevice(id);
@@ -264,7 +255,8 @@ export class Deployments {
     } else {
       const { held, problem } = readEntry(entry, token, interner);
       malformed.report(BUCKETS.desiredState, entry.key, problem);
-      if (this.#cache.putEntry(id, interner.text(token), held)) this.#enqueueByUid(token);
+      this.#cache.putEntry(id, interner.text(token), held);
+      this.#touch(id, this.#cache.nameOf(token));
     }
     this.#enqueueDeviceLater(id);
   }
@@ -275,7 +267,8 @@ export class Deployments {
     const [id, token] = key;
     if (this.#cache.desiredRevision(id, token) === undefined) return;
     if (token === GENERATION_TOKEN) this.#cache.putGeneration(id, null);
-    else if (this.#cache.putEntry(id, token, null)) this.#enqueueByUid(token);
+    else this.#cache.putEntry(id, token, null);
+    this.#touch(id, this.#cache.nameOf(token));
     // A key that the bucket lost is no other operator's write, so there is nothing to wait for.
     if (how === "vanished") this.enqueueDevice(id);
     else this.#enqueueDeviceLater(id);
@@ -289,26 +282,27 @@ export class Deployments {
     const [id, uid] = key;
     if (entry !== null && this.#cache.reports(id).get(uid)?.revision === entry.revision) return;
     const read = entry === null ? null : readReport(entry, id, uid, interner);
-    const recounted = this.#cache.putReport(id, interner.text(uid), read?.held ?? null);
-    if (recounted === null) {
+    if (!this.#cache.putReport(id, interner.text(uid), read?.held ?? null)) {
       return malformed.report(BUCKETS.deploymentStatus, rawKey, "the device has too many reports");
     }
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
-    if (recounted) this.#enqueueByUid(uid);
+    this.#touch(id, this.#cache.nameOf(uid));
     // A device's reports decide whether it may get its first generation, and what it runs until its turn.
     const { entries, generation } = this.#cache.held(id);
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
-    if (generation === null || isOfEarlier || values !== undefined) this.#enqueueDeviceLater(id);
+    const hasValues = values !== undefined || !this.#secrets.catalog.isEmpty;
+    if (generation === null || isOfEarlier || hasValues) this.#enqueueDeviceLater(id);
   }
 
   #enqueueDeviceLater(id: string): void {
     this.#devices.addAfter(id, this.#context.foreignWriteSettleMs);
   }
 
-  #enqueueByUid(uid: string): void {
-    const name = this.#cache.nameOf(uid);
+  /** The device may stand differently with this deployment now. */
+  #touch(id: string, name: string | undefined): void {
     if (name === undefined) return;
+    this.#staging.standings.touch(name, id);
     this.#deployments.add(name);
     this.#history.onCounts(name);
   }

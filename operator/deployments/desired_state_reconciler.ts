@@ -29,8 +29,7 @@ import {
   planEntries,
 } from "../../fleet/deployments/desired_plan.ts";
 import { entryContent } from "../../fleet/deployments/entries.ts";
-import type { Assignment } from "../../fleet/deployments/staging.ts";
-import type { Turn } from "../../fleet/deployments/turn.ts";
+import type { Assignment } from "../../fleet/deployments/assignment.ts";
 import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type Recipient, refsFor } from "../../fleet/secrets/catalog.ts";
@@ -54,6 +53,7 @@ export const DEPLOYMENT_REREAD_MS = 1_000;
 
 type DesiredPlan = Plan<KnownDeployment>;
 
+type Reliance = NonNullable<Assignment["reliesOn"]>;
 type Context = OperatorContext & { readonly secrets: Secrets };
 
 const GENERATION_SCHEMA = 1;
@@ -66,15 +66,15 @@ export class DesiredStateReconciler {
   readonly #context: Context;
   readonly #cache: DeploymentCache;
   readonly #staging: Staging;
-  readonly #onRecount: (uid: string) => void;
+  readonly #onChange: (id: string, uid: string) => void;
   readonly #deployments: RecentReads<FleetDeployment | null>;
 
-  /** @param onRecount Called for a deployment whose counts have changed */
-  constructor(context: Context, cache: DeploymentCache, staging: Staging, onRecount: (uid: string) => void) {
+  /** @param onChange Called for each deployment with which a device may stand differently now */
+  constructor(context: Context, cache: DeploymentCache, staging: Staging, onChange: (id: string, uid: string) => void) {
     const { clock, store } = this.#context = context;
     this.#cache = cache;
     this.#staging = staging;
-    this.#onRecount = onRecount;
+    this.#onChange = onChange;
     this.#deployments = new RecentReads((name) => store.get("FleetDeployment", name), DEPLOYMENT_REREAD_MS, clock);
   }
 
@@ -89,16 +89,14 @@ export class DesiredStateReconciler {
     if (subject === undefined) return null;
     const { fleet, time } = this.#context;
     const device = fleet.device(id)?.device;
-    const turns = new Map<string, Turn>();
-    const reliance = new Map<KnownDeployment, Assignment["reliesOn"]>();
+    const reliance = new Map<KnownDeployment, Reliance>();
     const plan = planEntries(subject, this.#cache, this.#cache.held(id), (deployment) => {
       if (!device) return {};
-      const { assignment, turn } = this.#staging.assign(deployment, device, subject?.groups ?? []);
-      turns.set(deployment.uid, turn);
+      this.#onChange(id, deployment.uid);
+      const assignment = this.#staging.assign(deployment, device, subject?.groups ?? []);
       if (assignment.reliesOn !== undefined) reliance.set(deployment, assignment.reliesOn);
       return assignment;
     });
-    for (const uid of this.#cache.putTurns(id, turns)) this.#onRecount(uid);
     const [hold] = device ? activeHolds(device, time.nowMs()) : [];
     if (hold !== undefined) return holdWaitMs(hold, time.nowMs());
     this.#warn(id, plan);
@@ -223,14 +221,13 @@ export class DesiredStateReconciler {
   }
 
   /** A lagging watch must neither start a change that is held, nor take back one whose turn has just come. */
-  async #rolloutsMatchBucket(reliance: ReadonlyMap<KnownDeployment, Assignment["reliesOn"]>): Promise<boolean> {
-    const { rollouts } = this.#staging;
-    const planned = Array.from(
-      reliance,
-      ([{ name, resource }, gate]) => ({ name, resource, gate, record: rollouts.of(resource) }),
-    );
-    for (const { gate, name, record, resource } of planned) {
-      if (!await rollouts.matchesBucket(name, gate === "closed") || record !== rollouts.of(resource)) return false;
+  async #rolloutsMatchBucket(reliance: ReadonlyMap<KnownDeployment, Reliance>): Promise<boolean> {
+    const planned = Array.from(reliance, ([{ name }, [part, turn]]) => {
+      const { records } = this.#staging.rollouts[part];
+      return { name, records, isStrict: turn === "closed", record: records.of(name) };
+    });
+    for (const { isStrict, name, record, records } of planned) {
+      if (!await records.matchesBucket(name, isStrict) || record !== records.of(name)) return false;
     }
     return true;
   }
@@ -298,7 +295,8 @@ export class DesiredStateReconciler {
   }
 
   #cacheEntry(id: string, token: string, entry: HeldEntry | null): void {
-    if (this.#cache.putEntry(id, token, entry)) this.#onRecount(token);
+    this.#cache.putEntry(id, token, entry);
+    this.#onChange(id, token);
   }
 
   #warn(id: string, { refused, unknown }: DesiredPlan): void {

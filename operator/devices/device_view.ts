@@ -6,15 +6,20 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import type { DeviceView } from "../../fleet/releases/rollout.ts";
-import { isCanary } from "../../fleet/rollout/canaries.ts";
 import type { DeviceRecord } from "../cache/fleet_cache.ts";
 
-export function viewOf(documents: DeviceRecord["documents"], device: Device, status: DeviceStatus): DeviceView {
+export function viewOf(
+  documents: DeviceRecord["documents"],
+  device: Device,
+  status: DeviceStatus,
+  otherChangeAtMs: () => number,
+): DeviceView {
   const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat, [BUCKETS.upgradeStatus]: report } = documents;
   const [id, intent] = [info?.value?.process, documents[BUCKETS.upgradeIntent]];
   return {
     status,
-    hasCanaryLabel: isCanary(device.metadata),
+    otherChangeAtMs,
+    labels: device.metadata.labels ?? {},
     process: id === undefined
       ? undefined
       : { id, boot: info?.value?.boot, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },

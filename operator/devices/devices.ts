@@ -50,12 +50,14 @@ import { StepMarker } from "./step_marker.ts";
 /** The operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {
   readonly bounds: LivenessBounds;
-  readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "rollouts">;
+  readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "onDevice" | "rollouts">;
   /** A device appeared, disappeared, or changed its spec, labels or local hold. */
   readonly onPlacement: (id: string) => void;
   /** A device's liveness, architecture or support for workloads has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
   readonly otherFacts?: (id: string) => Pick<DeviceFacts, "entryAtMs" | "systemUpgradedAtMs">;
+  /** When a device last changed the containers of a deployment. */
+  readonly workloadChangedAtMs?: (id: string) => number;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
   /** Knows who is about to get a resource from a join, and who is revoked. */
@@ -134,7 +136,8 @@ export class Devices implements DeviceAccess {
   }
 
   #view(documents: DeviceRecord["documents"], device: Device, names: Groups["names"]): DeviceView {
-    return viewOf(documents, device, this.#plan(documents, device, { names }, false).status);
+    const { status } = this.#plan(documents, device, { names }, false);
+    return viewOf(documents, device, status, () => this.#context.workloadChangedAtMs?.(device.metadata.name) ?? 0);
   }
 
   #onDevice({ key: id, resource, problem }: StoreEntry<"Device">): void {
@@ -177,8 +180,7 @@ export class Devices implements DeviceAccess {
     malformed.report(bucket, id, document.problem);
     const sharedIdChanged = document.beat !== undefined && fleet.putBeat(id, document.beat);
     // The brake must not wait for this device's turn in the queue.
-    const release = record?.device?.status?.desiredRelease;
-    if (bucket === BUCKETS.upgradeStatus && release !== undefined) this.#context.releases.enqueue(release);
+    if (bucket === BUCKETS.upgradeStatus) this.#context.releases.onDevice(id);
     // Most events are heartbeats, and most heartbeats change nothing but a timestamp.
     const isRoutine = bucket === BUCKETS.deviceHeartbeat && !affectsStatus(record?.device ?? null, before, document);
     if (bucket === BUCKETS.deviceHeartbeat && before === null) this.#context.onPresence?.(id);
@@ -212,9 +214,7 @@ export class Devices implements DeviceAccess {
     this.#unseen.delete(id);
     this.#stepMarker.checkHeartbeat(record.documents[BUCKETS.deviceHeartbeat], bounds.staleAfterMs);
     let plan = this.#plan(record.documents, device, groups);
-    // A rollout waits for its first target, and for devices that want a slot.
-    const isWaiting = plan.gate === "undecided" || plan.status.desiredReason === "Queued";
-    if (isWaiting && plan.releaseName !== undefined) this.#context.releases.enqueue(plan.releaseName);
+    this.#context.releases.onDevice(id, plan.releaseName);
     if (plan.attempt !== null || plan.withdraw) {
       const first = plan.statusFirst ? await this.#writeStatus(device, plan.status, watchedSinceMs) : {};
       if (first.retryMs !== undefined) return first.retryMs;
@@ -222,6 +222,7 @@ export class Devices implements DeviceAccess {
       device = record.device ?? device;
       if (!await this.#changeIntent(record, device, groups, first.observed === true)) return LOST_RACE_PAUSE_MS;
       plan = this.#plan(record.documents, device, groups);
+      this.#context.releases.onDevice(id);
       // A device that is online answers within a moment, and one write then shows both the attempt and the answer.
       if (plan.statusChanged && onlyAnnouncesAttempt(device.status, plan)) this.#throttle.mark(id);
     }
@@ -363,13 +364,13 @@ export class Devices implements DeviceAccess {
     const isAltered = arch !== device.status?.arch || !sameJson(workloads, device.status?.workloads);
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
     else if (liveness !== device.status?.liveness || isAltered) onPresence?.(device.metadata.name);
-    // Its rollout also follows what no count shows, such as a place in line or silence after an upgrade.
-    if (device.status?.desiredRelease !== undefined) releases.enqueue(device.status.desiredRelease);
+    if (change !== "none") releases.onDevice(device.metadata.name, device.status?.desiredRelease);
     return change;
   }
 
   #uncache(id: string, problem: string | null): void {
     const { fleet, releases } = this.#context;
     for (const name of fleet.dropDevice(id, problem)) releases.enqueue(name);
+    releases.onDevice(id);
   }
 }

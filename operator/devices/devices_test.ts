@@ -4,7 +4,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { SHARED_ID_ALTERNATIONS } from "../../fleet/devices/shared_id.ts";
 import { releaseTarget } from "../../fleet/releases/desired_release.ts";
 import { releaseChange } from "../../fleet/releases/rollout.ts";
-import { currentRollout } from "../../fleet/rollout/rollout.ts";
+import { currentRollout } from "../../fleet/rollout/recovery.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";

@@ -26,7 +26,7 @@ export interface FleetState {
   /** The broker's clock. */
   readonly nowMs: number;
   readonly fleet: FleetCache;
-  readonly deployments: Pick<DeploymentCache, "counts" | "deployments">;
+  readonly deployments: Pick<DeploymentCache, "surveys" | "deployments">;
   readonly tasks: {
     readonly runs: ReadonlyMap<string, TaskRun>;
     notBack(runId: string, nowMs: number): number;
@@ -137,12 +137,13 @@ function rollouts(noun: "release" | "deployment", resources: readonly (AgentRele
   ];
 }
 
-function deployments({ deployments: { counts, deployments } }: FleetState): string[] {
+function deployments({ deployments: { deployments, surveys } }: FleetState): string[] {
   const known = [...deployments];
   const active = known.map(({ resource }) => resource).filter(({ status }) => status?.targets);
-  const samples = known.flatMap(({ identity, name, uid }) => {
-    const { targets, ready, failed, pending } = counts.countsOf(uid, identity);
-    const rolledBack = counts.rolledBackOf(uid, identity);
+  const samples = known.flatMap(({ name }) => {
+    const survey = surveys.get(name);
+    if (survey === undefined) return [];
+    const { counts: { targets, ready, failed, pending }, rolledBack } = survey;
     const states = { ready, failed: failed - rolledBack, rolled_back: rolledBack, pending };
     return targets === 0 ? [] : byState({ deployment: name }, states);
   });

@@ -6,23 +6,29 @@
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/stable_versions.ts";
 import { conditionOf } from "../../fleet/conditions.ts";
 import { releaseSnapshots } from "../../fleet/releases/history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
-import { type DeviceView, entrantOf, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
-import { unprovenState } from "../../fleet/rollout/conditions.ts";
-import { totalOf } from "../../fleet/rollout/brake.ts";
+import { type DeviceView, releaseChange, releaseVersion, targetOf } from "../../fleet/releases/rollout.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
-import { verdictOn } from "../../fleet/rollout/verdict.ts";
+import { verdictOn } from "../../fleet/rollout/stable.ts";
+import type { Target, Targets } from "../../fleet/rollout/target.ts";
+import { stableFromHistory } from "../../fleet/rollout/undo.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
+import { targetAfterStep } from "../rollout/after_step.ts";
 import { RolloutHistory } from "../rollout/history.ts";
-import { RELEASE_REREAD_MS, Rollouts } from "../rollout/rollouts.ts";
+import { Rollouts } from "../rollout/rollouts.ts";
+import { RELEASE_REREAD_MS } from "../rollout/shared_documents.ts";
+import { StableLists } from "../rollout/stable_lists.ts";
+import { Standings } from "../rollout/standings.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
-import type { Priority } from "../runtime/work_queue.ts";
+import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
 import { awaited, nextReleaseStatus } from "./release_status.ts";
 
 /** What releases need from the device controller. A view is undefined if the device has no resource. */
@@ -41,6 +47,8 @@ export class Releases {
   readonly rollouts: Rollouts<AgentRelease>;
   readonly #context: OperatorContext;
   readonly #history: RolloutHistory;
+  readonly #stable: StableLists;
+  readonly #standings: Standings<Target>;
   readonly #devices: () => DeviceAccess;
   readonly #queue: Queue;
   readonly #status: StatusWriter<"AgentRelease">;
@@ -57,17 +65,15 @@ export class Releases {
       onPut: (entry) => this.#onChange(entry.key, entry),
       onDelete: (name) => this.#onChange(name, {}),
     });
-    this.rollouts = new Rollouts(context, {
-      bucket: BUCKETS.releaseRollout,
-      index: fleet.rollouts,
+    this.#stable = new StableLists(context, "AgentRelease", (name) => this.#queue.add(name));
+    this.#standings = new Standings(context);
+    this.rollouts = new Rollouts<AgentRelease>(context, {
+      keyPrefix: "",
       change: releaseChange,
-      read: (name) => store.get("AgentRelease", name),
-      hasTargets: (release) => !fleet.targetsOf(release).next().done,
-      isReturn: (release) =>
-        fleet.targetsOf(release).some(({ status = {} }) => entrantOf(release, status).hasRunBefore),
-      reach: (name) => fleet.devicesIn(fleet.release(name)?.spec.allowedGroups ?? []),
-      target: (name, id) => targetOf(fleet.release(name), devices().view(id)),
-      readTarget: async (name, id) => targetOf(fleet.release(name), await devices().readView(id)),
+      isStable: (release) => this.#stable.of(release)?.some(({ digest }) => digest === presentVersion(release).digest),
+      targets: (release, polled) => this.#targets(release, polled),
+      readTarget: async (release, id) => this.#target(release, id, await devices().readView(id)),
+      hasSeenAll: () => devices().hasSeenAll,
       heartbeatIntervalMs: () => devices().heartbeatIntervalMs,
       enqueue: (name) => this.#queue.add(name),
       enqueueDevice: (id, priority) => devices().enqueue(id, priority),
@@ -87,14 +93,23 @@ export class Releases {
     this.#history.onCounts(name);
   }
 
+  /** Something about a device has changed. @param selected The release that may have become its own */
+  onDevice(id: string, selected?: string): void {
+    for (const name of [...this.#standings.namesOf(id), ...selected === undefined ? [] : [selected]]) {
+      this.#standings.touch(name, id);
+      this.#queue.add(name);
+    }
+  }
+
   /**
    * Checks the spec and the rollout that a plan has just used, so that a lagging watch starts no attempt of a release
-   * that is paused, held or deleted. See {@link Rollouts.matchesBucket}.
+   * that is paused, held or deleted. See `SharedDocuments.matchesBucket`.
    */
   async matchesStore(release: AgentRelease, isStrict: boolean): Promise<boolean> {
     const { name } = release.metadata;
     const rollout = this.rollouts.of(release);
-    return isSameSpec(release, await this.#stored.get(name)) && await this.rollouts.matchesBucket(name, isStrict) &&
+    return isSameSpec(release, await this.#stored.get(name)) &&
+      await this.rollouts.records.matchesBucket(name, isStrict) &&
       rollout === this.rollouts.of(release);
   }
 
@@ -102,17 +117,59 @@ export class Releases {
   async reconcile(name: string): Promise<number | null> {
     const { fleet } = this.#context;
     const release = fleet.release(name);
-    if (release !== undefined) return soonest(await this.rollouts.step(release), await this.#writeStatus(name));
-    if (!fleet.unreadableReleases.has(name)) await this.rollouts.remove(name);
+    if (release !== undefined) return soonest(await this.#step(release), await this.#writeStatus(name));
+    if (fleet.unreadableReleases.has(name)) return null;
+    this.#standings.forget(name);
+    await this.rollouts.remove("AgentRelease", name);
+    await this.#stable.documents.remove("AgentRelease", name);
     return null;
+  }
+
+  async #step(release: AgentRelease): Promise<number | null> {
+    if (!await this.#stable.load(release, () => this.#stableFromHistory(release))) return LOST_RACE_PAUSE_MS;
+    const before = this.rollouts.stepOf(release);
+    const retryMs = await this.rollouts.step(release);
+    const step = this.rollouts.stepOf(release);
+    if (step === undefined || step === before) return retryMs;
+    this.#history.onDeaths(release.metadata.name, step.deaths);
+    this.#history.onVerdict(release.metadata.name, verdictOn(step.record));
+    return await this.#stable.follow(release, presentVersion(release), this.rollouts) ? retryMs : LOST_RACE_PAUSE_MS;
+  }
+
+  /** For a release whose list is lost, or that an earlier operator has rolled out. */
+  async #stableFromHistory({ metadata, spec }: AgentRelease): Promise<StableVersion[]> {
+    const own = (await this.#history.recordsOf(metadata.name)).filter(({ uid }) =>
+      uid === resourceIdentity(metadata).uid
+    );
+    return stableFromHistory(own, spec.version)
+      .flatMap(({ artifacts, ...record }) =>
+        artifacts ? releaseVersion({ ...record, artifacts }, record.generation) : []
+      )
+      .slice(0, STABLE_VERSIONS_MAX);
+  }
+
+  #targets(release: AgentRelease, polled: Iterable<string>): Promise<Targets> {
+    const { generation, name, uid } = release.metadata;
+    for (const id of polled) this.#standings.touch(name, id);
+    return this.#standings.refresh(name, {
+      basis: `${uid} ${generation}`,
+      reach: () => this.#context.fleet.targetsOf(release).map(({ metadata }) => metadata.name),
+      standingOf: (id) => this.#target(release, id, this.#devices().view(id)),
+    });
+  }
+
+  #target(release: AgentRelease, id: string, view: DeviceView | undefined): Target | undefined {
+    const { fleet, time } = this.#context;
+    const target = targetOf(release, this.#stable.of(release) ?? [], view);
+    return target && targetAfterStep(target, id, fleet, time.nowMs());
   }
 
   async #writeStatus(name: string): Promise<number | null> {
     const { fleet, statusWriteIntervalMs, time } = this.#context;
     const release = fleet.release(name);
-    const rollout = release && this.rollouts.of(release);
+    const rollout = release && this.rollouts.stepOf(release)?.record;
     // A status without a rollout would pass for that of an older operator, whose releases have no canaries.
-    if (release === undefined || rollout === undefined || !this.rollouts.hasProcessed(release)) return null;
+    if (release === undefined || rollout === undefined) return null;
     const waitMs = this.#status.throttle.waitMs(release.metadata.uid);
     if (waitMs > 0) return waitMs;
     const isPlacing = this.#isPlacing(release);
@@ -131,22 +188,6 @@ export class Releases {
       rollout: rolloutSummary(rollout),
       isPlacing,
     });
-    this.#history.onDeaths(name, this.rollouts.deaths(release));
-    if (!isPlacing) {
-      this.#history.onVerdict(
-        name,
-        verdictOn(rollout, {
-          succeeded: status.current,
-          // The index forgets a rollback once the device has tried something else.
-          blamed: Math.max(
-            status.rolledBack,
-            totalOf(fleet.rollouts.results(name, rollout.attempted, undefined)).failed,
-          ),
-          due: tally.count("due") + status.upgrading,
-          isUnproven: unprovenState(status.rollout) !== undefined,
-        }),
-      );
-    }
     const retryMs = await this.#status.write(release, status);
     if (!isPlacing) return retryMs;
     // Spaces out the scans even if the status stays the same.
@@ -204,4 +245,8 @@ export class Releases {
       }
     }
   }
+}
+
+function presentVersion({ metadata, spec }: AgentRelease): StableVersion {
+  return releaseVersion(spec, resourceIdentity(metadata).generation);
 }

@@ -7,7 +7,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { Canary, RolloutRecord } from "../../contracts/rollout.ts";
 import { isAhead, steppedAtMs } from "../../fleet/clock_step.ts";
-import type { Target } from "../../fleet/rollout/canaries.ts";
+import type { Target } from "../../fleet/rollout/target.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";
 
 /**
@@ -22,23 +22,26 @@ export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: numb
     if (isAhead(atMs, nowMs)) return new Date(nowMs).toISOString();
     return shiftMs === 0 ? instant : new Date(atMs).toISOString();
   };
-  const soaking = (canary: Canary): Canary =>
-    canary.soak ? { ...canary, soak: { ...canary.soak, since: restated(canary.soak.since, byMs) } } : canary;
-  const { cohorts, content, doubtedAt, members, proceededAt } = record;
+  const soaking = ({ id, soak }: Canary): Canary => {
+    const pausedAt = soak?.pausedAt && restated(soak.pausedAt, byMs);
+    return defined({ id, soak: soak && defined({ ...soak, since: restated(soak.since, byMs), pausedAt }) });
+  };
+  const { cohorts, content, doubtedAt, members, proceededAt, stableAt } = record;
   return defined({
     ...record,
     members: members.map(soaking),
     cohorts: cohorts?.map((cohort) => ({ ...cohort, soaks: cohort.soaks.map(soaking) })),
     doubtedAt: doubtedAt && restated(doubtedAt, byMs),
+    stableAt: stableAt && restated(stableAt, byMs),
     proceededAt: proceededAt && restated(proceededAt),
-    content: content?.since === undefined ? content : { ...content, since: restated(content.since) },
+    content: content?.since === undefined ? content : { ...content, since: restated(content.since, Math.min(0, byMs)) },
   });
 }
 
 /** A heartbeat from before the last step proves nothing, and whatever the device had begun counts from that step. */
 export function targetAfterStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
   const mark = fleet.clockStep;
-  const { deferral, process, toldAtMs } = target;
+  const { deferral, process, toldAtMs, tookAtMs } = target;
   // An operator that has just started may not have marked a step back yet.
   const heartbeatAtMs = isAhead(target.heartbeatAtMs ?? 0, nowMs) ? nowMs : target.heartbeatAtMs;
   if (mark === null) return heartbeatAtMs === target.heartbeatAtMs ? target : { ...target, heartbeatAtMs };
@@ -49,6 +52,7 @@ export function targetAfterStep(target: Target, id: string, fleet: FleetCache, n
     ...target,
     heartbeatAtMs: heartbeat && steppedAtMs(heartbeat, mark) !== undefined ? 0 : heartbeatAtMs,
     toldAtMs: toldAtMs && since(toldAtMs),
+    tookAtMs: tookAtMs !== undefined && isAhead(tookAtMs, nowMs) ? stepMs : tookAtMs,
     deferral: deferral && { ...deferral, sinceMs: since(deferral.sinceMs) },
     // This is where a soak would begin, so in doubt the later time is the safe one.
     process: process && { ...process, sinceMs: Math.min(nowMs, Math.max(process.sinceMs, stepMs)) },

@@ -9,6 +9,7 @@ import {
   deploymentRolloutRecord,
   historyFilter,
   rolloutHistoryKey,
+  type RolloutHistoryRecord,
   rolloutHistoryRecord,
 } from "../../contracts/history.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
@@ -21,7 +22,7 @@ import {
   type RolloutSnapshot,
   type Versioned,
 } from "../../fleet/rollout/history.ts";
-import type { Verdict } from "../../fleet/rollout/verdict.ts";
+import type { Verdict } from "../../fleet/rollout/stable.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
@@ -185,6 +186,11 @@ export class RolloutHistory {
     for (const [key, snapshot] of taken) if (unwritten?.get(key) === snapshot) unwritten.delete(key);
     if (unwritten?.size === 0) this.#unwritten.delete(name);
     return null;
+  }
+
+  /** The stored rollouts of one name. */
+  async recordsOf(name: string): Promise<RolloutHistoryRecord[]> {
+    return [...(await this.#read(name)).values()].flatMap(({ value }) => value ?? []);
   }
 
   async #read(name?: string) {

@@ -69,35 +69,29 @@ async function halfSoaked(world: ContainerFleet, id: string): Promise<ModelDevic
   return device;
 }
 
-function reportTask(world: ContainerFleet, id: string, phase: "rebooting" | "succeeded"): void {
-  const attempt = { attemptId: RUN_ID, deviceId: id, runId: RUN_ID };
-  const { transitions } = systemStatus(attempt, "rebooting");
-  const report = bytesOf({ ...systemStatus(attempt, phase), transitions });
-  world.broker.stream(BUCKETS.systemUpgradeStatus)?.write(systemUpgradeKey(id, RUN_ID), report, null, false);
-}
-
-function rebootForTask(world: ContainerFleet, device: ModelDevice): void {
-  reportTask(world, device.id, "rebooting");
-  Object.assign(device, { bootId: "after the task" }).restart();
+function reboot(device: ModelDevice, bootId = "after a power cut"): void {
+  Object.assign(device, { bootId }).restart();
 }
 
 for (const [id, who, hold] of [["c1", "a canary", "CanaryRestarted"], ["d1", "a first wave", "WaveFailed"]] as const) {
-  test(`a deployment is held if ${who} reboots by itself, although its report stays the same`, async (world) => {
-    Object.assign(await halfSoaked(world, id), { bootId: "after a kernel panic" }).restart();
+  test(`a deployment is held if ${who} reboots twice, although its report stays the same`, async (world) => {
+    const device = await halfSoaked(world, id);
+    reboot(device);
+    await world.run(3);
+    reboot(device, "after a kernel panic");
     await world.untilCondition(`Held ${hold}`);
   });
 
-  test(`the containers of ${who} soak anew when a task reboots it`, async (world) => {
-    rebootForTask(world, await halfSoaked(world, id));
+  test(`the containers of ${who} soak anew after a reboot`, async (world) => {
+    reboot(await halfSoaked(world, id));
     await world.run(9);
     assertEquals(conditionOf(await world.deployment(), "Ready")?.reason, "Soaking");
     await world.untilCondition("Ready AllReady");
   });
 
-  test(`the containers of ${who} soak anew when their report comes later than a task's reboot`, async (world) => {
-    rebootForTask(world, await halfSoaked(world, id));
+  test(`the containers of ${who} soak anew when their report comes later than the boot`, async (world) => {
+    reboot(await halfSoaked(world, id));
     await world.run(3);
-    reportTask(world, id, "succeeded");
     await world.run(2);
     world.restartContainers(id);
     await world.run(9);
@@ -106,7 +100,7 @@ for (const [id, who, hold] of [["c1", "a canary", "CanaryRestarted"], ["d1", "a 
   });
 }
 
-test("a deployment is held if a canary's containers start again, and no task explains it", async (world) => {
+test("a deployment is held if a canary's containers start again without a reboot", async (world) => {
   await halfSoaked(world, "c1");
   world.restartContainers("c1");
   await world.untilCondition("Held CanaryRestarted");

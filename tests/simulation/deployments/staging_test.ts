@@ -3,7 +3,7 @@ import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { historyFilter } from "../../../contracts/history.ts";
 import { versionOf } from "../../../fleet/history/content.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
-import { presentEntry } from "../../../fleet/deployments/entries.ts";
+import { workloadEntry } from "../../../fleet/deployments/entries.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
@@ -365,7 +365,10 @@ for (const isChanged of [false, true]) {
     const stored = await world.deployment();
     const { resourceVersion, uid } = stored.metadata;
     for (const { id } of world.devices) {
-      await world.bucket(desiredState).put(`${id}.${uid}`, bytesOf(presentEntry(stored, 1)));
+      await world.bucket(desiredState).put(
+        `${id}.${uid}`,
+        bytesOf({ ...workloadEntry(stored, stored.spec, 1), version: undefined }),
+      );
       const updatedAt = new Date(world.clock.nowMs()).toISOString();
       await world.bucket(desiredState).put(
         `${id}._generation`,

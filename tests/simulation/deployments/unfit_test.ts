@@ -33,17 +33,17 @@ test("a rollout is held if no canary can run the deployment, and goes on once on
   await world.untilCondition("Ready AllReady");
 });
 
-test("a device that cannot run a change does not get it while it has worked nowhere", async (world) => {
-  await world.addMany(4);
+test("devices that cannot run a change get no place while others wait for one", async (world) => {
+  await world.addMany(11);
   disablePodman(world, (_id, index) => index === 0);
   await world.operator();
   await world.run(2);
   await world.deploy({ ...image("flaky"), soakSeconds: 0 });
   await world.untilCondition("Stalled Held");
-  assertEquals(world.pasts, { "": 1, "flaky": 3 });
+  assertEquals(world.pasts, { "": 1, "flaky": 10 });
   await world.deploy(image("a"));
   await world.run(5);
-  assertEquals(world.pasts, { "a": 1, "flaky a": 3 });
+  assertEquals(world.pasts, { "a": 1, "flaky a": 10 });
 });
 
 test("a change that no device can run reaches one wave, so that the others do not all start it later", async (world) => {

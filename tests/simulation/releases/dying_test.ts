@@ -136,23 +136,24 @@ for (const id of ["c1", "d1"]) {
     await world.operator();
     await world.until("Soaking");
     await world.run(2);
-    Object.assign(device, { bootId: "after a kernel panic" }).restart();
+    device.restart();
     await world.until(id === "c1" ? "CanaryRestarted" : "WaveFailed");
     assertEquals(await reasonOf(world, "Ready"), "Held");
     await world.proceed();
     await world.until("AllCurrent");
   });
 
-  test(`the soak of ${who} starts again when a task reboots it`, async (world) => {
+  test(`the soak of ${who} starts over after one reboot, and fails at the second`, async (world) => {
     const device = await world.add(id);
     await world.apply({ soakSeconds: 10 });
     await world.operator();
     await world.until("Soaking");
     await world.run(5);
-    const report = bytesOf(systemStatus({ attemptId: RUN_ID, deviceId: id, runId: RUN_ID }, "rebooting"));
-    world.broker.stream(BUCKETS.systemUpgradeStatus)?.write(systemUpgradeKey(id, RUN_ID), report, null, false);
-    Object.assign(device, { bootId: "after the task" }).restart();
+    Object.assign(device, { bootId: "after a power cut" }).restart();
     assertEquals([await holdsDuring(world, 8), await reasonOf(world, "Ready")], [[undefined], "Soaking"]);
+    Object.assign(device, { bootId: "after a kernel panic" }).restart();
+    await world.until(id === "c1" ? "CanaryRestarted" : "WaveFailed");
+    await world.proceed();
     await world.until("AllCurrent");
   });
 }

@@ -53,7 +53,7 @@ test("membership is frozen: labels change nothing, and a canary that leaves hold
   await world.add("c1");
   await world.add("d1");
   await start(world, { soakSeconds: 1_000 });
-  await world.until("Waiting");
+  await world.run(3);
   await world.edit("d1", { canary: "true" });
   await world.edit("c1", {}, []);
   assertEquals(await world.until("CanaryWithdrawn"), "canary c1 is no longer a target of this release");

@@ -4,6 +4,7 @@ import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { ARTIFACT, digest, release } from "../../../testing/samples/operator_samples.ts";
 import { fleetTest as test, type ModelDevice, NAME, type SimulatedFleet } from "./simulated_fleet.ts";
+import { conditionOf } from "../../../fleet/conditions.ts";
 
 const BOTH = { artifacts: [ARTIFACT, { ...ARTIFACT, arch: "aarch64" as const, sha256: digest("c") }] };
 const NEXT = { version: "1.2.0", artifacts: [{ ...ARTIFACT, sha256: digest("b") }] };
@@ -31,7 +32,9 @@ async function reasonOf({ store }: SimulatedFleet, id: string): Promise<string |
 test("ten devices soak before the others start, and the statuses say so", async (world) => {
   await world.addMany(14);
   await start(world, { soakSeconds: 20 });
-  assertEquals([await reached(world), await reasonOf(world, "d13")], [10, "WaitingForWave"]);
+  assertEquals(await reached(world), 10);
+  const waiting = world.devices.filter(({ executed }) => executed.length === 0);
+  assertEquals(await Promise.all(waiting.map(({ id }) => reasonOf(world, id))), Array(4).fill("WaitingForWave"));
   assertEquals(
     await world.until("Waiting"),
     "0 upgrading, 4 waiting; wave 1 of x86_64 script (up to 10 devices): 10 started, 10 soaking, 0 succeeded",
@@ -64,9 +67,10 @@ test("devices that are offline, on hold or deferring give up their places, and t
 
 test("a wave does not widen while the first devices have missed a heartbeat", async (world) => {
   const first = [...await world.addMany(6), ...await world.addMany(4, { upgradeS: 12 })];
-  await world.addMany(2);
   await start(world, { soakSeconds: 0 });
-  await world.run(9);
+  await world.run(2);
+  await world.addMany(2);
+  await world.run(7);
   set(first.slice(0, 3), { isOnline: false });
   await world.run(6);
   assertEquals([first.every(({ version }) => version === "1.1.0"), world.reached.length], [true, 10]);
@@ -74,14 +78,29 @@ test("a wave does not widen while the first devices have missed a heartbeat", as
   await world.until("AllCurrent");
 });
 
-test("a canary counts toward the first wave, which then needs no soak", async (world) => {
+test("a canary counts toward the first wave, whose other devices soak too", async (world) => {
   await world.add("c1");
-  const others = await world.addMany(14, { upgradeS: 8 });
+  await world.addMany(14, { upgradeS: 8 });
   await start(world, { soakSeconds: 30 });
-  await world.run(36);
+  await world.run(65);
   assertEquals(world.reached.length, 10);
-  await world.run(20);
-  assert(others.every(({ version }) => version === "1.1.0"));
+  await world.until("AllCurrent");
+});
+
+test("in a fleet of ten, only the canary soaks", async (world) => {
+  await world.add("c1");
+  await world.addMany(9);
+  await start(world, { soakSeconds: 30 });
+  await world.run(40);
+  assertEquals(conditionOf(await world.release(), "Ready")?.reason, "AllCurrent");
+});
+
+test("after more canaries than a wave holds, three other devices soak before the rest start", async (world) => {
+  for (let index = 0; index < 14; index++) await world.add(`c${index}`);
+  await world.addMany(12, { isFragile: true });
+  await start(world, { soakSeconds: 4 });
+  assertMatch(await world.until("DevicesSilent"), /^3 of 17 devices fell silent/);
+  assertEquals(await reached(world), 17);
 });
 
 test("a fleet in which every device is a canary goes in waves too", async (world) => {
@@ -94,9 +113,9 @@ test("a fleet in which every device is a canary goes in waves too", async (world
 
 test("a canary that is labeled just after the release goes before the second wave", async (world) => {
   await world.addMany(13);
-  const special = await world.add("special", { failure: "version" });
   await start(world, { soakSeconds: 10 });
   await world.run(2);
+  const special = await world.add("special", { failure: "version" });
   await world.edit(special.id, { canary: "true" });
   await world.until("CanaryFailed");
   assertEquals(await reached(world), 11);
@@ -106,8 +125,17 @@ test("devices that join a finished release still go in waves", async (world) => 
   await world.addMany(2);
   await start(world);
   await world.until("AllCurrent");
-  await world.addMany(14, { failure: "environment" });
+  await world.addMany(14, { failure: "version" });
   assertEquals(await reached(world), 10);
+});
+
+test("devices that cannot download are replaced once another has passed, up to the wave's size", async (world) => {
+  await world.addMany(2);
+  await start(world);
+  await world.until("AllCurrent");
+  await world.addMany(24, { failure: "environment" });
+  assertMatch(await world.until("WaveFailed"), /^8 of 10 devices in wave 1/);
+  assertEquals(await reached(world), 20);
 });
 
 for (
@@ -180,6 +208,7 @@ test("a release waits for its canaries if only devices outside its targets have 
   await world.until("AllCurrent");
   await world.edit(veteran.id, {}, ["lab"]);
   await world.add("c1", { isOnline: false });
+  await world.store.delete("AgentRelease", NAME);
   await world.run(3);
   await world.apply(FIRST);
   await world.until("NoCanaryOnline");

@@ -1,0 +1,115 @@
+/**
+ * What a device's report says about its entry. Older agents name only the entry's generation, and this is the one place
+ * that works out which version they mean.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { DeviceEntry, EntryContent } from "../../contracts/deployment_rollout.ts";
+import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { DeploymentOnDevice } from "../fleet_access.ts";
+import type { Outcome } from "../rollout/tally.ts";
+
+/** States of a target; each target is in exactly one. */
+export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
+/** One of {@link DEPLOYMENT_TARGET_STATES}. */
+export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
+
+/** A device's report on a deployment. */
+export interface Report {
+  /** Absent if the device cannot read its entry. */
+  readonly generation?: number;
+  /** Absent if the agent or its entry is older than these fields. */
+  readonly version?: string;
+  readonly specRevision?: number;
+  /** The digest of the entry's values. */
+  readonly values?: string;
+  readonly phase: DeploymentPhase;
+  readonly reason?: string;
+  readonly error?: string;
+  /** When the device entered this phase, by its own clock. */
+  readonly spell?: number;
+  /** When the broker received it. */
+  readonly receivedAtMs: number;
+}
+
+export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report {
+  const { error, generation, phase, reason, revision: specRevision, since, values, version } = status;
+  const spell = Math.max(0, Date.parse(since));
+  return defined({ generation, version, specRevision, values, phase, reason, error, spell, receivedAtMs });
+}
+
+/** The same, from what `fleetctl` reads. */
+export function foundReport({ status }: Pick<DeploymentOnDevice, "status">): Report | undefined {
+  return status.kind === "value" ? reportOf(status.value, status.receivedAtMs) : undefined;
+}
+
+/** The version that a report is about, if it says so or one of these entries has its generation. */
+export function reportedVersion(
+  { generation, version }: Report,
+  known: readonly (Pick<EntryContent, "generation" | "retried" | "version"> | undefined)[],
+): string | undefined {
+  if (version !== undefined || generation === undefined) return version;
+  return known.find((entry) => entry?.generation === generation || entry?.retried === generation)?.version;
+}
+
+type Sent = Pick<EntryContent, "generation" | "values"> & { readonly version?: string };
+
+/** Whether a report is about an entry's workload. A device that cannot read its entry fails without naming any. */
+export function hasWorkload({ generation, version }: Sent, report: Report | undefined): report is Report {
+  if (report?.generation === undefined) return report?.phase === "failed";
+  return report.generation === generation && (report.version ?? version) === (version ?? report.version);
+}
+
+/** Whether it is about the entry's values too. An agent that is too old for them refuses the entry without naming any. */
+export function hasAnswered(entry: Sent, report: Report | undefined): report is Report {
+  if (!hasWorkload(entry, report)) return false;
+  return report.values === entry.values || report.generation === undefined || report.reason === "UnknownWorkload";
+}
+
+/** How the content of a device's entry went there. */
+export function entryState(entry: Sent | undefined, report: Report | undefined): DeploymentTargetState {
+  if (entry === undefined || !hasAnswered(entry, report)) return "pending";
+  return report.phase === "ready" || report.phase === "failed" ? report.phase : "pending";
+}
+
+/** Undefined while it is pending. */
+export function deploymentOutcome(entry: Sent | undefined, report: Report | undefined): Outcome | undefined {
+  const state = entryState(entry, report);
+  if (report === undefined || state === "pending") return undefined;
+  const { error, reason, receivedAtMs: atMs } = report;
+  return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error };
+}
+
+/** Failures that say more about the device, the network or the registry than about the workload. */
+const BLAMELESS: ReadonlySet<string | undefined> = new Set([
+  "ImageUnavailable",
+  "NameTaken",
+  "SecretMissing",
+  "UnknownWorkload",
+  "EntryUnreadable",
+  "TooManyContainers",
+  "PodmanDisabled",
+  "NotGranted",
+  "PackageMissing",
+  "HardwareMissing",
+  "LabelMissing",
+]);
+
+/** Whether the device has tried to run containers, and they have failed. */
+export function isBroken(report: Report | undefined): boolean {
+  return report?.phase === "failed" && !BLAMELESS.has(report.reason);
+}
+
+/** Whether they failed after they had started. */
+export function hasCrashed(report: Report | undefined): boolean {
+  return report?.phase === "failed" &&
+    ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
+}
+
+/** When the device's containers changed to what it reports. Undefined if they have not, as while it pulls an image. */
+export function changedAtMs({ receivedAtMs, recovered }: DeviceEntry, report: Report): number | undefined {
+  if (report.reason === "Pulling" || (report.phase === "failed" && !isBroken(report))) return undefined;
+  // An entry that is younger than its report was only written again. After a restore both are, and only the device knows.
+  return Math.min(receivedAtMs, report.receivedAtMs, recovered ? report.spell ?? Infinity : Infinity);
+}

@@ -1,0 +1,260 @@
+/**
+ * Where a device stands with a deployment. Gates, counts, device lists and previews all read it from here.
+ *
+ * @module
+ */
+import type { DeviceEntry, EntryContent, Suspect } from "../../contracts/deployment_rollout.ts";
+import { whyUnfit } from "../../contracts/device_fitness.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { valuesDigest } from "../../contracts/secrets.ts";
+import type { ValueChange } from "../../contracts/value_change.ts";
+import { joined } from "../display/format.ts";
+import { extraSilenceMs } from "../liveness.ts";
+import type { Outcome } from "../rollout/tally.ts";
+import { agentChangedAtMs, cohortName, type PriorState, silentSinceMs, type Target } from "../rollout/target.ts";
+import { isStable } from "../rollout/transitions.ts";
+import { sameJson } from "../same_json.ts";
+import { secretProblemsOf } from "../secrets/device_values.ts";
+import { reportedEntry, type WorkloadView } from "./recovery.ts";
+import {
+  changedAtMs,
+  deploymentOutcome,
+  entryState,
+  hasAnswered,
+  hasCrashed,
+  hasWorkload,
+  isBroken,
+  type Report,
+  reportedVersion,
+} from "./reports.ts";
+import { deploymentChange, isStableVersion, type Part, type StagedDeployment } from "./rollout.ts";
+import { isInRound, unstagedEdit, valuesFor } from "./values.ts";
+
+export interface DeploymentStanding {
+  /** Whether it has yet to be sent the present workload, or its latest values. */
+  readonly isWaiting: boolean;
+  /** How the present workload went there. */
+  readonly outcome: Outcome | undefined;
+  /** In the rollout of the workload. Undefined for a device that is no target, but still has its entry. */
+  readonly version?: Target | undefined;
+  /** Undefined if that rollout passes it by. */
+  readonly values?: Target | undefined;
+  /** See `unstagedEdit`. */
+  readonly edit?: ValueChange | undefined;
+  /** See `secretProblemsOf`. */
+  readonly problems?: readonly string[] | undefined;
+}
+
+/** How far a device is with one part of its entry. */
+interface Progress {
+  readonly part: Part;
+  /** Whether its entry has it, whether the device has answered that, and whether it has it under any revision. */
+  readonly isSent: boolean;
+  readonly isAnswered: boolean;
+  readonly isRunning: boolean;
+  /** Whether it cannot be sent now. */
+  readonly mustWait: boolean;
+  /** What it would run, as `ranWell` names it. */
+  readonly content: string;
+  readonly cohort: string;
+}
+
+export function standingOf(deployment: StagedDeployment, view: WorkloadView): DeploymentStanding {
+  const { records, resource, resource: { spec: { paused = false, podmanV0 } } } = deployment;
+  const { device: { status }, entry, isOnHold, lost, report, source } = view;
+  const { content, identity } = deploymentChange(resource);
+  const isSent = entry?.identity === identity;
+  const interim = valuesFor(deployment, source, podmanV0, lost === "values" ? undefined : entry?.document).stable;
+  const version = targetOf(deployment, view, {
+    part: "version",
+    isSent,
+    isAnswered: isSent && hasWorkload(entry, report),
+    isRunning: report !== undefined && reportedVersion(report, [entry]) === content,
+    mustWait: paused,
+    content: contentName(content, isSent ? entry.values : valuesDigest(interim)),
+    cohort: cohortName(status?.arch),
+  });
+  const outcome = isSent ? deploymentOutcome(entry, report) : undefined;
+  const problems = source && secretProblemsOf(podmanV0, source, entry?.document);
+  if (entry === undefined || source === undefined) return { isWaiting: !isSent, outcome, version, problems };
+
+  const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
+  const hasLatest = lost !== "values" && sameJson(latest, entry.document.values);
+  // Values that are stable need no turn.
+  const isDue = lost === "values" || (!hasLatest && !sameJson(latest, stable));
+  const edit = unstagedEdit(deployment, source, entry, latest, isDue && version.isOnline && !isOnHold);
+  const isTakingPart = hasLatest && isInRound(deployment, entry);
+  // One change at a time, or nobody could tell which one has failed.
+  const isChanging = version.isOnline && entryState(entry, report) === "pending" &&
+    suspectOf(deployment, entry) === "version";
+  const values = !isDue && !isTakingPart ? undefined : targetOf(deployment, view, {
+    part: "values",
+    isSent: isTakingPart,
+    isAnswered: isTakingPart && hasAnswered(entry, report),
+    isRunning: isTakingPart && report?.values === entry.values,
+    mustWait: paused || isChanging || edit !== undefined,
+    content: contentName(entry.version, hasLatest ? entry.values : valuesDigest(latest)),
+    // The devices of earlier rounds count towards the ten, but their passes say nothing about this edit.
+    cohort: cohortName(status?.arch, isTakingPart && entry.round !== records.values?.round?.id ? "earlier" : undefined),
+  });
+  return {
+    isWaiting: !isSent || !hasLatest,
+    outcome: hasLatest ? outcome : undefined,
+    version,
+    values,
+    edit,
+    problems,
+  };
+}
+
+/** A device that is no target counts for as long as it has its entry, as one on hold does. */
+export function leftOverStanding(
+  deployment: FleetDeployment,
+  entry: EntryContent | undefined,
+  report: Report | undefined,
+): DeploymentStanding {
+  const isWaiting = entry?.identity !== deploymentChange(deployment).identity;
+  return { isWaiting, outcome: isWaiting ? undefined : deploymentOutcome(entry, report) };
+}
+
+function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Progress): Target {
+  const { device: { metadata: { labels = {} }, status }, entry, heartbeatAtMs, info, isOnHold, report } = view;
+  const isOnline = status?.liveness === "Online";
+  const stage = stageOf(deployment, view, progress);
+  const tookAtMs = progress.isRunning && entry && report ? changedAtMs(entry, report) : undefined;
+  const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
+  const slot = stage === "due" || stage === "underWay"
+    ? ({ due: "wants", underWay: "uses" } as const)[stage]
+    : undefined;
+  const isFailingAlone = hasCrashed(report) && !isSuspectUnproven(deployment, view);
+  return {
+    stage,
+    problem: stage === "failed" ? joined([what, report?.error ?? report?.reason], ": ") : undefined,
+    fault: faultOf(deployment, view, progress.part, stage, tookAtMs),
+    prior: priorOf(deployment, view, progress),
+    cohort: progress.cohort,
+    labels,
+    isOnline,
+    isOnHold,
+    // A device may be at work on the same entry again long after it got it, as after a reboot.
+    toldAtMs: progress.isSent && entry !== undefined
+      ? Math.max(entry.receivedAtMs, report?.receivedAtMs ?? 0, Date.parse(status?.livenessSince ?? "") || 0)
+      : undefined,
+    tookAtMs,
+    failingSinceMs: isFailingAlone ? report?.receivedAtMs : undefined,
+    silentSinceMs: silentSinceMs(status),
+    extraSilenceMs: extraSilenceMs(status),
+    heartbeatAtMs,
+    // Any agent reports a restarted container as failed, so being ready again is a new spell with another start.
+    // A boot starts the containers anew too, but may leave the report as it is.
+    process: stage !== "done" || report === undefined ? undefined : {
+      id: report.spell ?? 0,
+      boot: info?.boot,
+      sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0),
+      order: contentName(`${entry?.generation}`, entry?.values),
+    },
+    deferral: undefined,
+    slot: isOnline && !isOnHold ? slot : undefined,
+    reportRevision: report?.revision,
+  };
+}
+
+function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Progress): Target["stage"] {
+  const { device, entry, report } = view;
+  if (!progress.isSent) return progress.mustWait ? "waiting" : "due";
+  const state = entryState(entry, report);
+  if (state !== "pending") return state === "ready" ? "done" : "failed";
+  // A device that has just been told has not started. One that is away may have, unless its entry can be taken back.
+  const isBeyondRecall = device.status?.liveness !== "Online" && !(isUntaken(view) && canTakeBack(deployment, view));
+  return progress.isAnswered || isBeyondRecall ? "underWay" : "due";
+}
+
+function faultOf(
+  deployment: StagedDeployment,
+  { device: { status }, entry, otherChangeAtMs, report }: WorkloadView,
+  part: Part,
+  stage: Target["stage"],
+  tookAtMs: number | undefined,
+): Target["fault"] {
+  if (entry === undefined) return undefined;
+  const suspect = suspectOf(deployment, entry);
+  const isOvertaken = suspect !== part && suspect !== "device" && hasAnswered(entry, report);
+  if (stage === "failed") {
+    if (!isBroken(report) || suspect === "device") return "device";
+    if (isOvertaken) return "laterChange";
+    return hasCrashed(report) ? "crash" : "change";
+  }
+  if (tookAtMs === undefined || status?.liveness === "Online") return undefined;
+  const otherAtMs = Math.max(agentChangedAtMs(status) ?? 0, otherChangeAtMs?.() ?? 0);
+  return isOvertaken || otherAtMs > tookAtMs ? "laterChange" : undefined;
+}
+
+function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {
+  const { device: { status }, entry, lost } = view;
+  // A device that has stayed on a workload while the spec went away and back has run it before this rollout.
+  const isOwn = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
+  if ((isOwn ? entry?.ranWell : ranWell(deployment, view))?.includes(content)) return "ranWell";
+  if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
+  if (entry === undefined) return lost === "version" ? "broken" : "healthy";
+  const suspect = suspectOf(deployment, entry);
+  if (isSent) return suspect === "device" ? "failing" : "healthy";
+  if (isFailing(deployment, view)) return suspect === part && isUnproven(deployment, view, part) ? "broken" : "failing";
+  if (isUnproven(deployment, view, part)) return "unproven";
+  return isUnproven(deployment, view, part === "version" ? "values" : "version") ? "busy" : "healthy";
+}
+
+export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Suspect {
+  return entry.suspect ?? (isInRound(deployment, entry) ? "values" : "version");
+}
+
+/** A device that was failing before counts as such until it has been ready. */
+export function isFailing(deployment: StagedDeployment, { entry, report }: WorkloadView): boolean {
+  return isBroken(report) ||
+    (entry !== undefined && suspectOf(deployment, entry) === "device" && report?.phase !== "ready");
+}
+
+function isUnproven(deployment: StagedDeployment, { entry, lost }: WorkloadView, suspect: Suspect): boolean {
+  if (entry === undefined || suspect === "device") return false;
+  if (suspect === "version") return !isStableVersion(deployment, entry.version);
+  return lost === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
+}
+
+/** Whether a failure on the device would be that of a change which is not stable. */
+export function isSuspectUnproven(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return view.entry !== undefined && isUnproven(deployment, view, suspectOf(deployment, view.entry));
+}
+
+function contentName(version: string, values: string | undefined): string {
+  return values === undefined ? version : `${version}.${values}`;
+}
+
+/** What the device has run well, with its present entry, newest first. */
+export function ranWell(deployment: StagedDeployment, view: WorkloadView): readonly string[] {
+  const { entry, report } = view;
+  if (entry === undefined) return [];
+  const name = contentName(entry.version, entry.values);
+  const state = entryState(entry, report);
+  const others = entry.ranWell.filter((earlier) => earlier !== name);
+  if (state === "failed") return others;
+  // Ready is not enough: so is a container in the seconds before it crashes.
+  const isProven = !isUnproven(deployment, view, "version") && !isUnproven(deployment, view, "values");
+  return state === "ready" && isProven ? [name, ...others] : entry.ranWell;
+}
+
+/** Whether a device has been gone since before it got its entry, which can then be taken back unnoticed. */
+export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: WorkloadView): boolean {
+  if (entry === undefined || hasAnswered(entry, report) || status?.liveness === "Online") return false;
+  const goneSinceMs = status === undefined ? 0 : Date.parse(status.livenessSince);
+  // A heartbeat that the status does not show yet means that the device is back.
+  if (heartbeatAtMs === undefined) return goneSinceMs <= entry.receivedAtMs;
+  return heartbeatAtMs <= Math.min(goneSinceMs, entry.receivedAtMs);
+}
+
+/** Whether an entry could be written that leaves the device as it is: it runs nothing, or something stable. */
+export function canTakeBack(deployment: StagedDeployment, view: WorkloadView): boolean {
+  const { entry, report } = view;
+  if (report === undefined) return entry === undefined || (isUntaken(view) && entry.ranWell.length === 0);
+  const running = reportedEntry(deployment, view, report);
+  const isKnown = running !== undefined && running.suspect === undefined;
+  return isKnown && (isStableVersion(deployment, running.version) || running.generation === entry?.generation);
+}

@@ -1,0 +1,115 @@
+/**
+ * The rollout of a deployment's secrets and labels. An edit begins a round: a new record, which the rules of every
+ * rollout advance. Further edits join it, unless they are of a group's secret or of a device that has had its turn.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import { type DeviceEntry, stableSecrets, type ValueRound } from "../../contracts/deployment_rollout.ts";
+import { sha256Hex } from "../../contracts/digest.ts";
+import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import type { DeviceValues } from "../../contracts/secrets.ts";
+import type { ValueChange } from "../../contracts/value_change.ts";
+import type { Change } from "../rollout/change.ts";
+import { listedIn } from "../rollout/gate.ts";
+import { isStable } from "../rollout/transitions.ts";
+import { type SecretCatalog, secretText } from "../secrets/catalog.ts";
+import { changesBetween, interimValues, latestValues, namedBy, type ValueSource } from "../secrets/device_values.ts";
+import { deploymentChange, isStableVersion, type StagedDeployment } from "./rollout.ts";
+
+const SETS = new WeakMap<readonly string[], ReadonlySet<string>>();
+
+/** Every device asks, and a secret may be set for thousands of groups. */
+function setOf(versions: readonly string[] = []): ReadonlySet<string> {
+  if (!SETS.has(versions)) SETS.set(versions, new Set(versions));
+  return SETS.get(versions) as ReadonlySet<string>;
+}
+
+export type Values = Readonly<Record<"latest" | "stable", DeviceValues | undefined>>;
+
+/** What a device gets with a workload when its turn comes, and what it gets until then. */
+export function valuesFor(
+  { records }: StagedDeployment,
+  source: ValueSource | undefined,
+  workload: PodmanV0,
+  held: DesiredDeployment | undefined,
+): Values {
+  const { labels, secrets } = namedBy(workload);
+  if (labels.length + secrets.length === 0) return { latest: undefined, stable: undefined };
+  if (source === undefined) return { latest: held?.values, stable: held?.values };
+  const stable = interimValues(workload, source, setOf(stableSecrets(records.values)), held);
+  return { latest: latestValues(workload, source, held), stable };
+}
+
+/** Whether a device got its values in the present round, or in one that it continues. */
+export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<DeviceEntry, "round">): boolean {
+  return round >= (records.values?.round?.since ?? Infinity);
+}
+
+/**
+ * The edit for which a device needs a new round.
+ *
+ * @param isDue Whether it needs a turn to get its latest values, and could take them now
+ */
+export function unstagedEdit(
+  { records: { values: record } }: StagedDeployment,
+  source: ValueSource,
+  entry: DeviceEntry,
+  latest: DeviceValues | undefined,
+  isDue: boolean,
+): ValueChange | undefined {
+  const changes = changesBetween(entry.document.values, latest, source);
+  // Even a version that the device has must be listed, or nobody could go back to it.
+  const unlisted = [...changes, ...changesBetween(undefined, latest, source)].find(({ group, version = "" }) =>
+    group !== undefined && !setOf(record?.round?.versions).has(version) &&
+    source.catalog.ofVersion(version)?.versions[0]?.version === version
+  );
+  // A place is earned with one set of values.
+  const mayJoin = record !== undefined && !isStable(record) && entry.round !== record.round?.id &&
+    !listedIn(record).taken.has(source.id);
+  const edit = unlisted ?? (isDue && !mayJoin ? changes[0] ?? lostValue(entry, source) : undefined);
+  return edit && defined({ ...edit, version: undefined });
+}
+
+/** Stands for the values of a device that only its report knows of, and that are not set any more. */
+function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): ValueChange {
+  const { labels: [label = ""], secrets: [secret] } = namedBy(document.podmanV0);
+  return secret === undefined ? { type: "label", name: label, device } : { type: "secret", name: secret, device };
+}
+
+export function nextRound(
+  { records: { values: record }, resource: { spec } }: StagedDeployment,
+  change: ValueChange,
+  catalog: SecretCatalog,
+  nowMs: number,
+): ValueRound {
+  const round = record?.round;
+  const id = Math.max(Math.floor(nowMs), round?.id ?? 0) + 1;
+  const listedNames = round?.versions.flatMap((version) => catalog.ofVersion(version)?.name ?? []) ?? [];
+  const names = new Set([...namedBy(spec.podmanV0).secrets, ...listedNames, change.name]);
+  const secrets = [...names].flatMap((name) => [...catalog.ofGroups(name)]);
+  return {
+    id,
+    // If the last round is lost, any device that has ever been in one may have a bad value.
+    since: isStable(record) ? id : round?.since ?? 1,
+    revision: spec.revision ?? 1,
+    change,
+    versions: secrets.flatMap(({ versions }) => versions[0]?.version ?? []),
+    earlier: stableSecrets(record),
+  };
+}
+
+export function valuesChange(deployment: StagedDeployment, round: ValueRound): Change {
+  const { records: { version: record }, resource } = deployment;
+  const hasWorked = record?.cohorts?.some(({ succeeded, wave }) => wave > 1 || succeeded.length > 0) ?? false;
+  return {
+    ...deploymentChange(resource),
+    title: `the new ${secretText(round.change)}`,
+    identity: sha256Hex(`values ${round.id}`),
+    content: `values.${round.since}`,
+    summary: undefined,
+    // The values that devices got together with a new workload are proved by its rollout.
+    needsNoTargets: hasWorked || isStableVersion(deployment),
+  };
+}

@@ -1,0 +1,211 @@
+/**
+ * Compares the devices that have a change with the baseline, which are those that do not. Devices also fail because of
+ * power cuts, carriers and closing time, and a guard that cries wolf gets switched off.
+ *
+ * @module
+ */
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
+import type { RolloutFacts } from "./change.ts";
+import { holdRule, type Problem } from "./holds.ts";
+import { kindLabels, type Member, traitOf } from "./sample.ts";
+import { fellSilent, type Silence, SITE_LABEL, SOON_AFTER_MS, type Target, type Targets } from "./target.ts";
+
+/** Fewest devices in trouble that hold a rollout: one or two may simply be broken. */
+export const BRAKE_FAILURES_MIN = 3;
+/** They must be more than one in this many. */
+const BRAKE_ONE_IN = 10;
+/** The change is to blame if the share of its devices in trouble is more than this many times that of the baseline. */
+const UNLIKE_FACTOR = 2;
+/** Where devices come and go, silence must also exceed what chance gives by this many standard deviations. */
+const CHANCE_DEVIATIONS = 3;
+/** More silence than this before a rollout is an outage and not the fleet's habit, and must not excuse the loss of all. */
+const CHURN_MAX_PERCENT = 40;
+/** How far back attempts count when no record says since when, and once a rollout has succeeded, in ms. */
+export const LOOK_BACK_MS = 86_400_000;
+
+export interface Analysis {
+  readonly problem?: Problem | undefined;
+  /** See `RolloutRecord`. */
+  readonly dying?: number | undefined;
+  readonly doubtedAt?: string | undefined;
+  /** Whether devices crash with and without the change alike. */
+  readonly isOutage: boolean;
+}
+
+/** How many devices can be compared, and how many of them are in trouble. */
+interface Share {
+  readonly size: number;
+  readonly hit: number;
+}
+
+/** Devices with the change that are judged together, so that the survivors of one kind cannot hide the losses of another. */
+interface Group {
+  /** A cohort, or a label's value. Both are undefined for all devices. */
+  readonly cohort?: string;
+  readonly trait?: string;
+  readonly includes: (target: Target) => boolean;
+  readonly size: number;
+  readonly hit: readonly Member[];
+}
+
+export function areMany({ hit, size }: Share): boolean {
+  return hit >= BRAKE_FAILURES_MIN && hit * BRAKE_ONE_IN > size;
+}
+
+/** Attempts from before this time do not count. A hold keeps its evidence, however old that gets. */
+export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutRecord, nowMs: number): number {
+  const oldestMs = phase === "Succeeded" && hold === undefined ? nowMs - LOOK_BACK_MS : 0;
+  return Math.max(oldestMs, ...[content?.since, proceededAt].map((at) => at === undefined ? 0 : Date.parse(at)));
+}
+
+/** The percentage of the targets that have fallen silent in the last hour. It is the baseline once all have the change. */
+export function churnOf(targets: Targets, nowMs: number): number {
+  const recent = silenceAmong(targets.values(), nowMs - SOON_AFTER_MS, Infinity);
+  return areMany(recent) ? Math.min(Math.ceil(100 * shareOf(recent)), CHURN_MAX_PERCENT) : 0;
+}
+
+export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
+  if (record.rule === "Unguarded") return { isOutage: false };
+  const sinceMs = judgedSinceMs(record, facts.nowMs);
+  const changed: Member[] = [];
+  const baseline: Target[] = [];
+  for (const member of facts.targets) {
+    const { fault, isOnHold, tookAtMs } = member[1];
+    if (isOnHold || fault === "laterChange") continue;
+    if (tookAtMs === undefined) baseline.push(member[1]);
+    else if (tookAtMs >= sinceMs) changed.push(member);
+  }
+  // Nothing takes a version's standing any more. The brake only protects the devices that join.
+  if (record.phase === "Succeeded") return { problem: brakeProblem(changed, record, facts, false), isOutage: false };
+
+  const crashed = changed.filter(([, { fault }]) => fault === "crash");
+  const silent = changed.filter(([, target]) => fellSilent(target, sinceMs));
+  const crashing = crashesAmong(baseline, crashed.length === 0 ? Infinity : earliestOf(changed));
+  const isOutage = areMany(crashing) && crashed.length <= UNLIKE_FACTOR * shareOf(crashing) * changed.length;
+  const [restarting] = isOutage ? [] : groupsInTrouble(changed, crashed, facts.targets);
+  if (restarting !== undefined) {
+    const message = `${countText(restarting)} keep restarting or failing on ${facts.change.title}; ` +
+      baselineText(crashing, "do");
+    return { problem: problemOf("DevicesRestarting", message, restarting), dying: restarting.hit.length, isOutage };
+  }
+  const silence = judgeSilence(groupsInTrouble(changed, silent, facts.targets), baseline, record, facts);
+  const problem = silence?.problem ?? brakeProblem(changed, record, facts, isOutage);
+  const dying = silence?.dying ?? fewDying(new Set(isOutage ? silent : [...crashed, ...silent]).size, changed.length);
+  return { problem, dying, doubtedAt: silence?.doubtedAt, isOutage };
+}
+
+/** The groups in which too many devices are in trouble, widest first. */
+function* groupsInTrouble(changed: readonly Member[], troubled: readonly Member[], targets: Targets): Generator<Group> {
+  if (troubled.length < BRAKE_FAILURES_MIN) return;
+  const groupOf = (includes: Group["includes"]): Group => ({
+    includes,
+    size: changed.filter(([, target]) => includes(target)).length,
+    hit: troubled.filter(([, target]) => includes(target)),
+  });
+  const cohorts = [...new Set(troubled.map(([, { cohort }]) => cohort))].sort();
+  const wide = [
+    groupOf(() => true),
+    ...cohorts.map((cohort) => ({ ...groupOf((one) => one.cohort === cohort), cohort })),
+  ];
+  yield* wide.filter(({ hit, size }) => areMany({ hit: hit.length, size }));
+  // A site goes dark as a whole for reasons of its own, and has a finding for that.
+  for (const key of kindLabels(targets.values()).filter((key) => key !== SITE_LABEL)) {
+    for (const trait of new Set(troubled.map(([, target]) => traitOf(target, key)))) {
+      const group = groupOf((target) => traitOf(target, key) === trait);
+      if (group.hit.length >= BRAKE_FAILURES_MIN && 2 * group.hit.length > group.size) yield { ...group, trait };
+    }
+  }
+}
+
+function judgeSilence(
+  groups: Iterable<Group>,
+  baseline: readonly Target[],
+  record: RolloutRecord,
+  facts: RolloutFacts,
+): Omit<Analysis, "isOutage"> | undefined {
+  const { change: { title }, nowMs, overdueMs } = facts;
+  for (const group of groups) {
+    // An outage excuses only the silence of its own time, or closing time would lift a hold.
+    const lastMs = group.hit.reduce((last, [, { silentSinceMs = 0 }]) => Math.max(last, silentSinceMs), 0);
+    const among = (devices: Iterable<Silence>) => silenceAmong(devices, earliestOf(group.hit), lastMs + overdueMs);
+    const targets = among(baseline);
+    const churn = targets.size < FIRST_WAVE_SIZE ? (record.churnPercent ?? 0) / 100 : 0;
+    const baselines = [targets, among(baseline.filter(group.includes)), among(facts.others())];
+    if (isLikely(group, Math.max(churn, ...baselines.map(shareOf)))) continue;
+    // When an outage begins or ends, either side may show it first.
+    const { doubtedAt = new Date(nowMs).toISOString() } = record;
+    const mayBeOutage = baselines.some(({ size }) => size > 0) && !holdRule(record.hold)?.isUrgent;
+    if (mayBeOutage && nowMs - Date.parse(doubtedAt) < overdueMs) return { dying: group.hit.length, doubtedAt };
+    const message = `${countText(group)} fell silent soon after they took ${title}; ${baselineText(targets, "did")}`;
+    return { problem: problemOf("DevicesSilent", message, group), dying: group.hit.length };
+  }
+  return undefined;
+}
+
+/** Whether a group could lose that many devices without the change, if each falls silent with this probability. */
+function isLikely({ hit, size }: Group, probability: number): boolean {
+  const expected = probability * size;
+  const deviation = Math.sqrt(expected * (1 - probability));
+  return hit.length <= Math.max(UNLIKE_FACTOR * expected, expected + CHANCE_DEVIATIONS * deviation);
+}
+
+/** Canaries have holds of their own, so until they have passed, the brake is for the devices that skip them. */
+function brakeProblem(
+  changed: readonly Member[],
+  { members }: RolloutRecord,
+  { change: { attemptNoun, title }, targets }: RolloutFacts,
+  isOutage: boolean,
+): Problem | undefined {
+  const canaries = new Set(members.map(({ id }) => id));
+  const finished = changed.filter(([id, { stage }]) => (stage === "done" || stage === "failed") && !canaries.has(id));
+  const failed = finished.filter(([, { fault }]) => fault === "change" || (fault === "crash" && !isOutage));
+  const [group] = groupsInTrouble(finished, failed, targets);
+  if (group === undefined) return undefined;
+  const { cohort, hit, size, trait } = group;
+  const where = (cohort && ` on ${cohort}`) ?? (trait && ` with ${trait}`) ?? "";
+  const message = `${hit.length} of ${size} finished ${attemptNoun}s${where} failed because of ${title}`;
+  return problemOf("BrakeApplied", message, group);
+}
+
+/** One or two dead devices hold nothing. But if they are most of those that took the change, it has not succeeded. */
+function fewDying(dying: number, changed: number): number | undefined {
+  return dying < BRAKE_FAILURES_MIN && 2 * dying > changed ? dying : undefined;
+}
+
+/** Counts the devices that were online at `fromMs`. One that fell silent after `toMs` has outlived the others. */
+function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number): Share {
+  const share = { size: 0, hit: 0 };
+  for (const { extraSilenceMs, silentSinceMs = Infinity } of devices) {
+    if (silentSinceMs < fromMs) continue;
+    share.size++;
+    if (silentSinceMs < Infinity && silentSinceMs - extraSilenceMs <= toMs) share.hit++;
+  }
+  return share;
+}
+
+/** Counts the online devices that were well at `fromMs`. */
+function crashesAmong(baseline: readonly Target[], fromMs: number): Share {
+  const compared = baseline.filter(({ failingSinceMs = Infinity, isOnline }) => isOnline && failingSinceMs >= fromMs);
+  return { size: compared.length, hit: compared.filter(({ failingSinceMs }) => failingSinceMs !== undefined).length };
+}
+
+function shareOf({ hit, size }: Share): number {
+  return size === 0 ? 0 : hit / size;
+}
+
+function earliestOf(members: readonly Member[]): number {
+  return members.reduce((earliest, [, { tookAtMs = Infinity }]) => Math.min(earliest, tookAtMs), Infinity);
+}
+
+function problemOf(reason: Problem["reason"], message: string, { hit }: Group): Problem {
+  return { reason, message, devices: hit.map(([id]) => id).sort() };
+}
+
+function countText({ cohort, hit, size, trait }: Group): string {
+  return [`${hit.length} of ${size}`, cohort, "devices", trait && `with ${trait}`].filter(Boolean).join(" ");
+}
+
+function baselineText({ hit, size }: Share, verb: string): string {
+  return size === 0 ? "no device without it is there to compare" : `${hit} of the ${size} without it ${verb}`;
+}

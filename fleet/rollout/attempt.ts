@@ -1,0 +1,87 @@
+/**
+ * The result of one device's attempt, and its soak.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { Canary } from "../../contracts/rollout.ts";
+import type { Process, Target } from "./target.ts";
+
+/** Default soak, in heartbeats after the change: one could have been sent at the very start. */
+const SOAK_DEFAULT_HEARTBEATS = 2;
+
+/** Half an interval less, so that jitter does not add a heartbeat. It is also how late a heartbeat may be. */
+export function defaultSoakMs(heartbeatIntervalMs: number): number {
+  return (SOAK_DEFAULT_HEARTBEATS - 0.5) * heartbeatIntervalMs;
+}
+
+type Soak = NonNullable<Canary["soak"]>;
+
+/**
+ * * `underWay`, `paused`: no result yet. A paused attempt waits for the end of an outage, or of another change's trouble.
+ * * `failed`, `restarted`, `rebooted`: the attempt has failed, the last two during the soak.
+ * * `inconclusive`, `withdrawn`: it says nothing about the change. A withdrawn device is on hold, or no target any more.
+ */
+export type Result =
+  | "underWay"
+  | "paused"
+  | "passed"
+  | "failed"
+  | "restarted"
+  | "rebooted"
+  | "inconclusive"
+  | "withdrawn";
+
+export interface Attempt {
+  readonly result: Result;
+  /** What the record keeps of it for the next step. */
+  readonly soak?: Soak | undefined;
+}
+
+export interface SoakFacts {
+  readonly nowMs: number;
+  readonly soakMs: number;
+  /** Whether devices crash with and without the change alike. */
+  readonly isOutage: boolean;
+}
+
+/** @param stored The soak, if it has begun */
+export function judgeAttempt(target: Target | undefined, stored: Soak | undefined, facts: SoakFacts): Attempt {
+  if (target === undefined) return { result: "withdrawn", soak: stored };
+  const { fault, heartbeatAtMs, process, stage } = target;
+  if (stage === "failed") {
+    if (fault === "laterChange" || (fault === "crash" && facts.isOutage)) return { result: "paused" };
+    return fault === "device" ? { result: "inconclusive" } : { result: "failed", soak: stored };
+  }
+  // Whoever holds a device may restart it or switch it off, so its soak starts over.
+  if (target.isOnHold) return { result: "withdrawn" };
+  if (!target.isOnline) return { result: "paused", soak: stored && pausedAt(stored, heartbeatAtMs ?? facts.nowMs) };
+  if (stage !== "done" || process === undefined) return { result: "underWay", soak: stored };
+
+  const soak = continuedSoak(stored, process, facts.nowMs);
+  if (typeof soak === "string") return { result: target.prior === "failing" ? "inconclusive" : soak, soak: stored };
+  // Time alone proves nothing: the process must have been heard from after the soak.
+  const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
+  return { result: hasPassed ? "passed" : "underWay", soak };
+}
+
+function pausedAt(soak: Soak, atMs: number): Soak {
+  return { pausedAt: new Date(Math.max(atMs, Date.parse(soak.since))).toISOString(), ...soak };
+}
+
+/**
+ * A power cut or a system upgrade may reboot any device once, but a change that crashes the machine does so again.
+ * Containers come back some time after a boot, so a new process after a reboot only starts the soak over.
+ */
+function continuedSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | "restarted" | "rebooted" {
+  const { boot, id, order, sinceMs } = process;
+  const fresh = defined({ process: id, since: new Date(sinceMs).toISOString(), boot, order });
+  if (soak === undefined || (soak.order ?? order) !== order) return fresh;
+  const hasRebooted = soak.boot !== undefined && boot !== undefined && boot !== soak.boot;
+  if (hasRebooted) return soak.rebooted ? "rebooted" : { ...fresh, rebooted: true };
+  if (id !== soak.process) return soak.rebooted ? { ...fresh, rebooted: true } : "restarted";
+  const { pausedAt, ...running } = soak;
+  if (pausedAt === undefined) return soak;
+  const soakedMs = Date.parse(pausedAt) - Date.parse(soak.since);
+  return { ...running, since: new Date(nowMs - soakedMs).toISOString() };
+}

@@ -1,0 +1,62 @@
+/**
+ * What the rules of a rollout are told. They know no kind of resource: a kind describes its resource as a
+ * {@link Change}, and each device as a `Target`.
+ *
+ * @module
+ */
+import type { RolloutStatus } from "../../contracts/rollout.ts";
+import type { Silence, Targets } from "./target.ts";
+
+/** The fields of a spec that steer its rollout. */
+export interface RolloutSettings {
+  readonly paused?: boolean;
+  readonly soakSeconds?: number;
+  readonly maxInFlight?: number;
+  readonly acknowledgedHold?: string;
+}
+
+/** What a resource wants on its devices. */
+export interface Change {
+  /** For messages, such as `release`, `upgrade`, `version 1.2.0` and `its agent after the upgrade`. */
+  readonly noun: string;
+  readonly attemptNoun: string;
+  readonly title: string;
+  readonly processText: string;
+  readonly uid: string;
+  /** A digest of the version and the revision. Another one starts another rollout. */
+  readonly identity: string;
+  /** Names the version, and so stays the same through a retry. */
+  readonly content: string;
+  readonly settings: RolloutSettings;
+  /** Lengthens the default soak, for a kind whose devices are slow to notice a failure. */
+  readonly defaultSoakFactor?: number;
+  /** The summary in the resource's status; `unguarded` if an operator that knew no rollouts has acted on this spec. */
+  readonly summary: RolloutStatus | "unguarded" | undefined;
+  /** Whether the version is among the resource's stable ones. */
+  readonly isStable?: boolean;
+  /** Whether it has succeeded if it has no targets, as new values do that every device has already. */
+  readonly needsNoTargets?: boolean;
+}
+
+export interface RolloutFacts {
+  readonly nowMs: number;
+  readonly change: Change;
+  readonly targets: Targets;
+  /** The fleet's other devices. They show an outage even if every target has the change. */
+  readonly others: () => Iterable<Silence>;
+  /** A heartbeat and a half: the default soak, and how far apart two devices can turn silent in one outage. */
+  readonly overdueMs: number;
+  /** Completes "canary NAME …" for a device that is no target any more, if it was retired. */
+  readonly retirement: (deviceId: string) => string | undefined;
+  /** Whether the labels of canaries may still be on their way. */
+  readonly awaitsLabels?: boolean;
+}
+
+export function soakMsOf({ change: { defaultSoakFactor = 1, settings }, overdueMs }: RolloutFacts): number {
+  return settings.soakSeconds === undefined ? overdueMs * defaultSoakFactor : settings.soakSeconds * 1_000;
+}
+
+/** Whether the change goes back to content that has run well. */
+export function isReturn({ change, targets }: Pick<RolloutFacts, "change" | "targets">): boolean {
+  return change.isStable === true || targets.values().some(({ prior }) => prior === "ranWell");
+}

@@ -1,0 +1,144 @@
+/**
+ * Keeps the lists of each cohort: who has a place in its wave, who has started, and who has passed. A wave includes the
+ * waves before it.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { Cohort, RolloutRecord, WaveStatus } from "../../contracts/rollout.ts";
+import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
+import { judgedSinceMs } from "./analysis.ts";
+import { type Attempt, judgeAttempt, type SoakFacts } from "./attempt.ts";
+import type { RolloutFacts } from "./change.ts";
+import { isTurnOf, placesOf } from "./gate.ts";
+import { fellSilent, type Target } from "./target.ts";
+
+/** How many devices a cohort lists for having the change already. The rest is room to complete a sample. */
+const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
+
+export type WaveFacts = RolloutFacts & SoakFacts;
+
+export function newCohort(name: string): Cohort {
+  return { name, wave: 1, size: FIRST_WAVE_SIZE, offered: [], started: [], succeeded: [], soaks: [] };
+}
+
+/** Where the first wave is the whole fleet, it guards nobody, and the canaries' soak is enough. */
+export function mustSoak({ hasSoaked, wave }: Cohort, { targets }: RolloutFacts): boolean {
+  return wave === 1 && !(hasSoaked && targets.size <= FIRST_WAVE_SIZE);
+}
+
+/** Judges a device that has started. */
+export function attemptIn(cohort: Cohort, id: string, facts: WaveFacts): Attempt {
+  const { nowMs, isOutage } = facts;
+  const soakMs = mustSoak(cohort, facts) ? facts.soakMs : 0;
+  const soak = cohort.soaks.find((soaking) => soaking.id === id)?.soak;
+  return judgeAttempt(facts.targets.get(id), soak, { nowMs, soakMs, isOutage });
+}
+
+/** Records which devices have started, passed or left since the last step. */
+export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] {
+  const known = record.cohorts ?? [];
+  const listed = new Set(known.flatMap(placesOf));
+  const sinceMs = judgedSinceMs(record, facts.nowMs);
+  // After a retry, a restore or a lost record, only the devices show that they have the change.
+  const unlisted = new Map(known.map(({ name }) => [name, [] as string[]]));
+  for (const [id, target] of facts.targets) {
+    if (target.prior === "ranWell") continue;
+    const hasChange = target.toldAtMs !== undefined || fellSilent(target, sinceMs);
+    if (!unlisted.has(target.cohort) && (hasChange || target.stage === "due")) unlisted.set(target.cohort, []);
+    if (hasChange && !listed.has(id)) unlisted.get(target.cohort)?.push(id);
+  }
+  const hasStarted = (id: string) => {
+    const target = facts.targets.get(id);
+    return target !== undefined && (hasBegun(target) || fellSilent(target, sinceMs));
+  };
+  return [...unlisted].slice(0, COHORTS_MAX).map(([name, ids]) => {
+    const cohort = known.find((cohort) => cohort.name === name) ?? newCohort(name);
+    if (cohort.size === undefined) return cohort;
+    const adopted = ids.slice(0, Math.max(0, ADOPTED_MAX - placesOf(cohort).length));
+    return withResults(
+      withStarts({ ...cohort, offered: [...cohort.offered, ...adopted] }, hasStarted, record, facts),
+      facts,
+    );
+  });
+}
+
+/** A device that defers its attempt may have announced it, but has changed nothing. */
+function hasBegun({ deferral, stage }: Target): boolean {
+  return stage === "done" || stage === "failed" || (stage === "underWay" && deferral === undefined);
+}
+
+/** A device that loses its place could still start, so the place is free only once its attempt has been withdrawn. */
+function withStarts(
+  cohort: Cohort,
+  hasStarted: (id: string) => boolean,
+  record: RolloutRecord,
+  { targets }: WaveFacts,
+): Cohort {
+  const { leaving = [], offered } = cohort;
+  const isLeaving = new Set(leaving);
+  const keepsOffer = (id: string) => {
+    const target = targets.get(id);
+    const needsPlace = target?.cohort === cohort.name && target.prior !== "ranWell" && target.stage !== "incapable";
+    return needsPlace && isTurnOf(record, id) && !isLeaving.has(id);
+  };
+  const { started = [], staying = [], going = [] } = Object.groupBy([...offered, ...leaving], (id) => {
+    if (hasStarted(id)) return "started";
+    return keepsOffer(id) ? "staying" : "going";
+  });
+  const stillTold = going.filter((id) => targets.get(id)?.toldAtMs !== undefined);
+  return defined({
+    ...cohort,
+    offered: staying,
+    leaving: stillTold.length === 0 ? undefined : stillTold,
+    started: cohort.started.concat(started),
+  });
+}
+
+/** A pass is final. Any other device keeps its place too, or a version that kills its devices would get new ones. */
+function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
+  const attempts = cohort.started.map((id) => ({ id, ...attemptIn(cohort, id, facts) }));
+  const passed = attempts.filter(({ result }) => result === "passed");
+  const open = attempts.filter(({ result }) => result !== "passed");
+  const soaks = mustSoak(cohort, facts) ? open.flatMap(({ id, soak }) => soak ? { id, soak } : []) : [];
+  return {
+    ...cohort,
+    started: open.map(({ id }) => id),
+    succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
+    soaks: soaks.slice(0, FIRST_WAVE_SIZE),
+  };
+}
+
+/** Whether a device cannot use its place now. One that defers keeps it for a while, which spaces out its attempts. */
+export function isIdle(target: Target | undefined, { nowMs, overdueMs }: RolloutFacts): boolean {
+  if (target === undefined || !target.isOnline || target.isOnHold || target.stage === "waiting") return true;
+  return target.deferral !== undefined && nowMs - target.deferral.sinceMs >= overdueMs;
+}
+
+/** How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already. */
+export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
+  return cohorts.filter((cohort) => mustSoak(cohort, facts)).flatMap((cohort) => [
+    ...cohort.offered.filter((id) => !isIdle(facts.targets.get(id), facts)),
+    ...cohort.started.filter((id) => attemptIn(cohort, id, facts).result === "underWay"),
+  ]).length;
+}
+
+export function waveStatus(cohort: Cohort): WaveStatus {
+  const { name, size, soaks, started, succeeded, wave } = cohort;
+  if (size === undefined) return { cohort: name, number: wave };
+  return defined({
+    cohort: name,
+    number: wave,
+    size: Math.max(size, placesOf(cohort).length),
+    started: started.length + succeeded.length,
+    succeeded: succeeded.length,
+    soaking: soaks.length || undefined,
+  });
+}
+
+/** Such as `wave 1 of aarch64 compiled (up to 10 devices): 10 started, 3 soaking, 6 succeeded`. */
+export function waveText({ cohort, number, size, soaking, started = 0, succeeded = 0 }: WaveStatus): string {
+  if (size === undefined) return `wave ${number} of ${cohort}: all remaining devices`;
+  const progress = [`${started} started`, ...soaking ? [`${soaking} soaking`] : [], `${succeeded} succeeded`];
+  return `wave ${number} of ${cohort} (up to ${size} devices): ${progress.join(", ")}`;
+}

@@ -1,0 +1,84 @@
+/**
+ * Chooses the devices of a wave. The first wave is a sample: it should meet every kind of device that the fleet has.
+ *
+ * @module
+ */
+import { PRIOR_STATES, SITE_LABEL, type Target } from "./target.ts";
+import { addCount } from "./timeline.ts";
+
+/** A label with at most this many values tells kinds of devices apart, such as hardware models. A first wave can cover them. */
+const LABEL_VALUES_MAX = 8;
+
+export type Member = readonly [id: string, target: Target];
+
+/** The keys of the labels that have only a few values among these devices. Lacking a label counts as one more value. */
+export function kindLabels(targets: Iterable<Target>): string[] {
+  const values = new Map<string, Set<string>>();
+  const carriers = new Map<string, number>();
+  let devices = 0;
+  for (const { labels } of targets) {
+    devices++;
+    for (const [key, value] of Object.entries(labels)) {
+      const seen = values.get(key) ?? new Set();
+      if (seen.size <= LABEL_VALUES_MAX) values.set(key, seen.add(value));
+      addCount(carriers, key, 1);
+    }
+  }
+  const differs = (key: string, seen: ReadonlySet<string>) => seen.size > 1 || carriers.get(key) !== devices;
+  return [...values].filter(([key, seen]) => seen.size <= LABEL_VALUES_MAX && differs(key, seen)).map(([key]) => key);
+}
+
+/** Such as `model=old`, or `no model`. */
+export function traitOf({ labels }: Target, key: string): string {
+  return Object.hasOwn(labels, key) ? `${key}=${labels[key]}` : `no ${key}`;
+}
+
+/** Online devices first, and among those by how they were before. */
+function rankOf([, { isOnline, prior }]: Member): number {
+  return PRIOR_STATES.indexOf(prior) + (isOnline ? 0 : PRIOR_STATES.length);
+}
+
+/** For the later waves, which are too large to miss much. */
+export function firstInLine(waiting: readonly Member[], count: number): Member[] {
+  return waiting.toSorted((a, b) => rankOf(a) - rankOf(b)).slice(0, count);
+}
+
+export interface SampleFacts {
+  /** The devices that are in the wave already. */
+  readonly placed: readonly Target[];
+  /** See {@link kindLabels}. */
+  readonly keys: readonly string[];
+  /** Decides ties, so that no device is always first. */
+  readonly seed: string;
+}
+
+/** Takes one device after another: of the best rank, and then the least like those that are in the wave. */
+export function sample(waiting: readonly Member[], count: number, { keys, placed, seed }: SampleFacts): Member[] {
+  const spreadKeys = [...new Set([SITE_LABEL, ...keys])];
+  const traitsOf = (target: Target) => [target.cohort, ...spreadKeys.map((key) => traitOf(target, key))];
+  const taken = new Map<string, number>();
+  for (const trait of placed.flatMap(traitsOf)) addCount(taken, trait, 1);
+
+  const seedHash = hash(seed, 0);
+  const left = new Set(waiting.map((member) => (
+    { member, rank: rankOf(member), traits: traitsOf(member[1]), lot: hash(member[0], seedHash), likeness: 0 }
+  )));
+  const chosen: Member[] = [];
+  while (chosen.length < count && left.size > 0) {
+    for (const one of left) one.likeness = one.traits.reduce((sum, trait) => sum + (taken.get(trait) ?? 0), 0);
+    const best = left.values().reduce((a, b) =>
+      (a.rank - b.rank || a.likeness - b.likeness || a.lot - b.lot) <= 0 ? a : b
+    );
+    left.delete(best);
+    chosen.push(best.member);
+    for (const trait of best.traits) addCount(taken, trait, 1);
+  }
+  return chosen;
+}
+
+/** FNV-1a, with a shift that makes the last character count in the high bits. A digest per device would be too slow. */
+function hash(text: string, seed: number): number {
+  let state = seed ^ 0x811c9dc5;
+  for (let index = 0; index < text.length; index++) state = Math.imul(state ^ text.charCodeAt(index), 0x01000193);
+  return Math.imul(state ^ (state >>> 15), 0x2c1b3c6d) >>> 0;
+}

@@ -1,0 +1,36 @@
+/**
+ * Hands out the slots of `maxInFlight`.
+ *
+ * @module
+ */
+import { IN_FLIGHT_MAX } from "../../contracts/limits.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import type { RolloutFacts } from "./change.ts";
+import { gateOf, listedIn } from "./gate.ts";
+
+/** How many slots and places fit in a record together, with the longest ids. */
+const LISTED_MAX = 6_500;
+
+export function assignSlots(record: RolloutRecord, { change: { settings }, targets }: RolloutFacts): string[] {
+  const { maxInFlight } = settings;
+  if (maxInFlight === undefined) return [];
+  const gateIfWanting = (id: string) => {
+    const target = targets.get(id);
+    return target?.slot === "wants" ? gateOf(record, settings, id, target) : undefined;
+  };
+  // A hold takes no slot away, because the device may just have picked its attempt up.
+  const keepsSlot = (id: string) =>
+    targets.get(id)?.slot === "uses" || ["open", "ReleaseHeld", "undecided"].includes(gateIfWanting(id) ?? "");
+  const slots = new Set(record.inFlight.filter(keepsSlot));
+  const room = LISTED_MAX - listedIn(record).admitted.size;
+
+  // A device that was silent may come back in the middle of its attempt, and then exceeds the limit.
+  for (const [id, { slot, stage }] of targets) {
+    if (slot === "uses" && stage === "underWay" && slots.size < Math.min(IN_FLIGHT_MAX, room)) slots.add(id);
+  }
+  for (const id of targets.keys()) {
+    if (slots.size >= Math.min(maxInFlight, room)) break;
+    if (targets.get(id)?.slot === "uses" || gateIfWanting(id) === "Queued") slots.add(id);
+  }
+  return [...slots];
+}

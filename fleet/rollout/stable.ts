@@ -1,0 +1,46 @@
+/**
+ * Each resource's list of stable versions. It follows from the rollout's phase, so an operator that dies between the
+ * two writes leaves nothing undone.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/stable_versions.ts";
+import { holdRule } from "./holds.ts";
+import { isStable } from "./transitions.ts";
+
+/** A list keeps more than two versions only within this size, because all resources share one bucket. */
+const LIST_MAX_BYTES = 128 * 1_024;
+
+/** Undefined leaves the last verdict as it is. */
+export type Verdict = "good" | "bad" | undefined;
+
+export function verdictOn(record: RolloutRecord): Verdict {
+  if (isStable(record)) return "good";
+  const isBlamed = holdRule(record.hold)?.source === "analysis" || (record.dying && record.doubtedAt === undefined);
+  return isBlamed ? "bad" : undefined;
+}
+
+/** @param present The version in the spec, which `record` rolls out */
+export function nextStableVersions(
+  versions: readonly StableVersion[],
+  present: StableVersion,
+  record: RolloutRecord,
+): StableVersion[] {
+  const at = versions.findIndex(({ digest }) => digest === present.digest);
+  const known = versions[at];
+  // Going back abandons what came later. Otherwise devices that wait for the next change would get what was undone.
+  const older = versions.slice(at + 1);
+  const isFinal = record.phase === "Succeeded" || (known !== undefined && !known.isObserved);
+  const verdict = verdictOn(record);
+  if (verdict === "good") return trimmed([defined({ ...present, isObserved: !isFinal || undefined }), ...older]);
+  if (known === undefined || (verdict === "bad" && !isFinal)) return older;
+  return [defined({ ...known, release: present.release }), ...older];
+}
+
+function trimmed(versions: readonly StableVersion[]): StableVersion[] {
+  const kept = versions.slice(0, STABLE_VERSIONS_MAX);
+  while (kept.length > 2 && JSON.stringify(kept).length > LIST_MAX_BYTES) kept.pop();
+  return kept;
+}

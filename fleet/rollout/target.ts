@@ -1,0 +1,122 @@
+/**
+ * Where one device stands in a rollout. Each kind of resource has one function that says so, from stored documents
+ * alone, so that every operator and every preview sees the same. Times are the broker's.
+ *
+ * @module
+ */
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
+import { extraSilenceMs } from "../liveness.ts";
+
+/** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
+export const SOON_AFTER_MS = 3_600_000;
+
+export const UNKNOWN_ARCHITECTURE = "unknown";
+
+/** Devices with the same value of this label are assumed to share power and network. */
+export const SITE_LABEL = "site";
+
+/**
+ * How a device was before its attempt, in the order in which waves take devices.
+ *
+ * * `broken`: an unproven change has broken it, or it may have this one already. Others would add to the harm.
+ * * `unproven`: it runs an unproven change of the same kind.
+ * * `busy`: it is trying out a change of another kind, so nobody could tell which one causes trouble.
+ * * `failing`, `unfit`: it fails by itself, or is known to refuse the change. It can hardly prove anything.
+ * * `ranWell`: it has run exactly this content well, and needs no place.
+ */
+export const PRIOR_STATES = ["broken", "unproven", "healthy", "busy", "failing", "unfit", "ranWell"] as const;
+export type PriorState = (typeof PRIOR_STATES)[number];
+
+export interface Target {
+  /** `due` needs an attempt. `waiting` cannot take one yet, for a reason that will pass, and `incapable` never can. */
+  readonly stage: "waiting" | "due" | "underWay" | "done" | "failed" | "incapable";
+  /** Why it is `failed` or `incapable`. Completes "canary NAME …". */
+  readonly problem: string | undefined;
+  /**
+   * Whose fault its trouble is. `change` and `crash` are this change's, the second after it had started. `device` covers
+   * the network and whatever was wrong before. `laterChange` is another change, which the device took after this one.
+   */
+  readonly fault: "change" | "crash" | "device" | "laterChange" | undefined;
+  readonly prior: PriorState;
+  /** See {@link cohortName}. */
+  readonly cohort: string;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly isOnline: boolean;
+  readonly isOnHold: boolean;
+  /** Set once it has been sent this rollout's attempt: the last time that anything happened to it. */
+  readonly toldAtMs: number | undefined;
+  /** When it installed the change, or failed to. A device without this belongs to the baseline. */
+  readonly tookAtMs: number | undefined;
+  /** When it began to crash on what it ran before. */
+  readonly failingSinceMs: number | undefined;
+  readonly silentSinceMs: number | undefined;
+  /** How much later than usual its silence shows, because it is quiet. */
+  readonly extraSilenceMs: number;
+  readonly heartbeatAtMs: number | undefined;
+  readonly process: Process | undefined;
+  /** Why it is putting off its attempt, such as a full disk. */
+  readonly deferral: { readonly reason: string; readonly sinceMs: number } | undefined;
+  /** Whether it loads the network now, or would as soon as it got its attempt. */
+  readonly slot: "uses" | "wants" | undefined;
+  /** Revision of its latest report, by which an operator finds out that it lags. */
+  readonly reportRevision: number | undefined;
+}
+
+export type Targets = ReadonlyMap<string, Target>;
+
+/** The agent or the containers that have to survive the soak. */
+export interface Process {
+  readonly id: number;
+  readonly boot?: number | undefined;
+  /** It has been up at least since then. */
+  readonly sinceMs: number;
+  /** Changes when an operator has the process replaced, which is no restart. */
+  readonly order?: string | undefined;
+}
+
+/** A cohort's name begins with its architecture. */
+export function cohortName(arch: string | undefined, variant?: string): string {
+  const name = arch ?? UNKNOWN_ARCHITECTURE;
+  return variant === undefined ? name : `${name} ${variant}`;
+}
+
+/** Tasks share this rule. */
+export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<string, string>> }): boolean {
+  return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;
+}
+
+/** The operator's liveness counts no silence during its own outages. A device that it has not judged is not silent. */
+export function silentSinceMs(status: DeviceStatus | undefined): number | undefined {
+  const isSilent = status !== undefined && status.liveness !== "Online" && status.livenessSince !== "";
+  return isSilent ? Date.parse(status.livenessSince) : undefined;
+}
+
+/** When the device last switched its agent. A version may take it down before it can report how that went. */
+export function agentChangedAtMs({ upgrade }: Pick<DeviceStatus, "upgrade"> = {}): number | undefined {
+  if (upgrade === undefined || upgrade.phase === "preparing") return undefined;
+  return upgrade.phase === "complete" || !isTerminalPhase(upgrade.phase) ? Date.parse(upgrade.updatedAt) : undefined;
+}
+
+export type Silence = Pick<Target, "silentSinceMs" | "extraSilenceMs">;
+
+export function silenceOf(status: DeviceStatus): Silence {
+  return { silentSinceMs: silentSinceMs(status), extraSilenceMs: extraSilenceMs(status) };
+}
+
+export function isImpaired({ prior }: Target): boolean {
+  return prior === "failing" || prior === "unfit";
+}
+
+/** Whether the device has been sent its attempt, is online, and has yet to report a result. */
+export function isTrying({ isOnline, stage, toldAtMs }: Target): boolean {
+  return isOnline && toldAtMs !== undefined && (stage === "due" || stage === "underWay");
+}
+
+/** Whether the device installed the change at or after `sinceMs`, and fell silent soon after. */
+export function fellSilent(target: Target, sinceMs: number): boolean {
+  const { extraSilenceMs, fault, isOnHold, silentSinceMs, tookAtMs } = target;
+  if (silentSinceMs === undefined || tookAtMs === undefined || isOnHold || fault === "laterChange") return false;
+  return tookAtMs >= sinceMs && silentSinceMs - tookAtMs <= SOON_AFTER_MS + extraSilenceMs;
+}

@@ -1,0 +1,167 @@
+/**
+ * The phases of a rollout, and what leads from one to the next. A hold is no phase: it stops the rollout where it is.
+ *
+ * The table is rendered to `tests/golden/rollout_transitions.txt`, so that a change of behaviour shows in review.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
+import { areMany } from "./analysis.ts";
+import { chooseCanaries } from "./canaries.ts";
+import type { RolloutFacts } from "./change.ts";
+import { holdRule } from "./holds.ts";
+import { isIdle, newCohort } from "./places.ts";
+import { isImpaired, SOON_AFTER_MS, type Target } from "./target.ts";
+
+export type Phase = NonNullable<RolloutRecord["phase"]>;
+
+/** How long a stable version can still lose its standing, in ms: for as long as silence is blamed on it. */
+export const OBSERVATION_MS = SOON_AFTER_MS;
+/** For how long canaries that are labeled after a rollout has begun still go before its second wave, in ms. */
+const LATE_CANARIES_MS = 300_000;
+/** A version becomes stable with one device still on its way for this many that have passed: a few are always slow. */
+const STRAGGLERS_ONE_IN = 10;
+
+export interface Transition {
+  readonly from: Phase;
+  readonly to: Phase;
+  /** `guard` in words. */
+  readonly when: string;
+  readonly guard: (record: RolloutRecord, facts: RolloutFacts) => boolean;
+  readonly enter: (record: RolloutRecord, facts: RolloutFacts) => Partial<Unsettable<RolloutRecord>>;
+}
+
+type Unsettable<T> = { [K in keyof T]: T[K] | undefined };
+
+/** Of the rows for a phase, the first whose guard holds applies. */
+export const TRANSITIONS: readonly Transition[] = [
+  {
+    from: "Starting",
+    to: "Canaries",
+    when: "it can start, and a canary is online",
+    guard: (record, facts) => canStart(record, facts) && chooseCanaries(facts.targets).length > 0,
+    enter: withCanaries,
+  },
+  {
+    from: "Starting",
+    to: "Waves",
+    when: "it can start, and has no canary to wait for",
+    guard: canStart,
+    enter: (_, { nowMs }) => ({ rule: "AllAtOnce", openedAt: instant(nowMs) }),
+  },
+  {
+    from: "Canaries",
+    to: "Starting",
+    when: "every canary has gone before it started",
+    guard: ({ canaries }) => canaries === 0,
+    enter: () => ({ rule: "Undecided" }),
+  },
+  {
+    from: "Canaries",
+    to: "Waves",
+    when: "every canary has passed",
+    guard: ({ canariesPassed, hold, members }) => hold === undefined && canariesPassed === members.length,
+    enter: afterCanaries,
+  },
+  {
+    from: "Waves",
+    to: "Canaries",
+    when: "it began without canaries, and one is labeled within five minutes, during the first wave",
+    guard: (record, facts) => takesLateCanaries(record, facts) && chooseCanaries(facts.targets).length > 0,
+    enter: withCanaries,
+  },
+  {
+    from: "Waves",
+    to: "Observing",
+    when: "most of a first wave has passed, and nine in ten of the devices that can take part have finished",
+    guard: (record, facts) => isCalm(record) && record.soaking === undefined && isProven(record, facts),
+    enter: (_, { nowMs }) => ({ stableAt: instant(nowMs) }),
+  },
+  {
+    from: "Observing",
+    to: "Waves",
+    when: "the analysis holds it, or most of a few devices have died",
+    guard: ({ doubtedAt, dying, hold }) =>
+      holdRule(hold)?.source === "analysis" || (dying !== undefined && doubtedAt === undefined),
+    enter: () => ({ stableAt: undefined }),
+  },
+  {
+    from: "Observing",
+    to: "Succeeded",
+    when: "an hour has passed, and nothing holds it",
+    guard: (record, { nowMs }) => isCalm(record) && nowMs - Date.parse(record.stableAt ?? "") >= OBSERVATION_MS,
+    enter: (_, { change, nowMs }) => ({ content: { name: change.content, since: instant(nowMs) } }),
+  },
+];
+
+/** The record after the transition that applies, if any does. */
+export function nextPhase(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
+  const row = TRANSITIONS.find(({ from, guard }) => from === record.phase && guard(record, facts));
+  return row === undefined
+    ? record
+    : defined({ ...record, ...row.enter(record, facts), phase: row.to }) as RolloutRecord;
+}
+
+/** Whether the rollout's version is stable, for now or for good. */
+export function isStable(record: Pick<RolloutRecord, "phase"> | undefined): boolean {
+  return record?.phase === "Observing" || record?.phase === "Succeeded";
+}
+
+function canStart({ hold }: RolloutRecord, { awaitsLabels, change, targets }: RolloutFacts): boolean {
+  return hold === undefined && !change.settings.paused && !awaitsLabels &&
+    (targets.size > 0 || change.needsNoTargets === true);
+}
+
+function isCalm({ dying, hold }: RolloutRecord): boolean {
+  return hold === undefined && dying === undefined;
+}
+
+function withCanaries(_: RolloutRecord, { targets }: RolloutFacts) {
+  const members = chooseCanaries(targets);
+  return { rule: "CanariesFirst", members, canaries: members.length, canariesPassed: 0, openedAt: undefined } as const;
+}
+
+/** Many canaries go in waves themselves. The other devices may be unlike them, and still get a first wave. */
+function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, targets }: RolloutFacts) {
+  const soaked = new Set(members.map(({ id }) => targets.get(id)?.cohort));
+  const reopened = cohorts.map((cohort) => {
+    const first = cohort.wave === 1 ? cohort : { ...newCohort(cohort.name), excused: cohort.excused ?? 0 };
+    return soaked.has(cohort.name) ? { ...first, hasSoaked: true } : first;
+  });
+  return { members: [], cohorts: reopened, openedAt: instant(nowMs) };
+}
+
+/** One `kubectl apply` may deliver the change just before the labels. A person who has proceeded does not want to wait. */
+function takesLateCanaries({ cohorts, hold, openedAt, proceededAt, rule }: RolloutRecord, { nowMs }: RolloutFacts) {
+  if (rule !== "AllAtOnce" || hold !== undefined || proceededAt !== undefined) return false;
+  return cohorts?.every(({ wave }) => wave === 1) === true && nowMs - Date.parse(openedAt ?? "") < LATE_CANARIES_MS;
+}
+
+function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean {
+  if (facts.targets.size === 0) return facts.change.needsNoTargets === true;
+  const unproven = new Set(cohorts.flatMap(({ offered, started }) => [...offered, ...started]));
+  const count = { fleet: 0, passed: 0, failed: 0, due: 0 };
+  for (const [id, target] of facts.targets) {
+    const { fault, stage } = target;
+    if (stage === "incapable" || (isImpaired(target) && stage !== "done")) continue;
+    count.fleet++;
+    if (fault === "change" || fault === "crash") count.failed++;
+    else if (stage === "done") count.passed += Number(!unproven.has(id));
+    else if (stage !== "failed" && canTakePart(target, facts)) count.due++;
+  }
+  const { due, failed, fleet, passed } = count;
+  // A person may have released the brake. That lets the change go on, and does not vouch for it.
+  if (failed >= passed || areMany({ hit: failed, size: passed + failed })) return false;
+  return 2 * passed > Math.min(fleet, FIRST_WAVE_SIZE) && due * STRAGGLERS_ONE_IN <= passed;
+}
+
+/** A pause does not excuse the devices that it keeps waiting. */
+function canTakePart(target: Target, facts: RolloutFacts): boolean {
+  return !isIdle(target.stage === "waiting" ? { ...target, stage: "due" } : target, facts);
+}
+
+function instant(atMs: number): string {
+  return new Date(atMs).toISOString();
+}

@@ -1,0 +1,81 @@
+/**
+ * Takes over what an earlier operator kept about a deployment: its good workloads, and the round of values that shared
+ * the workload's record. Every write can be repeated, and the old document goes last.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { defined } from "../../contracts/defined.ts";
+import { GOOD_WORKLOADS_PREFIX, type GoodWorkloads, goodWorkloads } from "../../contracts/deployment_rollout.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { deploymentChange, type Part, stableVersionOf } from "../../fleet/deployments/rollout.ts";
+import { valuesChange } from "../../fleet/deployments/values.ts";
+import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";
+import { withPhase } from "../../fleet/rollout/migration.ts";
+import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import type { Rollouts } from "../rollout/rollouts.ts";
+import type { StableLists } from "../rollout/stable_lists.ts";
+
+interface Stores {
+  readonly stable: StableLists;
+  readonly rollouts: Readonly<Record<Part, Rollouts<FleetDeployment>>>;
+}
+
+/** @returns false if another operator was first */
+export async function migrate(context: OperatorContext, resource: FleetDeployment, stores: Stores): Promise<boolean> {
+  const { name } = resource.metadata;
+  const { uid } = resourceIdentity(resource.metadata);
+  const bucket = await context.bucket(BUCKETS.releaseRollout);
+  const entry = await bucket.get(GOOD_WORKLOADS_PREFIX + name);
+  if (entry === null) return true;
+  const { entries, round } =
+    reportedValue(decodeEntry(entry, goodWorkloads, documentMaxBytes(BUCKETS.releaseRollout))) ?? {};
+  if (round?.deploymentId === uid && !await migrateRound(resource, round, stores, context.time.nowMs())) return false;
+  if (entries?.[0]?.deploymentId === uid) {
+    await stores.stable.documents.load(name);
+    if (!await stores.stable.write(resource, entries.map(stableVersionOf))) return false;
+  }
+  await bucket.delete(GOOD_WORKLOADS_PREFIX + name, entry.revision);
+  return true;
+}
+
+async function migrateRound(
+  resource: FleetDeployment,
+  { change, earlier, id, isGood, over, since, versions }: NonNullable<GoodWorkloads["round"]>,
+  { rollouts }: Stores,
+  nowMs: number,
+): Promise<boolean> {
+  const { name } = resource.metadata;
+  const workload = deploymentChange(resource);
+  const { value: shared } = await rollouts.version.records.load(name);
+  const { value: known } = await rollouts.values.records.load(name);
+  const isOnlyValues = over === workload.identity && !isGood;
+  const hasValues = isOnlyValues && shared !== undefined && shared.phase === undefined && isRolloutOf(workload, shared);
+  // Devices that got their values together with a workload carry the round's number too, but belong to the workload.
+  const numbers = isOnlyValues ? { id, since } : { id: id + 1, since: id + 1 };
+  const round = { ...numbers, revision: resource.spec.revision ?? 1, change, versions, earlier };
+  const values = valuesChange({ resource, workloadGeneration: 0, stable: [], records: {} }, round);
+  const fresh = newRollout(undefined, { change: values, targets: new Map(), nowMs });
+
+  // The shared record may still be that of the rollout before the round.
+  const isBegun = hasValues && Date.parse(shared.startedAt) >= id;
+  const content = defined({ name: values.content, since: shared?.content?.since });
+  const continued = isBegun
+    ? withPhase({ ...shared, identity: values.identity, content }, { change: values, nowMs })
+    : fresh;
+  const record = { ...isGood ? succeeded(fresh) : continued, round };
+  if (known?.identity !== record.identity && !await rollouts.values.records.write(resource, record)) return false;
+  if (!isBegun) return true;
+  const ended = succeeded(
+    newRollout(undefined, { change: { ...workload, isStable: true }, targets: new Map(), nowMs }),
+  );
+  return await rollouts.version.records.write(resource, ended);
+}
+
+/** Its waves are found again from the devices. */
+function succeeded(record: RolloutRecord): RolloutRecord {
+  return { ...record, phase: "Succeeded", rule: "AllAtOnce", openedAt: record.startedAt };
+}

@@ -1,0 +1,151 @@
+/**
+ * Documents in `release-rollout` that operators change by compare-and-set, one for each resource.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import { resourceName } from "../../contracts/formats.ts";
+import { ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
+import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import { isSameSpec } from "../cache/fleet_cache.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
+
+const BUCKET = BUCKETS.releaseRollout;
+
+/** How long one read of a resource or its record is reused for the attempts of all devices, in ms. */
+export const RELEASE_REREAD_MS = 1_000;
+
+export interface Stored<T> {
+  /** Undefined if it is missing or malformed. Either way it is rebuilt. */
+  readonly value: T | undefined;
+  readonly revision: number | null;
+  /** When it was written, by the broker's clock, and how far that clock has stepped since. */
+  writtenAtMs: number;
+  steppedMs: number;
+}
+
+/** By the resource's name. Only its reconcile may call `load` and `write`, so an older document never replaces a newer one. */
+export class SharedDocuments<T> {
+  readonly #context: OperatorContext;
+  readonly #prefix: string;
+  readonly #decoder: Decoder<T>;
+  readonly #enqueue: (name: string) => void;
+  readonly #stored = new Map<string, Stored<T>>();
+  readonly #outdated = new Set<string>();
+  readonly #recent: RecentReads<BusEntry | null>;
+
+  /** @param prefix Comes before each name. It begins with `_`, which no name does, or is empty */
+  constructor(context: OperatorContext, prefix: string, decoder: Decoder<T>, enqueue: (name: string) => void) {
+    const { bucket, clock, inform, malformed, time } = this.#context = context;
+    this.#prefix = prefix;
+    this.#decoder = decoder;
+    this.#enqueue = enqueue;
+    this.#recent = new RecentReads((name) => this.#get(name), RELEASE_REREAD_MS, clock);
+    const onRevision = (key: string, revision: number | null) => {
+      if (key.startsWith("_", prefix.length)) return;
+      const name = malformed.decodeKey(BUCKET, key.slice(prefix.length), resourceName);
+      if (name !== undefined) this.#isAt(name, revision);
+    };
+    inform(bucketSource(BUCKET, () => bucket(BUCKET), `${prefix}>`), {
+      cachedKeys: () => new Set(this.#stored.keys().map((name) => prefix + name)),
+      onPut: ({ key, revision }) => onRevision(key, revision),
+      onDelete: (key) => onRevision(key, null),
+    });
+    // Another operator that writes after a step has seen it too, so only the documents from before it are restated.
+    time.onStep(({ byMs, cameAfter }) => {
+      for (const [name, stored] of this.#stored) {
+        if (!cameAfter(stored.writtenAtMs)) continue;
+        stored.writtenAtMs += byMs;
+        stored.steppedMs += byMs;
+        enqueue(name);
+      }
+    });
+  }
+
+  /** As it was last loaded or written. */
+  of(name: string): T | undefined {
+    return this.#stored.get(name)?.value;
+  }
+
+  /** Checks the cache against the bucket. Unless `isStrict`, a read of the last second will do. */
+  async matchesBucket(name: string, isStrict: boolean): Promise<boolean> {
+    const entry = await (isStrict ? this.#get(name) : this.#recent.get(name));
+    return this.#isAt(name, entry?.revision ?? null);
+  }
+
+  /** Reads the document if it may have changed. */
+  async load(name: string): Promise<Stored<T>> {
+    const known = this.#stored.get(name);
+    if (!this.#outdated.delete(name) && known !== undefined) return known;
+    const entry = await this.#get(name).catch((error) => {
+      this.#outdated.add(name);
+      throw error;
+    });
+    const revision = entry?.revision ?? null;
+    if (known?.revision === revision) return known;
+    const { value, problem } = tryDecode(() => entry && decodeBytes(this.#decoder, entry.value, ROLLOUT_MAX_BYTES));
+    this.#context.malformed.report(BUCKET, this.#prefix + name, problem);
+    return this.#cache(name, {
+      value: value ?? undefined,
+      revision,
+      writtenAtMs: entry?.receivedAtMs ?? 0,
+      steppedMs: 0,
+    });
+  }
+
+  /** Replaces the document that was last loaded. @returns false if this operator lags behind, or another was first */
+  async write(resource: StagedResource, value: T): Promise<boolean> {
+    const { store, time } = this.#context;
+    const { name } = resource.metadata;
+    const writtenAtMs = time.nowMs();
+    // An operator with an old spec would replace the document of the new one.
+    if (!isSameSpec(resource, await store.get(resource.kind, name))) return false;
+    const revision = this.#stored.get(name)?.revision ?? null;
+    // Whatever the outcome, the next load reads it again.
+    this.#outdated.add(name);
+    const result = await compareAndSet(
+      await this.#context.bucket(BUCKET),
+      this.#prefix + name,
+      documentBytes(value),
+      revision,
+    );
+    if (!result.ok && !wasObserved(result)) return false;
+    // Observe mode carries on as if it had written, to show the attempts that would follow.
+    this.#cache(name, { value, revision: result.ok ? result.revision : revision, writtenAtMs, steppedMs: 0 });
+    return true;
+  }
+
+  /** Deletes the document of a resource that is gone. */
+  async remove(kind: StagedKind, name: string): Promise<void> {
+    this.#stored.delete(name);
+    this.#outdated.delete(name);
+    const entry = await this.#get(name);
+    // The resource may be too new for our cache.
+    if (entry === null || await this.#context.store.get(kind, name) !== null) return;
+    await (await this.#context.bucket(BUCKET)).delete(this.#prefix + name, entry.revision);
+  }
+
+  #cache(name: string, stored: Stored<T>): Stored<T> {
+    this.#stored.set(name, stored);
+    this.#recent.forget(name);
+    return stored;
+  }
+
+  /** If the cached document has another revision, it is read again. */
+  #isAt(name: string, revision: number | null): boolean {
+    if ((this.#stored.get(name)?.revision ?? null) === revision) return true;
+    this.#outdated.add(name);
+    this.#enqueue(name);
+    return false;
+  }
+
+  async #get(name: string): Promise<BusEntry | null> {
+    return await (await this.#context.bucket(BUCKET)).get(this.#prefix + name);
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * Remembers where each device stands with each resource, so that a step works that out only for the devices that have
+ * changed.
+ *
+ * @module
+ */
+import { EventLoopSlice } from "../../lib/async.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { PACING } from "../runtime/work_queue.ts";
+
+export interface StandingSource<S> {
+  /** Changes whenever every device's standing may have. */
+  readonly basis: string;
+  /** Every device that may have one. */
+  readonly reach: () => Iterable<string>;
+  readonly standingOf: (deviceId: string) => S | undefined;
+}
+
+interface Known<S> {
+  readonly basis: string;
+  readonly standings: Map<string, S>;
+  stale: Set<string>;
+}
+
+/** By the resource's name. */
+export class Standings<S> {
+  readonly #context: OperatorContext;
+  readonly #known = new Map<string, Known<S>>();
+
+  constructor(context: OperatorContext) {
+    this.#context = context;
+  }
+
+  /** As they were last refreshed. */
+  of(name: string): ReadonlyMap<string, S> {
+    return this.#known.get(name)?.standings ?? new Map();
+  }
+
+  /** The resources with which the device had a standing. */
+  namesOf(id: string): string[] {
+    return this.#known.entries().filter(([, { standings }]) => standings.has(id)).map(([name]) => name).toArray();
+  }
+
+  /** Something about the device has changed. */
+  touch(name: string, id: string): void {
+    this.#known.get(name)?.stale.add(id);
+  }
+
+  async refresh(name: string, { basis: own, reach, standingOf }: StandingSource<S>): Promise<ReadonlyMap<string, S>> {
+    const { fleet, sliceMs = PACING.sliceMs } = this.#context;
+    const basis = `${own} ${fleet.clockStep?.revision}`;
+    const before = this.#known.get(name);
+    const known = before?.basis === basis
+      ? before
+      : { basis, standings: new Map<string, S>(), stale: new Set(reach()) };
+    this.#known.set(name, known);
+    const { stale, standings } = known;
+    known.stale = new Set();
+    const slice = new EventLoopSlice(sliceMs);
+    for (const id of stale) {
+      const standing = standingOf(id);
+      if (standing === undefined) standings.delete(id);
+      else standings.set(id, standing);
+      if (slice.isOver) await slice.renew();
+    }
+    return standings;
+  }
+
+  forget(name: string): void {
+    this.#known.delete(name);
+  }
+}
