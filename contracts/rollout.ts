@@ -111,7 +111,7 @@ const canary = object({
     boot: optional(integer(Number.MIN_SAFE_INTEGER)),
     order: optional(shortText),
     pausedAt: optional(instant),
-    rebooted: optional(flag),
+    reboots: optional(integer(1)),
   })),
 });
 /** A device that gets a release first. */
@@ -126,8 +126,8 @@ export type Canary = {
     readonly order?: string;
     /** When the device was last heard from, while it is silent. */
     readonly pausedAt?: string;
-    /** Set once a reboot has started the soak over. */
-    readonly rebooted?: boolean;
+    /** How often a reboot has started the soak over. */
+    readonly reboots?: number;
   };
 };
 

@@ -19,7 +19,8 @@ type Soak = NonNullable<Canary["soak"]>;
 
 /**
  * * `underWay`, `paused`: no result yet. A paused attempt waits for the end of an outage, or of another change's trouble.
- * * `failed`, `restarted`, `rebooted`: the attempt has failed, the last two during the soak.
+ * * `failed`, `restarted`: the attempt has failed, the second during the soak.
+ * * `rebooted`: the device keeps rebooting. That counts as a failure until it has stayed up for a whole soak.
  * * `inconclusive`, `withdrawn`: it says nothing about the change. A withdrawn device is on hold, or no target any more.
  */
 export type Result =
@@ -59,27 +60,26 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   if (stage !== "done" || process === undefined) return { result: "underWay", soak: stored };
 
   const soak = continuedSoak(stored, process, facts.nowMs);
-  if (typeof soak === "string") return { result: target.prior === "failing" ? "inconclusive" : soak, soak: stored };
+  if (soak === undefined) return { result: target.prior === "failing" ? "inconclusive" : "restarted", soak: stored };
   // Time alone proves nothing: the process must have been heard from after the soak.
   const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
-  return { result: hasPassed ? "passed" : "underWay", soak };
+  if (hasPassed) return { result: "passed", soak };
+  // A power cut or a system upgrade may reboot any device, but a change that crashes the machine does so again.
+  return { result: (soak.reboots ?? 0) > 1 ? "rebooted" : "underWay", soak };
 }
 
 function pausedAt(soak: Soak, atMs: number): Soak {
   return { pausedAt: new Date(Math.max(atMs, Date.parse(soak.since))).toISOString(), ...soak };
 }
 
-/**
- * A power cut or a system upgrade may reboot any device once, but a change that crashes the machine does so again.
- * Containers come back some time after a boot, so a new process after a reboot only starts the soak over.
- */
-function continuedSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | "restarted" | "rebooted" {
+/** Undefined if the process has restarted. After a reboot that only starts the soak over: containers come back later. */
+function continuedSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
   const { boot, id, order, sinceMs } = process;
   const fresh = defined({ process: id, since: new Date(sinceMs).toISOString(), boot, order });
   if (soak === undefined || (soak.order ?? order) !== order) return fresh;
-  const hasRebooted = soak.boot !== undefined && boot !== undefined && boot !== soak.boot;
-  if (hasRebooted) return soak.rebooted ? "rebooted" : { ...fresh, rebooted: true };
-  if (id !== soak.process) return soak.rebooted ? { ...fresh, rebooted: true } : "restarted";
+  const { reboots = 0 } = soak;
+  if (soak.boot !== undefined && boot !== undefined && boot !== soak.boot) return { ...fresh, reboots: reboots + 1 };
+  if (id !== soak.process) return reboots > 0 ? { ...fresh, reboots } : undefined;
   const { pausedAt, ...running } = soak;
   if (pausedAt === undefined) return soak;
   const soakedMs = Date.parse(pausedAt) - Date.parse(soak.since);

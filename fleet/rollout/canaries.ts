@@ -79,7 +79,7 @@ function holdOf(result: Result, target: Target, { change }: RolloutFacts): Judge
   const { deferral, heartbeatAtMs = 0, isOnline, problem, stage } = target;
   if (result === "failed" || result === "inconclusive") return ["CanaryFailed", problem ?? "keeps restarting"];
   if (result === "restarted") return ["CanaryRestarted", `restarted ${change.processText}`];
-  if (result === "rebooted") return ["CanaryRestarted", "rebooted twice during its soak"];
+  if (result === "rebooted") return ["CanaryRestarted", "rebooted more than once during its soak"];
   if (result === "withdrawn") return ["CanaryWithdrawn", "is on hold"];
   if (!isOnline) return ["CanarySilent", "has stopped sending heartbeats"];
   if (stage === "incapable") return ["CanaryIncapable", problem];

@@ -52,7 +52,7 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
     const target = facts.targets.get(id);
     return target !== undefined && (hasBegun(target) || fellSilent(target, sinceMs));
   };
-  return [...unlisted].slice(0, COHORTS_MAX).map(([name, ids]) => {
+  return [...unlisted].slice(0, COHORTS_MAX).sort(([a], [b]) => a < b ? -1 : 1).map(([name, ids]) => {
     const cohort = known.find((cohort) => cohort.name === name) ?? newCohort(name);
     if (cohort.size === undefined) return cohort;
     const adopted = ids.slice(0, Math.max(0, ADOPTED_MAX - placesOf(cohort).length));
