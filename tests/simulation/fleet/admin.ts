@@ -62,26 +62,18 @@ export class Admin {
     assert(stable.includes(content), `undo went to ${kind} ${content}, and not to ${stable.join(" or ")}`);
   }
 
-  /** @returns a check for later, when the cause is gone: as many devices as `retry` said must have tried again */
-  async retry(kind: Kind): Promise<() => void> {
+  /** From now on, upgrades that lost power must finish too. */
+  async retry(kind: Kind): Promise<void> {
     const { truth, world } = this.#stage;
-    const [sinceMs, failing] = [world.nowMs(), truth.failing(kind)];
-    // What a device did while it was offline is not known to anybody.
-    const unheard = truth.targets(kind).filter((machine) => !machine.isOnline && !failing.includes(machine));
-    const promised = Number(/(\d+) devices? will try again/.exec(await this.#steer(kind, "retry"))?.[1] ?? 0);
-    const most = failing.length + unheard.length +
-      truth.troubles.filter(({ untilMs = 0 }) => untilMs >= sinceMs - 10_000).length;
-    assert(promised <= most, `retry says that ${promised} devices try again, but ${failing.length} have failed`);
-    return () => {
-      const tried = truth.startedSince(kind, sinceMs);
-      const idle = failing.filter((machine) =>
-        machine.hasNetwork && !tried.includes(machine) && !truth.takers(kind).includes(machine)
-      );
-      assert(
-        promised <= most - idle.length,
-        `retry said that ${promised} devices try again, but these have not: ${namesOf(idle)}`,
-      );
-    };
+    const sinceMs = world.nowMs();
+    const failed = truth.failing(kind).filter((machine) =>
+      machine.isOnline && truth.startedSince(kind, 0).includes(machine) &&
+      machine.runs[kind]?.content !== truth.wishes[kind]?.content &&
+      Math.max(machine.failedAtMs[kind] ?? 0, machine.contact.sinceMs) < sinceMs - PREVIEW_S * 1_000
+    );
+    if (kind === "release") truth.releaseRetriedAtMs = sinceMs;
+    const message = await this.#steer(kind, "retry");
+    assert(failed.length === 0 || !message.includes("nothing to retry"), `retry overlooks ${namesOf(failed)}`);
   }
 
   /** Runs a command, and compares what follows with its dry run. @returns what it printed */
@@ -100,7 +92,9 @@ export class Admin {
     assert(code === 0, `fleetctl ${line}: ${out}${err}`);
     await truth.readSpecs();
     await stage.run(PREVIEW_S);
-    if (!awaitsSecret) referee.judgeDryRun(preview, mayWiden);
+    // A retry says once more who starts.
+    const promises = verb === "retry" && /: \d+ device/.test(err) ? [preview, err] : [preview];
+    if (!awaitsSecret) { for (const text of promises) referee.judgeDryRun(text, mayWiden); }
     return out + err;
   }
 
@@ -154,10 +148,17 @@ export class Admin {
     return this.#needsPerson(kind, hold);
   }
 
-  /** Only a canary that failed or was taken away needs a person, or changed devices that stay silent for good. */
+  /**
+   * Only a canary that failed or was taken away needs a person, or changed devices that stay silent for good, or fail
+   * although nothing showed that before.
+   */
   #needsPerson(kind: Kind, { device = "", reason }: RolloutHold): boolean {
     const { lost, truth, withdrawn, world } = this.#stage;
     if (reason === "DevicesSilent") return lost.size >= HARMED_MIN;
+    if (reason === "DevicesRestarting" || reason === "BrakeApplied") {
+      return kind === "deployment" &&
+        truth.failing(kind).filter((one) => truth.isNewlyUnhealthy(one)).length >= HARMED_MIN;
+    }
     if (reason === "NoCanaryOnline") {
       return truth.targets(kind).every((one) =>
         !truth.canaries.has(one.id) || !one.hasNetwork && !truth.restless.has(one)

@@ -8,6 +8,7 @@ import { assert } from "@std/assert";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
 import { findingsOn, HARMED_MIN, statusOf } from "./harm_referee.ts";
+import type { Machine } from "./machine.ts";
 import type { Trouble, Truth } from "./truth.ts";
 import type { World } from "./world.ts";
 
@@ -60,13 +61,17 @@ export class BlameReferee {
     if (this.final.has(subject)) return false;
     const recent = this.#truth.troubles.filter(({ untilMs = Infinity }) => untilMs >= sinceMs);
     const own = recent.filter(({ machine, suspects, symptom }) =>
-      suspects.includes(subject) && (symptom !== "deployment" || machine.canDownload && !machine.isUnhealthy)
+      suspects.includes(subject) && (symptom !== "deployment" || !this.#wasBroken(machine))
     );
     const silences = own.filter(({ symptom }) => symptom === "silence");
     const isAsBefore = silences.every(({ machine }) => this.#truth.restless.has(machine));
     const isExplained = isAsBefore || this.#isOutage(subject === "secret" ? "deployment" : subject, silences, subject);
     const counted = own.filter(({ symptom }) => symptom !== "silence" || !isExplained);
     return new Set(counted.map(({ machine }) => machine)).size >= HARMED_MIN;
+  }
+
+  #wasBroken(machine: Machine): boolean {
+    return machine.isUnhealthy ? !this.#truth.isNewlyUnhealthy(machine) : !machine.canDownload;
   }
 
   /** Whether the devices without the change fell silent as much, at the same moments, and as noticeably. */

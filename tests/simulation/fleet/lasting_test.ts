@@ -89,7 +89,11 @@ Deno.test("a retry finishes a workload once the reason why it did not start is g
   await shop.deploy(2);
   await shop.run(90);
   shop.flaws.clear();
-  assertMatch((await shop.fleetctl("deployment retry web --yes")).err, /10 devices will try again/);
+  let tries = 0;
+  shop.onStart = () => tries++;
+  assertMatch((await shop.fleetctl("deployment retry web --yes")).err, /: 10 devices/);
+  await shop.run(15);
+  assertEquals(tries, 10);
   await shop.untilAllRun(2);
 });
 

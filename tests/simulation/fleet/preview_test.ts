@@ -8,7 +8,7 @@ for (
   const { what, early, labels, name, revision, starting } of [
     { what: "a retry whose canaries", early: 2, labels: { canary: "true" }, name: "agent", revision: 2, starting: 10 },
     { what: "a release whose canaries", early: 2, labels: { canary: "true" }, name: "all", revision: 1, starting: 8 },
-    { what: "a release whose first devices", early: 10, labels: {}, name: "all", revision: 1, starting: 14 },
+    { what: "a release whose first devices", early: 10, labels: {}, name: "all", revision: 1, starting: 3 },
   ]
 ) {
   Deno.test(`the preview of ${what} have long run the version counts the wave that starts at once`, async () => {

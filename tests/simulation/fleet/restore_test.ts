@@ -6,7 +6,7 @@ import { QUIET_MS } from "./pace.ts";
 import { Truth } from "./truth.ts";
 import { World } from "./world.ts";
 
-Deno.test("a bad workload whose first wave a restore has forgotten reaches the canaries, and nobody else", async () => {
+Deno.test("a bad workload whose first wave a restore has forgotten reaches nobody else, not even a new canary", async () => {
   await using world = new World(100);
   const truth = new Truth(world);
   const referee = new HarmReferee(world, truth);
@@ -38,7 +38,7 @@ Deno.test("a bad workload whose first wave a restore has forgotten reaches the c
   await world.run(35);
   await world.startOperator();
   await run(30);
-  assertEquals([firstWave.size, [...takers().difference(firstWave)]], [10, [canary]]);
+  assertEquals([firstWave.size, [...takers().difference(firstWave)]], [10, []]);
 });
 
 Deno.test("a dead device that was quiet in the backup is found out one long interval after the restore", async () => {

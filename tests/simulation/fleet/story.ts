@@ -197,10 +197,8 @@ class Story {
     }
     for (const kind of bad) await harm.judgeStatus(kind);
     if (isMistyped) await this.#correctSecret();
-    const checks = [];
-    for (const kind of bad) checks.push(await this.#mend(kind));
+    for (const kind of bad) await this.#mend(kind);
     await admin.finish();
-    for (const check of checks) check?.();
   }
 
   /** A shop closes in the middle of a good change, with devices that have it and devices that do not. */
@@ -260,8 +258,8 @@ class Story {
     await world.setSecret(GROUP, this.#dice.pick(["first", "right"]));
   }
 
-  /** Takes a bad change back, removes its cause, or replaces it with a good one. @returns a check for the end */
-  async #mend(kind: Kind): Promise<(() => void) | void> {
+  /** Takes a bad change back, removes its cause, or replaces it with a good one. */
+  async #mend(kind: Kind): Promise<void> {
     const [stage, dice, admin] = [this.#stage, this.#dice, this.#admin];
     const { truth, world } = stage;
     const { name } = RESOURCES[kind];

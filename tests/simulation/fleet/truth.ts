@@ -45,6 +45,7 @@ export class Truth {
   unattendedUntilMs = 0;
   /** The last moment of an outage, which hides what a change does to devices. */
   outageUntilMs = 0;
+  releaseRetriedAtMs = 0;
   readonly #world: World;
   readonly #ongoing = new Map<Machine, Partial<Record<Trouble["symptom"], Trouble | undefined>>>();
 
@@ -127,6 +128,12 @@ export class Truth {
     return [...new Set(starts.map(({ machine }) => machine))];
   }
 
+  /** Whether it fails its health check, but had a healthy container or none when its last workload came. */
+  isNewlyUnhealthy(machine: Machine): boolean {
+    const start = this.starts.findLast((one) => one.machine === machine && one.kind === "deployment");
+    return machine.isUnhealthy && start?.wasFailing === false;
+  }
+
   lacksSecret({ id, secret, traits }: Machine): boolean {
     const { secrets } = this.#world;
     return !traits.isOld && secret !== (secrets.get(`--device ${id}`) ?? secrets.get(GROUP));
@@ -142,7 +149,8 @@ export class Truth {
         return !machine.isUnhealthy && (isBehind || machine.workload.isFailing || this.lacksSecret(machine));
       }
       const failure = machine.upgradeFailure;
-      return isBehind && !(failure?.reason === "Interrupted" && failure.content === content);
+      const isRetried = this.releaseRetriedAtMs > (machine.failedAtMs.release ?? 0);
+      return isBehind && (isRetried || failure?.reason !== "Interrupted" || failure.content !== content);
     });
   }
 }
