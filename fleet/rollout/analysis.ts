@@ -71,10 +71,11 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const changed: Member[] = [];
   const baseline: Target[] = [];
   for (const member of facts.targets) {
-    const { fault, isOnHold, tookAtMs } = member[1];
+    const { fault, isOnHold, stage, tookAtMs } = member[1];
     if (isOnHold || fault === "laterChange") continue;
-    if (tookAtMs === undefined) baseline.push(member[1]);
-    else if (tookAtMs >= sinceMs) changed.push(member);
+    if (tookAtMs !== undefined && tookAtMs >= sinceMs) changed.push(member);
+    // One that was last heard of in the middle of its download may have installed the change since.
+    else if (tookAtMs === undefined && stage !== "underWay") baseline.push(member[1]);
   }
   // Nothing takes a version's standing any more. The brake only protects the devices that join.
   if (record.phase === "Succeeded") return { problem: brakeProblem(changed, record, facts, false), isOutage: false };
@@ -127,8 +128,9 @@ function judgeSilence(
   const { change: { title }, nowMs, overdueMs } = facts;
   for (const group of groups) {
     // An outage excuses only the silence of its own time, or closing time would lift a hold.
-    const lastMs = group.hit.reduce((last, [, { silentSinceMs = 0 }]) => Math.max(last, silentSinceMs), 0);
-    const among = (devices: Iterable<Silence>) => silenceAmong(devices, earliestOf(group.hit), lastMs + overdueMs);
+    const times = group.hit.map(([, { silentSinceMs = 0 }]) => silentSinceMs).sort((a, b) => a - b);
+    const [firstMs = 0, lastMs = 0] = [times[0], times.at(-1)];
+    const among = (devices: Iterable<Silence>) => silenceAmong(devices, firstMs - overdueMs, lastMs + overdueMs);
     const targets = among(baseline);
     const churn = targets.size < FIRST_WAVE_SIZE ? (record.churnPercent ?? 0) / 100 : 0;
     const baselines = [targets, among(baseline.filter(group.includes)), among(facts.others())];

@@ -41,7 +41,8 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   const listed = new Set(known.flatMap(placesOf));
   const sinceMs = judgedSinceMs(record, facts.nowMs);
   // After a retry, a restore or a lost record, only the devices show that they have the change.
-  const unlisted = new Map(known.map(({ name }) => [name, [] as string[]]));
+  const begun = known.filter((cohort) => cohort.wave > 1 || placesOf(cohort).length > 0);
+  const unlisted = new Map(begun.map(({ name }) => [name, [] as string[]]));
   for (const [id, target] of facts.targets) {
     if (target.prior === "ranWell") continue;
     const hasChange = target.toldAtMs !== undefined || fellSilent(target, sinceMs);
