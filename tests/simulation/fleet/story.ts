@@ -35,6 +35,9 @@ const PLOTS: readonly (readonly Subject[])[] = [
   ["deployment", "release"],
 ];
 
+/** What is wrong with the fleet before any change. */
+const CIRCUMSTANCES = ["none", "none", "none", "broken", "firewall", "unhealthy", "night", "restless", "metered"];
+
 /** The diary of a seed, and what went wrong, if anything. Stories share globals, so tell only one at a time. */
 export async function tellStory(seed: number): Promise<{ diary: readonly string[]; failure?: Error }> {
   const [{ random }, { now }] = [Math, performance];
@@ -75,9 +78,11 @@ class Story {
   async tell(): Promise<void> {
     await this.#setUp();
     if (this.#dice.chance(0.12)) return await this.#liveForMonths();
-    // Otherwise the first contents are still under observation.
-    if (this.#dice.chance(0.7)) await this.#age(24);
-    const morning = await this.#circumstances();
+    const circumstance = this.#dice.pick(CIRCUMSTANCES);
+    // Trouble that begins while the first contents are still under observation rightly costs them their standing.
+    const isTrouble = ["unhealthy", "night", "restless", "metered"].includes(circumstance);
+    if (this.#dice.chance(0.5) || isTrouble) await this.#age(24);
+    const morning = await this.#bringAbout(circumstance);
     await this.#chooseCanaries();
     await this.#round();
     if (morning === undefined) return;
@@ -107,8 +112,8 @@ class Story {
     for (const subject of [...KINDS, "secret"] as const) this.#stage.blame.final.add(subject);
   }
 
-  /** What is wrong with the fleet before any change. @returns what opens a shop that has closed for the night */
-  async #circumstances(): Promise<(() => void) | undefined> {
+  /** @returns what opens a shop that has closed for the night */
+  async #bringAbout(circumstance: string): Promise<(() => void) | undefined> {
     const [stage, dice] = [this.#stage, this.#dice];
     const { machines, truth, world } = stage;
     const site = dice.pick(SITES);
@@ -116,7 +121,7 @@ class Story {
     const third = Math.floor(machines.length / 3);
     const shop = machines.filter(({ traits }) => traits.site === site).slice(0, third);
     const few = dice.some(Math.min(third, dice.pick([1, 3, 4])), machines);
-    switch (dice.pick(["none", "none", "none", "broken", "firewall", "unhealthy", "night", "restless", "metered"])) {
+    switch (circumstance) {
       case "broken":
         return void this.#cutFromRegistry(few);
       case "firewall":
