@@ -154,6 +154,9 @@ export class HarmReferee {
     const isHeard = victims.some(({ isSilenced }) => !isSilenced);
     const isPlainlyBad = this.#isPlainlyBad(kind);
     if (!isHeard && !isPlainlyBad) return;
+    // So may one or two agents that crash only after their upgrade went well.
+    const isLate = kind === "release" && victims.length < HARMED_MIN && victims.every((one) => !one.upgradeFailure);
+    if (isLate) return assert(findings.length > 0, `status says nothing about the agents that ${content} crashes`);
     assert(named.length > 0, `status says nothing about ${kind} ${content}\n${shown}`);
     const waited = await this.#world.fleetctl(`wait ${kind} ${RESOURCES[kind].name} --for condition=Ready --timeout 0`);
     assert(waited.code !== EXIT.ok, `wait calls ${kind} ${content} ready`);

@@ -305,7 +305,7 @@ class Story {
     await stage.run(trouble === "unhealthy" ? 100 : 270);
     await stage.blame.judge();
     const newcomer = await this.#welcome(60);
-    const isServed = newcomer.runs.deployment !== undefined || !truth.wishes.deployment?.targets.has(newcomer.id);
+    const isServed = newcomer.changed.deployment !== undefined || !truth.wishes.deployment?.targets.has(newcomer.id);
     assert(isServed, "a new device gets no workload, although one has long been stable");
     await admin.change(kind, { symptom: "neverStarts", afterS: 0 });
     await stage.run(60);
