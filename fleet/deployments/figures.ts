@@ -30,6 +30,8 @@ export interface DeploymentSurvey {
   readonly secretProblems?: SecretProblem[];
   /** Whether an online target has started and not finished. */
   readonly isUnderWay: boolean;
+  /** Whether a device that is no target any more is about to lose its entry. */
+  readonly isRemoving: boolean;
   /** Whether any device has yet to finish with the workload and could, and whether changed values concern any. */
   readonly isVersionDue: boolean;
   readonly hasValueTargets: boolean;
@@ -61,6 +63,7 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
     lastError: failures.lastError,
     secretProblems: secretProblems.length > 0 ? secretProblems : undefined,
     isUnderWay: count.underWay > 0,
+    isRemoving: standings.values().some(({ isLeaving }) => isLeaving),
     isVersionDue: count.versionDue > 0,
     hasValueTargets: count.valueTargets > 0,
   });

@@ -7,10 +7,9 @@ import { defined } from "../../contracts/defined.ts";
 import { type ValueRound, workloadVersion } from "../../contracts/deployment_rollout.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { type DeploymentChangeRecord, HISTORY_SCHEMA, historyFilter } from "../../contracts/history.ts";
-import type { RolloutSnapshot, Versioned } from "../rollout/history.ts";
+import type { RolloutCount, Versioned } from "../rollout/history.ts";
 import { Tally } from "../rollout/tally.ts";
 import type { SecretCatalog } from "../secrets/catalog.ts";
-import { deploymentChange } from "./rollout.ts";
 import type { DeploymentStanding } from "./standing.ts";
 
 export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 } }: FleetDeployment): Versioned {
@@ -31,19 +30,15 @@ export function roundRecord(
   return [key, defined({ schema: HISTORY_SCHEMA, name, uid, generation, at, author, valueChange })];
 }
 
-export function deploymentSnapshot(
+export function deploymentCount(
   resource: FleetDeployment,
   standings: ReadonlyMap<string, DeploymentStanding>,
-  nowMs: number,
-): RolloutSnapshot {
-  const { identity, summary } = deploymentChange(resource);
-  const tally: RolloutSnapshot["tally"] = new Tally();
+): RolloutCount {
+  const tally: RolloutCount["tally"] = new Tally();
   for (const [id, { outcome }] of standings) {
     const failure = outcome?.reason === "RolledBack" ? "rolledBack" : "failed";
     const count = outcome?.kind === "succeeded" ? "current" : failure;
     tally.add(id, { counts: { targets: 1, [count]: Number(outcome !== undefined) }, outcome });
   }
-  const isOwn = typeof summary === "object" && summary.identity === identity;
-  const startMs = Math.min(isOwn ? Date.parse(summary.startedAt) : nowMs, tally.succeeded.firstMs ?? nowMs);
-  return { resource: versionedDeployment(resource), tally, startMs };
+  return { resource: versionedDeployment(resource), tally };
 }

@@ -37,6 +37,8 @@ export interface DeploymentStanding {
   readonly outcome: Outcome | undefined;
   /** In the rollout of the workload. Undefined for a device that is no target, but still has its entry. */
   readonly version?: Target | undefined;
+  /** Set if such a device is about to lose its entry. */
+  readonly isLeaving?: boolean;
   /** Undefined if that rollout passes it by. */
   readonly values?: Target | undefined;
   /** See `unstagedEdit`. */

@@ -7,7 +7,7 @@ import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { FleetAccess, Listing } from "../fleet_access.ts";
 import type { StagedResource } from "../resource_store.ts";
-import { stableFromHistory } from "../rollout/undo.ts";
+import { stableFromHistory } from "../rollout/migration.ts";
 import { type Content, contentOf, isSameVersion, versionOf } from "./content.ts";
 
 /** A version to go back to. A record of the history may lack its content. */

@@ -5,18 +5,17 @@
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import type { RolloutSnapshot } from "../rollout/history.ts";
+import type { RolloutCount } from "../rollout/history.ts";
 import { Tally } from "../rollout/tally.ts";
 import { type ReleaseTarget, releaseTarget } from "./desired_release.ts";
 import { type ReleaseCount, releaseStanding, targetState } from "./release_counts.ts";
 
 /** Counts these releases in one walk over the fleet. One without targets gets no snapshot. */
-export function releaseSnapshots(
+export function releaseRolloutCounts(
   releases: readonly AgentRelease[],
   devices: Iterable<Device>,
-  nowMs: number,
-): RolloutSnapshot[] {
-  const snapshots = releases.map((resource) => ({ resource, tally: new Tally<ReleaseCount>(), startMs: nowMs }));
+): RolloutCount[] {
+  const snapshots = releases.map((resource) => ({ resource, tally: new Tally<ReleaseCount>() }));
   const byName = new Map(snapshots.map((snapshot) => [snapshot.resource.metadata.name, snapshot]));
   for (const device of devices) {
     const { metadata: { name: id }, status } = device;
@@ -24,9 +23,6 @@ export function releaseSnapshots(
     if (snapshot === undefined || status === undefined) continue;
     const { resource, tally } = snapshot;
     const target = releaseTarget(resource, status.arch ?? "", status.form ?? "");
-    if (target !== undefined && status.upgrade?.releaseIdentity === target.identity) {
-      snapshot.startMs = Math.min(snapshot.startMs, Date.parse(status.upgrade.updatedAt));
-    }
     const standing = isOfEarlierSpec(status, resource, target)
       ? undefined
       : releaseStanding(device, resource.metadata.name);

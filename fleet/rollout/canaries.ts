@@ -48,7 +48,7 @@ export function chooseCanaries(targets: Targets): Canary[] {
 
 /** Going back does not wait for canaries. */
 export function absentCanaries(facts: RolloutFacts): Problem | undefined {
-  const devices = candidatesOf(facts.targets).map(([id]) => id).sort();
+  const devices = [...candidatesOf(facts.targets).map(([id]) => id), ...facts.unreadable ?? []].sort();
   if (devices.length === 0 || chooseCanaries(facts.targets).length > 0 || isReturn(facts)) return undefined;
   return { reason: "NoCanaryOnline", message: `every canary is offline or on hold (${namesText(devices)})`, devices };
 }

@@ -48,6 +48,8 @@ export interface RolloutFacts {
   readonly overdueMs: number;
   /** Completes "canary NAME …" for a device that is no target any more, if it was retired. */
   readonly retirement: (deviceId: string) => string | undefined;
+  /** Canaries whose resource or groups a person must fix. They may be targets, so they count as offline. */
+  readonly unreadable?: readonly string[];
   /** Whether the labels of canaries may still be on their way. */
   readonly awaitsLabels?: boolean;
 }

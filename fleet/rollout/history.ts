@@ -14,10 +14,11 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { type Block, numberColumn, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
-import { areMany } from "./analysis.ts";
-import type { Verdict } from "./stable.ts";
+import { analyze, areMany } from "./analysis.ts";
+import type { RolloutFacts } from "./change.ts";
+import { holdRule } from "./holds.ts";
+import { type Verdict, verdictOn } from "./stable.ts";
 import type { Tally } from "./tally.ts";
-import type { Targets } from "./target.ts";
 
 /** A resource, with what tells one of its rollouts from the next. */
 export interface Versioned {
@@ -28,28 +29,37 @@ export interface Versioned {
 const COUNTS = ["targets", "current", "failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
 type RolloutCounts = Pick<RolloutHistoryRecord, (typeof COUNTS)[number]>;
 
-/** A resource's targets at one moment. */
-export interface RolloutSnapshot {
-  readonly resource: Versioned;
-  readonly tally: Tally<keyof RolloutCounts>;
-  /** The earliest sign of this version and revision. */
+/** What a rollout's record says for the history. */
+export interface RolloutOutcome {
   readonly startMs: number;
   readonly verdict?: Verdict;
+  /** The deaths that hold it, and until when a person has accepted them. */
   readonly deaths?: Deaths | undefined;
 }
 
-/** The deaths that hold a rollout, and until when a person has accepted them. */
-export interface Deaths {
+interface Deaths {
   readonly died: RolloutHistoryRecord["died"];
   readonly acceptedAt: string | undefined;
 }
 
-/** @param dead The devices that the record's hold is about, if it is urgent */
-export function deathsOf({ proceededAt }: RolloutRecord, dead: readonly string[], targets: Targets): Deaths {
-  const diedAtMs = (id: string) => targets.get(id)?.silentSinceMs ?? targets.get(id)?.tookAtMs ?? 0;
+/** A resource's targets at one moment. */
+export interface RolloutCount {
+  readonly resource: Versioned;
+  readonly tally: Tally<keyof RolloutCounts>;
+}
+
+export type RolloutSnapshot = RolloutCount & RolloutOutcome;
+
+export function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutOutcome {
+  const dead = holdRule(record.hold)?.isUrgent ? analyze(record, facts).problem?.devices ?? [] : [];
+  const diedAtMs = (id: string) => facts.targets.get(id)?.silentSinceMs ?? facts.targets.get(id)?.tookAtMs ?? 0;
   const at = new Date(dead.reduce((last, id) => Math.max(last, diedAtMs(id)), 0)).toISOString();
   const died = dead.length === 0 ? undefined : { at, devices: dead.slice(0, HISTORY_DEAD_MAX) };
-  return { died, acceptedAt: proceededAt };
+  return {
+    startMs: Date.parse(record.startedAt),
+    verdict: verdictOn(record),
+    deaths: { died, acceptedAt: record.proceededAt },
+  };
 }
 
 /** The dead stay on record when the hold ends, because it also ends when another resource takes them over. */
@@ -58,7 +68,7 @@ function withDeaths(record: RolloutHistoryRecord, { died = record.died, accepted
   return defined({ ...record, died: isAccepted ? undefined : died });
 }
 
-function countsOf({ tally }: RolloutSnapshot): RolloutCounts {
+function countsOf({ tally }: RolloutCount): RolloutCounts {
   return Object.fromEntries(COUNTS.map((name) => [name, tally.count(name)])) as RolloutCounts;
 }
 
@@ -86,7 +96,7 @@ export function recordOf(snapshot: RolloutSnapshot, continued?: RolloutHistoryRe
 }
 
 /** Whether a snapshot adds to what is known. One that does not, as when devices leave and return, changes nothing. */
-export function isNews(snapshot: RolloutSnapshot, known: RolloutSnapshot | RolloutHistoryRecord): boolean {
+export function isNews(snapshot: RolloutCount, known: RolloutCount | RolloutHistoryRecord): boolean {
   const [now, before] = [countsOf(snapshot), "tally" in known ? countsOf(known) : known];
   // Lost and quarantined devices may yet finish.
   const finished = ({ current, failed, rolledBack }: RolloutCounts) => current + failed + rolledBack;
@@ -106,28 +116,13 @@ export function rolloutOf(
   return latest?.version === spec.version && latest.revision === spec.revision ? latest : undefined;
 }
 
-/** Adds what an undo needs: what was rolled out, with its latest URLs, and whether that went well. */
+/** Adds what was rolled out, with its latest URLs, and whether that went well. */
 function withContent(
   record: RolloutHistoryRecord,
-  { resource: { spec }, tally, verdict }: RolloutSnapshot,
+  { resource: { spec }, verdict }: RolloutSnapshot,
 ): RolloutHistoryRecord {
-  // The few devices that are left while another resource takes over do not speak for all.
-  const isMinority = tally.count("targets") * 2 <= record.targets;
-  const judged = verdict === undefined || isMinority ? record : { ...record, good: verdict === "good" };
-  return defined({ ...judged, artifacts: spec.artifacts, podmanV0: spec.podmanV0 });
-}
-
-/** After an undo, the earliest sign of a version may be a device that has run it since its former rollout. */
-function withOwnStart(
-  snapshot: RolloutSnapshot,
-  records: readonly RolloutHistoryRecord[],
-  nowMs: number,
-): RolloutSnapshot {
-  const own = resourceIdentity(snapshot.resource.metadata);
-  const isTooEarly = records.some(({ generation, startedAt, uid }) =>
-    uid === own.uid && generation < own.generation && Date.parse(startedAt) >= snapshot.startMs
-  );
-  return isTooEarly ? { ...snapshot, startMs: nowMs } : snapshot;
+  const good = verdict === undefined ? record.good : verdict === "good";
+  return defined({ ...record, good, artifacts: spec.artifacts, podmanV0: spec.podmanV0 });
 }
 
 interface HistoryFacts {
@@ -145,11 +140,7 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   const records = [...stored];
   for (const snapshot of snapshots) {
     const known = rolloutOf(snapshot.resource, records);
-    const furthest = known === undefined
-      ? recordOf(withOwnStart(snapshot, records, nowMs))
-      : isNews(snapshot, known)
-      ? recordOf(snapshot, known)
-      : known;
+    const furthest = known === undefined || isNews(snapshot, known) ? recordOf(snapshot, known) : known;
     const next = withContent(withDeaths(furthest, snapshot.deaths), snapshot);
     records[known === undefined ? records.length : records.indexOf(known)] = next;
     // To proceed with a retry accepts the deaths of the earlier attempts too.

@@ -1,10 +1,12 @@
 /**
- * Carries on with a record that an operator without phases has written.
+ * Carries on from what an operator without phases has stored.
  *
  * @module
  */
+import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import type { RolloutFacts } from "./change.ts";
+import { wentWell } from "./history.ts";
 
 /** A version that such an operator has found good stays stable, whatever has happened to its devices since. */
 export function withPhase(
@@ -16,4 +18,26 @@ export function withPhase(
   if (record.openedAt === undefined) return { ...record, phase: "Canaries" };
   if (!change.isStable || record.hold !== undefined) return { ...record, phase: "Waves" };
   return { ...record, phase: "Succeeded", content: { name: change.content, since: new Date(nowMs).toISOString() } };
+}
+
+/**
+ * Such an operator kept no list of stable versions. This finds the latest good rollout of each version that is still on
+ * the way back, newest first.
+ *
+ * Returning to a version abandons those that came after it, however well they seemed to go.
+ *
+ * @param records Those of one resource, in any order
+ * @param present The version of its spec, which may have no record yet
+ */
+export function stableFromHistory(records: readonly RolloutHistoryRecord[], present?: string): RolloutHistoryRecord[] {
+  const oldestFirst = records.toSorted((a, b) => a.generation - b.generation);
+  const path: string[] = [];
+  const versions = oldestFirst.map(({ version }) => version);
+  for (const version of present === undefined ? versions : [...versions, present]) {
+    const known = path.indexOf(version);
+    if (known === -1) path.push(version);
+    else path.length = known + 1;
+  }
+  const good = new Map(oldestFirst.filter(wentWell).map((record) => [record.version, record]));
+  return path.flatMap((version) => good.get(version) ?? []).reverse();
 }

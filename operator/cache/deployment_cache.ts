@@ -43,8 +43,6 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly deletions: Deletions;
   /** By name, as of each deployment's last step. */
   readonly surveys = new Map<string, DeploymentSurvey>();
-  /** Deployments whose devices have not all been reconciled since the spec changed. */
-  readonly placing = new Set<string>();
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
   readonly #devices = new Map<string, DeviceRecord>();
@@ -103,7 +101,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   }
 
   /** Scans the fleet until it finds one. */
-  entryOfGeneration(uid: string, generation: number): DesiredDeployment | undefined {
+  entryOfGeneration(uid: string, generation: number | undefined): DesiredDeployment | undefined {
+    if (generation === undefined) return undefined;
     const contents = this.#devices.values().map(({ entries }) => entries.get(uid)?.content);
     return contents.find((content) => content?.generation === generation)?.document;
   }
@@ -144,7 +143,6 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     const before = this.#byName.get(name);
     if (before !== undefined) this.#names.delete(before.uid);
     this.#byName.delete(name);
-    this.placing.delete(name);
     if (isDeleted) this.deletions.add(name);
     else this.deletions.delete(name);
   }

@@ -6,28 +6,24 @@
 import { defined } from "../../contracts/defined.ts";
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
-import type { SecretProblem, ValueChange } from "../../contracts/value_change.ts";
+import type { ValueChange } from "../../contracts/value_change.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
-import type { DeploymentFigures } from "../../fleet/deployments/figures.ts";
+import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
 /** The inputs of a deployment's status. */
-export interface DeploymentStatusFacts {
+export interface DeploymentStatusFacts extends Partial<DeploymentSurvey> {
   readonly nowMs: number;
   readonly generation: number;
   readonly spec: FleetDeploymentSpec;
   readonly counts: DeploymentFigures;
-  /** Whether some affected devices have not been reconciled since the spec changed. */
+  /** Whether some affected devices have yet to be placed or removed. */
   readonly placing: boolean;
   readonly rollout?: RolloutStatus;
-  /** Whether an online target has started and not finished. */
-  readonly isUnderWay?: boolean;
   readonly workloadGeneration?: number;
   readonly lastGoodGeneration?: number | undefined;
-  readonly lastError?: string | undefined;
   readonly valueChange?: ValueChange | undefined;
-  readonly secretProblems?: SecretProblem[] | undefined;
 }
 
 /** Counts, the latest error, and conditions that say in one line what is stuck. */

@@ -11,10 +11,9 @@ import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../../fleet/conditions.ts";
 import { showsValues } from "../../fleet/deployments/figures.ts";
-import { deploymentSnapshot, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
+import { deploymentCount, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
 import { hasAnswered } from "../../fleet/deployments/reports.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
-import { verdictOn } from "../../fleet/rollout/stable.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
@@ -25,18 +24,11 @@ import { readEntry, readGeneration, readReport } from "../cache/deployment_docum
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { RolloutHistory } from "../rollout/history.ts";
-import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
+import type { Priority } from "../runtime/work_queue.ts";
 import { Secrets } from "../secrets/secrets.ts";
 import { nextDeploymentStatus } from "./deployment_status.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
 import { Staging } from "./staging.ts";
-
-/**
- * Prefix of a marker in the device queue; no device id can start with it. The marker is enqueued behind all devices that
- * a deployment affects, so the deployment is placed when the marker comes up.
- */
-const PLACED_MARK = "=";
-const NO_TARGETS = { targets: 0 };
 
 /** The operator's context, and the interval that the default soak follows from. */
 export interface DeploymentsContext extends OperatorContext {
@@ -58,12 +50,10 @@ export class Deployments {
   readonly #status: StatusWriter<"FleetDeployment">;
   readonly #devices: Queue;
   readonly #deployments: Queue;
-  /** Markers that have come up once. They go round again so that reconciles still in flight can finish. */
-  readonly #almostPlaced = new Set<string>();
   readonly #unreadable = new Set<string>();
 
   constructor(context: DeploymentsContext, cache: DeploymentCache = new DeploymentCache()) {
-    const { bucket, inform, queue, store, time } = this.#context = context;
+    const { bucket, inform, queue, store } = this.#context = context;
     this.#cache = cache;
     const secrets = this.#secrets = new Secrets(context, {
       onRecord: ({ device, group = "" }) => {
@@ -75,6 +65,7 @@ export class Deployments {
       ...context,
       secrets,
       onRound: (resource, round) => this.#history.record(...roundRecord(resource, round, secrets.catalog)),
+      onOutcome: (name, outcome) => this.#history.onOutcome(name, outcome),
       enqueue: (name) => this.#deployments.add(name),
       enqueueDevice: (id, priority) => this.enqueueDevice(id, priority),
     }, cache);
@@ -85,14 +76,10 @@ export class Deployments {
         const known = cache.named(name);
         return this.#unreadable.has(name) ? "unreadable" : known && versionedDeployment(known.resource);
       },
-      hasTargets: (name) =>
-        (cache.surveys.get(name)?.counts ?? cache.named(name)?.resource.status ?? NO_TARGETS).targets > 0,
-      snapshots: (names) =>
-        names.flatMap((name) => cache.named(name)?.resource ?? [])
-          .filter((resource) => this.#staging.rollouts.version.stepOf(resource) !== undefined)
-          .map((resource) =>
-            deploymentSnapshot(resource, this.#staging.standings.of(resource.metadata.name), time.nowMs())
-          ),
+      hasTargets: (name) => Boolean((cache.surveys.get(name)?.counts ?? cache.named(name)?.resource.status)?.targets),
+      count: (names) =>
+        names.flatMap((name) => cache.named(name) ?? [])
+          .map(({ name, resource }) => deploymentCount(resource, this.#staging.standings.of(name))),
     });
     this.#desired = new DesiredStateReconciler(
       { ...context, secrets },
@@ -101,7 +88,7 @@ export class Deployments {
       (id, uid) => this.#touch(id, cache.nameOf(uid)),
     );
     this.#status = new StatusWriter("FleetDeployment", context, (written) => cache.putDeployment(written));
-    this.#devices = queue("desired-state", (key) => this.#reconcileDeviceOrMarker(key));
+    this.#devices = queue("desired-state", (id) => this.#reconcileDevice(id));
     this.#deployments = queue("deployment", (name) => this.reconcile(name));
     inform(bucketSource(BUCKETS.desiredState, () => bucket(BUCKETS.desiredState), ">"), {
       cachedKeys: () => cache.desiredKeys(),
@@ -151,11 +138,7 @@ export class Deployments {
   async reconcile(name: string): Promise<number | null> {
     const deployment = this.#cache.named(name);
     if (deployment === undefined) return await this.#cleanUp(name);
-    const retryMs = await this.#staging.step(deployment);
-    const step = this.#staging.rollouts.version.stepOf(deployment.resource);
-    this.#history.onDeaths(name, step?.deaths);
-    this.#history.onVerdict(name, step && verdictOn(step.record));
-    return soonest(retryMs, await this.#writeStatus(name));
+    return soonest(await this.#staging.step(deployment), await this.#writeStatus(name));
   }
 
   async #writeStatus(name: string): Promise<number | null> {
@@ -163,9 +146,8 @@ export class Deployments {
     // A status without a rollout would pass for that of an older operator, whose deployments have no waves.
     if (known === undefined || survey === undefined || !this.#staging.isCurrent(known.resource)) return null;
     const { identity, resource, workloadGeneration } = known;
-    const placing = this.#cache.placing.has(name);
-    // An operator restart must not send a placed deployment back to `Placing`.
-    if (placing && wasPlaced(resource)) return null;
+    // Devices whose groups are yet to be looked up may be targets. Once placed, a spec does not go back to `Placing`.
+    const placing = !wasPlaced(resource) && (survey.isRemoving || !this.#context.hasSeenAll());
     const deployment = this.#staging.staged(resource);
     const record = deployment.records[showsValues(deployment, survey) ? "values" : "version"];
     if (record === undefined) return null;
@@ -180,7 +162,7 @@ export class Deployments {
       lastGoodGeneration: deployment.stable[0]?.generation,
       valueChange: record.round?.change,
     });
-    return await this.#status.write(resource, status);
+    return soonest(await this.#status.write(resource, status), placing ? this.#context.statusWriteIntervalMs : null);
   }
 
   /** A deployment that is only lost or unreadable keeps its records while devices have it: it may come back. */
@@ -191,19 +173,10 @@ export class Deployments {
     return null;
   }
 
-  async #reconcileDeviceOrMarker(key: string): Promise<number | null> {
-    if (!key.startsWith(PLACED_MARK)) {
-      // It may be no target of these any more.
-      for (const name of this.#staging.standings.namesOf(key)) this.#touch(key, name);
-      return await this.#desired.reconcile(key);
-    }
-    const name = key.slice(PLACED_MARK.length);
-    if (!this.#almostPlaced.delete(name)) {
-      this.#almostPlaced.add(name);
-      return LOST_RACE_PAUSE_MS;
-    }
-    if (this.#cache.placing.delete(name)) this.#deployments.add(name);
-    return null;
+  #reconcileDevice(id: string): Promise<number | null> {
+    // It may be no target of these any more.
+    for (const name of this.#staging.standings.namesOf(id)) this.#touch(id, name);
+    return this.#desired.reconcile(id);
   }
 
   #onDeployment({ key: name, resource, problem }: StoreEntry<"FleetDeployment">): void {
@@ -217,12 +190,10 @@ export class Deployments {
     const change = this.#cache.putDeployment(resource);
     if (change === "status") this.#deployments.addAfter(name, foreignWriteSettleMs);
     if (change !== "spec") return;
-    this.#cache.placing.add(name);
     this.#deployments.add(name);
     const groups = [...before?.spec.allowedGroups ?? [], ...resource.spec.allowedGroups];
     for (const id of fleet.devicesIn(groups)) this.enqueueDevice(id, "low");
     for (const id of this.#cache.holders(name, resourceIdentity(resource.metadata).uid)) this.enqueueDevice(id, "low");
-    this.#devices.add(PLACED_MARK + name);
   }
 
   #onDeploymentGone(name: string, how: Deletion | "unreadable"): void {

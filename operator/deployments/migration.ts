@@ -17,12 +17,8 @@ import { withPhase } from "../../fleet/rollout/migration.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import type { Rollouts } from "../rollout/rollouts.ts";
-import type { StableLists } from "../rollout/stable_lists.ts";
 
-interface Stores {
-  readonly stable: StableLists;
-  readonly rollouts: Readonly<Record<Part, Rollouts<FleetDeployment>>>;
-}
+type Stores = Readonly<Record<Part, Rollouts<FleetDeployment>>>;
 
 /** @returns false if another operator was first */
 export async function migrate(context: OperatorContext, resource: FleetDeployment, stores: Stores): Promise<boolean> {
@@ -35,8 +31,8 @@ export async function migrate(context: OperatorContext, resource: FleetDeploymen
     reportedValue(decodeEntry(entry, goodWorkloads, documentMaxBytes(BUCKETS.releaseRollout))) ?? {};
   if (round?.deploymentId === uid && !await migrateRound(resource, round, stores, context.time.nowMs())) return false;
   if (entries?.[0]?.deploymentId === uid) {
-    await stores.stable.documents.load(name);
-    if (!await stores.stable.write(resource, entries.map(stableVersionOf))) return false;
+    await stores.version.stable?.load(name);
+    if (!await stores.version.writeStable(resource, entries.map(stableVersionOf))) return false;
   }
   await bucket.delete(GOOD_WORKLOADS_PREFIX + name, entry.revision);
   return true;
@@ -45,7 +41,7 @@ export async function migrate(context: OperatorContext, resource: FleetDeploymen
 async function migrateRound(
   resource: FleetDeployment,
   { change, earlier, id, isGood, over, since, versions }: NonNullable<GoodWorkloads["round"]>,
-  { rollouts }: Stores,
+  rollouts: Stores,
   nowMs: number,
 ): Promise<boolean> {
   const { name } = resource.metadata;

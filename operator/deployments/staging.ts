@@ -13,14 +13,13 @@ import {
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
 import { assignEntry, type Assignment } from "../../fleet/deployments/assignment.ts";
 import { surveyOf } from "../../fleet/deployments/figures.ts";
 import { recover, rememberedGeneration } from "../../fleet/deployments/recovery.ts";
 import {
   deploymentChange,
-  isStableVersion,
   type Part,
   presentVersion,
   stableVersionOf,
@@ -31,6 +30,7 @@ import { type DeploymentStanding, leftOverStanding, standingOf } from "../../fle
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
+import type { RolloutOutcome } from "../../fleet/rollout/history.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
 import { isStable } from "../../fleet/rollout/transitions.ts";
@@ -43,8 +43,7 @@ import { holdDocument } from "../cache/device_documents.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { targetAfterStep } from "../rollout/after_step.ts";
-import { Rollouts } from "../rollout/rollouts.ts";
-import { StableLists } from "../rollout/stable_lists.ts";
+import { type RolloutKind, Rollouts } from "../rollout/rollouts.ts";
 import { Standings } from "../rollout/standings.ts";
 import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
 import type { Secrets } from "../secrets/secrets.ts";
@@ -57,39 +56,45 @@ export interface StagingContext extends OperatorContext {
   readonly enqueue: (name: string) => void;
   readonly enqueueDevice: (id: string, priority?: Priority) => void;
   readonly secrets: Secrets;
+  readonly onOutcome: (name: string, outcome: RolloutOutcome) => void;
   /** This operator has begun a round for an edit. */
   readonly onRound: (resource: FleetDeployment, round: ValueRound) => void;
 }
 
 export class Staging {
   readonly rollouts: Readonly<Record<Part, Rollouts<FleetDeployment>>>;
-  readonly stable: StableLists;
   readonly standings: Standings<DeploymentStanding>;
   readonly #context: StagingContext;
   readonly #cache: DeploymentCache;
-  /** By name, once its documents are loaded: the digests of the stable versions that its devices were planned with. */
-  readonly #planned = new Map<string, string>();
+  /** The deployments whose documents have been migrated and loaded, by name. */
+  readonly #loaded = new Set<string>();
 
   constructor(context: StagingContext, cache: DeploymentCache) {
-    const { enqueue, enqueueDevice, hasSeenAll, heartbeatIntervalMs } = this.#context = context;
+    const { enqueue, enqueueDevice, hasSeenAll, heartbeatIntervalMs, onOutcome } = this.#context = context;
     this.#cache = cache;
-    this.stable = new StableLists(context, "FleetDeployment", enqueue);
     this.standings = new Standings(context);
-    const rolloutsOf = (part: Part, keyPrefix: string) =>
-      new Rollouts<FleetDeployment>(context, {
-        keyPrefix,
-        change: (resource) => this.#change(resource, part),
-        isStable: (resource) => part === "version" && isStableVersion(this.staged(resource)),
-        targets: (resource, polled) => this.#targets(resource, part, polled),
-        readTarget: async (resource, id) => (await this.#readStanding(resource, id))?.[part],
-        hasSeenAll,
-        heartbeatIntervalMs: () => heartbeatIntervalMs,
-        enqueue,
-        enqueueDevice,
-      });
+    const kindOf = (part: Part, keyPrefix: string): RolloutKind<FleetDeployment> => ({
+      keyPrefix,
+      change: (resource) => this.#change(resource, part),
+      targets: (resource, polled) => this.#targets(resource, part, polled),
+      readTarget: async (resource, id) => (await this.#readStanding(resource, id))?.[part],
+      hasSeenAll,
+      heartbeatIntervalMs: () => heartbeatIntervalMs,
+      enqueue,
+      enqueueDevice,
+    });
+    const versions = {
+      keyPrefix: STABLE_VERSIONS_PREFIX.FleetDeployment,
+      present: (resource: FleetDeployment) => presentVersion(this.staged(resource)),
+      rebuild(resource: FleetDeployment) {
+        const found = cache.entryOfGeneration(deploymentChange(resource).uid, rememberedGeneration(resource));
+        return Promise.resolve(found === undefined ? [] : [stableVersionOf(found)]);
+      },
+      onOutcome,
+    };
     this.rollouts = {
-      version: rolloutsOf("version", DEPLOYMENT_ROLLOUT_PREFIX),
-      values: rolloutsOf("values", VALUES_ROLLOUT_PREFIX),
+      version: new Rollouts(context, { ...kindOf("version", DEPLOYMENT_ROLLOUT_PREFIX), versions }),
+      values: new Rollouts(context, kindOf("values", VALUES_ROLLOUT_PREFIX)),
     };
   }
 
@@ -100,7 +105,7 @@ export class Staging {
     return {
       resource,
       workloadGeneration: this.#cache.named(name)?.workloadGeneration ?? resource.metadata.generation,
-      stable: this.stable.of(resource) ?? [],
+      stable: this.rollouts.version.stableOf(resource) ?? [],
       records: {
         version: version && isRolloutOf(change, version) ? version : undefined,
         values: values?.releaseUid === change.uid ? values : undefined,
@@ -110,31 +115,22 @@ export class Staging {
 
   /** Decides for a device on which the deployment is placed. */
   assign({ name, resource }: KnownDeployment, device: Device, groups: readonly string[]): Assignment {
-    if (!this.#planned.has(name) || this.stable.of(resource) === undefined) return {};
+    if (!this.#loaded.has(name) || this.rollouts.version.stableOf(resource) === undefined) return {};
     const deployment = this.staged(resource);
     const view = recover(deployment, this.#view(resource, device, groups));
     return assignEntry(deployment, view, standingOf(deployment, view));
   }
 
   /** Advances the rollouts. See {@link Reconcile}. */
-  async step({ name, resource, uid }: KnownDeployment): Promise<number | null> {
+  async step({ name, resource }: KnownDeployment): Promise<number | null> {
     const { values, version } = this.rollouts;
-    if (!this.#planned.has(name) && !await migrate(this.#context, resource, this)) return LOST_RACE_PAUSE_MS;
+    if (!this.#loaded.has(name) && !await migrate(this.#context, resource, this.rollouts)) return LOST_RACE_PAUSE_MS;
     await values.records.load(name);
-    const rebuild = () => {
-      const generation = rememberedGeneration(resource);
-      const found = generation === undefined ? undefined : this.#cache.entryOfGeneration(uid, generation);
-      return Promise.resolve(found === undefined ? [] : [stableVersionOf(found)]);
-    };
-    if (!await this.stable.load(resource, rebuild)) return LOST_RACE_PAUSE_MS;
-    this.#replanIfStableChanged(resource);
-
+    this.#loaded.add(name);
     const before = version.stepOf(resource);
     const versionMs = await version.step(resource);
     // It has not run, so the standings are not up to date.
     if ([undefined, before].includes(version.stepOf(resource))) return versionMs;
-    if (!await this.stable.follow(resource, presentVersion(this.staged(resource)), version)) return LOST_RACE_PAUSE_MS;
-    this.#replanIfStableChanged(resource);
     const valuesMs = await this.#stageEdits(resource) ? await values.step(resource) : LOST_RACE_PAUSE_MS;
     this.#cache.surveys.set(name, surveyOf(this.standings.of(name)));
     return soonest(versionMs, valuesMs);
@@ -149,20 +145,10 @@ export class Staging {
 
   /** Deletes what is kept about a deployment that is gone. */
   async remove(name: string): Promise<void> {
-    this.#planned.delete(name);
+    this.#loaded.delete(name);
     this.standings.forget(name);
     this.#cache.surveys.delete(name);
     for (const rollouts of Object.values(this.rollouts)) await rollouts.remove("FleetDeployment", name);
-    await this.stable.documents.remove("FleetDeployment", name);
-  }
-
-  /** Devices that wait run the newest stable version. */
-  #replanIfStableChanged(resource: FleetDeployment): void {
-    const { metadata: { name, uid }, spec } = resource;
-    const digests = [uid, ...this.staged(resource).stable.map(({ digest }) => digest)].join();
-    if (this.#planned.get(name) === digests) return;
-    this.#planned.set(name, digests);
-    for (const id of this.#context.fleet.devicesIn(spec.allowedGroups)) this.#context.enqueueDevice(id, "low");
   }
 
   #change(resource: FleetDeployment, part: Part): Change | undefined {
@@ -193,8 +179,7 @@ export class Staging {
     const round = nextRound(deployment, edit, secrets.catalog, time.nowMs());
     const targets = await this.#targets(resource, "values", []);
     const fresh = newRollout(before, { change: valuesChange(deployment, round), targets, nowMs: time.nowMs() });
-    const record: RolloutRecord = { ...fresh, round };
-    if (!await this.rollouts.values.records.write(resource, record)) return false;
+    if (!await this.rollouts.values.records.write(resource, { ...fresh, round })) return false;
     if (id !== undefined) onRound(resource, round);
     return true;
   }
@@ -202,12 +187,13 @@ export class Staging {
   async #targets(resource: FleetDeployment, part: Part, polled: Iterable<string>): Promise<Map<string, Target>> {
     const { metadata: { generation, name }, spec } = resource;
     const { uid } = deploymentChange(resource);
-    const { fleet } = this.#context;
+    const { fleet, time } = this.#context;
     const deployment = this.staged(resource);
     const { values } = deployment.records;
     for (const id of polled) this.standings.touch(name, id);
     const standings = await this.standings.refresh(name, {
-      basis: [uid, generation, this.#planned.get(name), values?.identity, isStable(values)].join(),
+      basis: [uid, generation, ...deployment.stable.map(({ digest }) => digest), values?.identity, isStable(values)]
+        .join(),
       reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
       standingOf: (id) => {
         const { device, groups } = fleet.device(id) ?? {};
@@ -215,7 +201,8 @@ export class Staging {
           return this.#standing(deployment, this.#view(resource, device, groups));
         }
         const held = this.#cache.held(id).entries.get(uid);
-        return held && leftOverStanding(resource, held.content, this.#cache.reports(id).get(uid));
+        const isLeaving = Boolean(device && !isOnHold(device, time.nowMs()));
+        return held && { ...leftOverStanding(resource, held.content, this.#cache.reports(id).get(uid)), isLeaving };
       },
     });
     const targets = new Map<string, Target>();

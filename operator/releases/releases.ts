@@ -7,15 +7,14 @@
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/stable_versions.ts";
+import { STABLE_VERSIONS_MAX, STABLE_VERSIONS_PREFIX, type StableVersion } from "../../contracts/stable_versions.ts";
 import { conditionOf } from "../../fleet/conditions.ts";
-import { releaseSnapshots } from "../../fleet/releases/history.ts";
+import { releaseRolloutCounts } from "../../fleet/releases/history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, releaseVersion, targetOf } from "../../fleet/releases/rollout.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
-import { verdictOn } from "../../fleet/rollout/stable.ts";
 import type { Target, Targets } from "../../fleet/rollout/target.ts";
-import { stableFromHistory } from "../../fleet/rollout/undo.ts";
+import { stableFromHistory } from "../../fleet/rollout/migration.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
@@ -25,10 +24,9 @@ import { targetAfterStep } from "../rollout/after_step.ts";
 import { RolloutHistory } from "../rollout/history.ts";
 import { Rollouts } from "../rollout/rollouts.ts";
 import { RELEASE_REREAD_MS } from "../rollout/shared_documents.ts";
-import { StableLists } from "../rollout/stable_lists.ts";
 import { Standings } from "../rollout/standings.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
-import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
+import type { Priority } from "../runtime/work_queue.ts";
 import { awaited, nextReleaseStatus } from "./release_status.ts";
 
 /** What releases need from the device controller. A view is undefined if the device has no resource. */
@@ -47,7 +45,6 @@ export class Releases {
   readonly rollouts: Rollouts<AgentRelease>;
   readonly #context: OperatorContext;
   readonly #history: RolloutHistory;
-  readonly #stable: StableLists;
   readonly #standings: Standings<Target>;
   readonly #devices: () => DeviceAccess;
   readonly #queue: Queue;
@@ -55,7 +52,7 @@ export class Releases {
   readonly #stored: RecentReads<AgentRelease | null>;
 
   constructor(context: OperatorContext, devices: () => DeviceAccess) {
-    const { clock, fleet, inform, queue, store, time } = this.#context = context;
+    const { clock, fleet, inform, queue, store } = this.#context = context;
     this.#devices = devices;
     this.#queue = queue("release", (name) => this.reconcile(name));
     this.#status = new StatusWriter("AgentRelease", context, (written) => fleet.putRelease(written));
@@ -65,12 +62,16 @@ export class Releases {
       onPut: (entry) => this.#onChange(entry.key, entry),
       onDelete: (name) => this.#onChange(name, {}),
     });
-    this.#stable = new StableLists(context, "AgentRelease", (name) => this.#queue.add(name));
     this.#standings = new Standings(context);
     this.rollouts = new Rollouts<AgentRelease>(context, {
       keyPrefix: "",
       change: releaseChange,
-      isStable: (release) => this.#stable.of(release)?.some(({ digest }) => digest === presentVersion(release).digest),
+      versions: {
+        keyPrefix: STABLE_VERSIONS_PREFIX.AgentRelease,
+        present: ({ metadata, spec }) => releaseVersion(spec, resourceIdentity(metadata).generation),
+        rebuild: (release) => this.#stableFromHistory(release),
+        onOutcome: (name, outcome) => this.#history.onOutcome(name, outcome),
+      },
       targets: (release, polled) => this.#targets(release, polled),
       readTarget: async (release, id) => this.#target(release, id, await devices().readView(id)),
       hasSeenAll: () => devices().hasSeenAll,
@@ -83,8 +84,7 @@ export class Releases {
       names: () => fleet.releaseNames(),
       resource: (name) => fleet.unreadableReleases.has(name) ? "unreadable" : fleet.release(name),
       hasTargets: (name) => fleet.counts.of(name).count("targets") > 0,
-      snapshots: (names) =>
-        releaseSnapshots(names.flatMap((name) => fleet.release(name) ?? []), fleet.counts.devices, time.nowMs()),
+      count: (names) => releaseRolloutCounts(names.flatMap((name) => fleet.release(name) ?? []), fleet.counts.devices),
     });
   }
 
@@ -117,23 +117,11 @@ export class Releases {
   async reconcile(name: string): Promise<number | null> {
     const { fleet } = this.#context;
     const release = fleet.release(name);
-    if (release !== undefined) return soonest(await this.#step(release), await this.#writeStatus(name));
+    if (release !== undefined) return soonest(await this.rollouts.step(release), await this.#writeStatus(name));
     if (fleet.unreadableReleases.has(name)) return null;
     this.#standings.forget(name);
     await this.rollouts.remove("AgentRelease", name);
-    await this.#stable.documents.remove("AgentRelease", name);
     return null;
-  }
-
-  async #step(release: AgentRelease): Promise<number | null> {
-    if (!await this.#stable.load(release, () => this.#stableFromHistory(release))) return LOST_RACE_PAUSE_MS;
-    const before = this.rollouts.stepOf(release);
-    const retryMs = await this.rollouts.step(release);
-    const step = this.rollouts.stepOf(release);
-    if (step === undefined || step === before) return retryMs;
-    this.#history.onDeaths(release.metadata.name, step.deaths);
-    this.#history.onVerdict(release.metadata.name, verdictOn(step.record));
-    return await this.#stable.follow(release, presentVersion(release), this.rollouts) ? retryMs : LOST_RACE_PAUSE_MS;
   }
 
   /** For a release whose list is lost, or that an earlier operator has rolled out. */
@@ -160,7 +148,7 @@ export class Releases {
 
   #target(release: AgentRelease, id: string, view: DeviceView | undefined): Target | undefined {
     const { fleet, time } = this.#context;
-    const target = targetOf(release, this.#stable.of(release) ?? [], view);
+    const target = targetOf(release, this.rollouts.stableOf(release) ?? [], view);
     return target && targetAfterStep(target, id, fleet, time.nowMs());
   }
 
@@ -245,8 +233,4 @@ export class Releases {
       }
     }
   }
-}
-
-function presentVersion({ metadata, spec }: AgentRelease): StableVersion {
-  return releaseVersion(spec, resourceIdentity(metadata).generation);
 }

@@ -16,13 +16,13 @@ import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { changeRecords, storedChange } from "../../fleet/history/changes.ts";
 import { withoutWorkload } from "../../fleet/history/workloads.ts";
 import {
-  type Deaths,
   isNews,
   nextRollouts,
+  type RolloutCount,
+  type RolloutOutcome,
   type RolloutSnapshot,
   type Versioned,
 } from "../../fleet/rollout/history.ts";
-import type { Verdict } from "../../fleet/rollout/stable.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
@@ -44,7 +44,7 @@ export interface HistorySource {
   resource(name: string): Versioned | "unreadable" | undefined;
   hasTargets(name: string): boolean;
   /** Counts these resources, which have targets. */
-  snapshots(names: readonly string[]): RolloutSnapshot[];
+  count(names: readonly string[]): RolloutCount[];
 }
 
 /** Each kind's records, and the names of its queues. */
@@ -71,9 +71,8 @@ export class RolloutHistory {
   readonly record: Recorder;
   /** Releases have no workloads. */
   readonly #writeWorkload: WorkloadWriter | undefined;
-  /** The last verdict on the present spec of each resource. */
-  readonly #verdicts = new Map<string, Verdict>();
-  readonly #deaths = new Map<string, Deaths>();
+  /** Of the present spec of each resource. */
+  readonly #outcomes = new Map<string, RolloutOutcome>();
   /** Resources whose counts have changed since their last snapshot. */
   readonly #stale = new Set<string>();
   /** By name, then by UID and generation, oldest first. */
@@ -98,19 +97,13 @@ export class RolloutHistory {
     this.#queue.addAfter(TAKE_SNAPSHOTS, ROLLOUT_RECORD_INTERVALS * this.#context.statusWriteIntervalMs);
   }
 
-  onVerdict(name: string, verdict: Verdict): void {
-    if (verdict === undefined || verdict === this.#verdicts.get(name)) return;
-    this.#verdicts.set(name, verdict);
-    this.#stale.add(name);
-    // Somebody may undo the next change within seconds.
-    this.#queue.addAfter(TAKE_SNAPSHOTS, this.#context.statusWriteIntervalMs);
-  }
-
-  onDeaths(name: string, deaths: Deaths | undefined): void {
-    const known = this.#deaths.get(name);
-    const next = { died: deaths?.died ?? known?.died, acceptedAt: deaths?.acceptedAt ?? known?.acceptedAt };
-    if (next.acceptedAt === known?.acceptedAt && sameJson(next.died, known?.died)) return;
-    this.#deaths.set(name, next);
+  /** Call it after each step. A verdict or a death stays until there is another. */
+  onOutcome(name: string, { deaths, startMs, verdict }: RolloutOutcome): void {
+    const known = this.#outcomes.get(name);
+    const died = deaths?.died ?? known?.deaths?.died;
+    const next = { startMs, verdict: verdict ?? known?.verdict, deaths: { died, acceptedAt: deaths?.acceptedAt } };
+    if (sameJson(next, known)) return;
+    this.#outcomes.set(name, next);
     this.#stale.add(name);
     this.#queue.addAfter(TAKE_SNAPSHOTS, this.#context.statusWriteIntervalMs);
   }
@@ -119,8 +112,7 @@ export class RolloutHistory {
   beforeChange(name: string, before: StagedResource | null, after: StagedResource | null): void {
     if (after !== null && isSameSpec(before, after)) return;
     this.#takeSnapshots();
-    this.#verdicts.delete(name);
-    this.#deaths.delete(name);
+    this.#outcomes.delete(name);
     this.#queue.add(name);
     // A starting operator sees every resource for the first time, but only an unhandled spec is a change.
     if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
@@ -133,17 +125,14 @@ export class RolloutHistory {
   }
 
   #takeSnapshots(): void {
-    const counted = [...this.#stale].filter((name) => this.#source.hasTargets(name));
-    for (const snapshot of counted.length === 0 ? [] : this.#source.snapshots(counted)) {
-      const { generation, name, uid } = snapshot.resource.metadata;
+    const counted = [...this.#stale].filter((name) => this.#outcomes.has(name) && this.#source.hasTargets(name));
+    for (const count of counted.length === 0 ? [] : this.#source.count(counted)) {
+      const { generation, name, uid } = count.resource.metadata;
+      const outcome = this.#outcomes.get(name) as RolloutOutcome;
       const snapshots = this.#unwritten.get(name) ?? new Map<string, RolloutSnapshot>();
       const known = snapshots.get(`${uid} ${generation}`);
-      const furthest = known === undefined || isNews(snapshot, known) ? snapshot : known;
-      snapshots.set(`${uid} ${generation}`, {
-        ...furthest,
-        verdict: this.#verdicts.get(name) ?? known?.verdict,
-        deaths: this.#deaths.get(name) ?? known?.deaths,
-      });
+      const furthest = known === undefined || isNews(count, known) ? count : known;
+      snapshots.set(`${uid} ${generation}`, { ...furthest, ...outcome });
       this.#unwritten.set(name, snapshots);
     }
     for (const name of this.#stale) this.#queue.add(name);

@@ -7,18 +7,25 @@
  * @module
  */
 import { isFleetError } from "../../contracts/errors.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
+import {
+  STABLE_VERSIONS_SCHEMA,
+  type StableVersion,
+  type StableVersions,
+  stableVersions,
+} from "../../contracts/stable_versions.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
 import type { StagedResource } from "../../fleet/resource_store.ts";
-import { analyze } from "../../fleet/rollout/analysis.ts";
 import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
 import { retirementText } from "../../fleet/rollout/canaries.ts";
 import type { Change, RolloutFacts } from "../../fleet/rollout/change.ts";
 import { listedIn, placesOf } from "../../fleet/rollout/gate.ts";
-import { type Deaths, deathsOf } from "../../fleet/rollout/history.ts";
+import { outcomeOf, type RolloutOutcome } from "../../fleet/rollout/history.ts";
 import { holdRule } from "../../fleet/rollout/holds.ts";
 import { currentRollout } from "../../fleet/rollout/recovery.ts";
 import { isRolloutOf, nextRollout } from "../../fleet/rollout/rollout.ts";
+import { nextStableVersions } from "../../fleet/rollout/stable.ts";
 import { isCanary, silenceOf, type Target, type Targets } from "../../fleet/rollout/target.ts";
 import { isStable, OBSERVATION_MS } from "../../fleet/rollout/transitions.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -40,8 +47,14 @@ export interface RolloutKind<R> {
   readonly keyPrefix: string;
   /** Undefined if there is nothing to roll out. */
   change(resource: R): Change | undefined;
-  /** Whether the version in its spec is among its stable ones. */
-  isStable(resource: R): boolean | undefined;
+  /** Absent for the values of a deployment, whose record lists the stable ones itself. */
+  readonly versions?: {
+    readonly keyPrefix: string;
+    present(resource: R): StableVersion;
+    /** Finds the stable versions if their list is missing. */
+    rebuild(resource: R): Promise<StableVersion[]>;
+    onOutcome(name: string, outcome: RolloutOutcome): void;
+  };
   /** @param polled Devices whose heartbeats matter. Those are no events, so their targets must be worked out anew */
   targets(resource: R, polled: Iterable<string>): Promise<Targets>;
   /** Never from a lagging cache. @throws {FleetError} if the device or its groups cannot be read */
@@ -62,11 +75,12 @@ interface Step {
   readonly nextMs: number;
   /** The record that the devices have been enqueued for. */
   readonly record: RolloutRecord;
-  readonly deaths: Deaths;
+  readonly gateState: string;
 }
 
 export class Rollouts<R extends StagedResource> {
   readonly records: SharedDocuments<RolloutRecord>;
+  readonly stable: SharedDocuments<StableVersions> | undefined;
   readonly #context: OperatorContext;
   readonly #kind: RolloutKind<R>;
   readonly #steps = new Map<string, Step>();
@@ -76,6 +90,19 @@ export class Rollouts<R extends StagedResource> {
     this.#context = context;
     this.#kind = kind;
     this.records = new SharedDocuments(context, kind.keyPrefix, rolloutRecord, kind.enqueue);
+    this.stable = kind.versions && new SharedDocuments(context, kind.versions.keyPrefix, stableVersions, kind.enqueue);
+  }
+
+  /** Undefined until the resource has a list. */
+  stableOf({ metadata }: R): readonly StableVersion[] | undefined {
+    const list = this.stable?.of(metadata.name);
+    return list?.uid === resourceIdentity(metadata).uid ? list.versions : undefined;
+  }
+
+  /** @returns false if this operator lags behind, or another was first */
+  async writeStable(resource: R, versions: StableVersion[]): Promise<boolean> {
+    const { uid } = resourceIdentity(resource.metadata);
+    return await this.stable?.write(resource, { schema: STABLE_VERSIONS_SCHEMA, uid, versions }) ?? false;
   }
 
   /** Undefined until this identity of the resource has a record. */
@@ -85,7 +112,7 @@ export class Rollouts<R extends StagedResource> {
   }
 
   /** Undefined until the record reflects this spec, including an acknowledged hold. */
-  stepOf(resource: R): Pick<Step, "record" | "deaths"> | undefined {
+  stepOf(resource: R): Pick<Step, "record"> | undefined {
     const step = this.#steps.get(resource.metadata.name);
     return step?.generation === resource.metadata.generation && step.record === this.of(resource) ? step : undefined;
   }
@@ -94,6 +121,11 @@ export class Rollouts<R extends StagedResource> {
   async step(resource: R): Promise<number | null> {
     const { clock, statusWriteIntervalMs, time, time: { watchedSinceMs } } = this.#context;
     const { generation, name } = resource.metadata;
+    const { versions } = this.#kind;
+    await this.stable?.load(name);
+    // An empty list is stored too, so that it is rebuilt only once.
+    const isMissing = versions !== undefined && this.stableOf(resource) === undefined;
+    if (isMissing && !await this.writeStable(resource, await versions.rebuild(resource))) return LOST_RACE_PAUSE_MS;
     const { steppedMs, value: stored } = await this.records.load(name);
     const wanted = this.#kind.change(resource);
     if (wanted === undefined) return null;
@@ -103,7 +135,11 @@ export class Rollouts<R extends StagedResource> {
     const waitMs = (this.#steps.get(name)?.nextMs ?? 0) - clock.monotonicMs();
     if (waitMs > 0 && this.stepOf(resource) !== undefined) return waitMs;
 
-    const change = { ...wanted, isStable: this.#kind.isStable(resource) ?? false };
+    const present = versions?.present(resource);
+    const change = {
+      ...wanted,
+      isStable: this.stableOf(resource)?.some(({ digest }) => digest === present?.digest) ?? false,
+    };
     const targets = await this.#kind.targets(resource, polledIn(stored));
     const nowMs = time.nowMs();
     const before = recordAfterStep(currentRollout(stored, { change, targets, nowMs }), steppedMs, nowMs);
@@ -113,8 +149,11 @@ export class Rollouts<R extends StagedResource> {
     const isStored = next !== undefined &&
       (sameJson(next, stored) || (await time.confirm(watchedSinceMs) && await this.records.write(resource, next)));
     const record = this.of(resource);
-    if (record !== undefined) this.#announce(name, change, record, targets);
     if (record === undefined) return LOST_RACE_PAUSE_MS;
+    const isDone = isStored && (present === undefined || await this.#followStable(resource, present, record));
+    if (isStored) versions?.onOutcome(name, outcomeOf(record, facts));
+    const gateState = gateStateOf(record, this.stableOf(resource));
+    this.#announce(name, change, { record, gateState }, targets);
 
     // Slots change hands all the time, and each time rewrites the record.
     const pollMs = Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS);
@@ -122,16 +161,28 @@ export class Rollouts<R extends StagedResource> {
       record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS,
       targets.size / TARGETS_PER_PAUSE_MS,
     );
-    const dead = holdRule(record.hold)?.isUrgent ? analyze(record, facts).problem?.devices : undefined;
-    const step = { nextMs: clock.monotonicMs() + pauseMs, record, deaths: deathsOf(record, dead ?? [], targets) };
-    this.#steps.set(name, { ...step, generation: isStored ? generation : 0 });
-    return isStored ? nextStepMs(record, facts, pollMs) : LOST_RACE_PAUSE_MS;
+    this.#steps.set(name, {
+      generation: isDone ? generation : 0,
+      nextMs: clock.monotonicMs() + pauseMs,
+      record,
+      gateState,
+    });
+    return isDone ? nextStepMs(record, facts, pollMs) : LOST_RACE_PAUSE_MS;
+  }
+
+  /** @returns false if this operator lags behind */
+  async #followStable(resource: R, present: StableVersion, record: RolloutRecord): Promise<boolean> {
+    const versions = this.stableOf(resource) ?? [];
+    const next = nextStableVersions(versions, present, record);
+    if (sameJson(next, versions)) return true;
+    return await this.records.matchesBucket(resource.metadata.name, true) && await this.writeStable(resource, next);
   }
 
   /** Deletes the record of a resource that is gone. */
   async remove(kind: R["kind"], name: string): Promise<void> {
     this.#steps.delete(name);
     await this.records.remove(kind, name);
+    await this.stable?.remove(kind, name);
   }
 
   #facts(change: Change, targets: Targets, { startedAt }: RolloutRecord, nowMs: number): RolloutFacts {
@@ -170,7 +221,7 @@ export class Rollouts<R extends StagedResource> {
       ...isChoosing ? await this.#possibleCanaries(resource) : [],
     ]);
     if (ids.size === 0) return guess;
-    const targets = await this.#withFreshReads(resource, facts.targets, ids);
+    const { targets, unreadable } = await this.#withFreshReads(resource, facts.targets, ids);
     const differs = (id: string, ...members: (keyof Target)[]) =>
       members.some((member) => targets.get(id)?.[member] !== facts.targets.get(id)?.[member]);
     // Reports reach every operator in the same order. One that has counted this device's has counted the earlier ones too.
@@ -180,7 +231,7 @@ export class Rollouts<R extends StagedResource> {
       const target = targets.get(id);
       if (target !== undefined) targets.set(id, { ...target, slot: "uses" });
     }
-    return nextRollout(before, { ...facts, targets });
+    return nextRollout(before, { ...facts, targets, unreadable });
   }
 
   /** Includes a device that was labeled just before the resource was applied, which the watch may not have reported. */
@@ -194,26 +245,31 @@ export class Rollouts<R extends StagedResource> {
     return ids;
   }
 
-  async #withFreshReads(resource: R, cached: Targets, ids: ReadonlySet<string>): Promise<Map<string, Target>> {
+  async #withFreshReads(resource: R, cached: Targets, ids: ReadonlySet<string>) {
     const targets = new Map(cached);
+    const unreadable: string[] = [];
     const unread = ids.values();
     const readOn = async () => {
       for (const id of unread) {
-        const target = await this.#kind.readTarget(resource, id).catch((error) => {
+        try {
+          const target = await this.#kind.readTarget(resource, id);
+          if (target === undefined) targets.delete(id);
+          else targets.set(id, target);
+        } catch (error) {
           if (!isFleetError(error) || !["E_STORE_MALFORMED", "E_GROUPS_MALFORMED"].includes(error.code)) throw error;
-          return UNREADABLE;
-        });
-        if (target === undefined) targets.delete(id);
-        else targets.set(id, target);
+          unreadable.push(id);
+        }
       }
     };
     await Promise.all(Array.from({ length: RECONCILE_CONCURRENCY }, readOn));
-    return targets;
+    return { targets, unreadable };
   }
 
   /** Enqueues the devices whose gate may have changed, whichever operator has written the record. */
-  #announce(name: string, { noun }: Change, after: RolloutRecord, targets: Targets): void {
-    const before = this.#steps.get(name)?.record;
+  #announce(name: string, { noun }: Change, step: Pick<Step, "record" | "gateState">, targets: Targets): void {
+    const [last, after] = [this.#steps.get(name), step.record];
+    const before = last?.record;
+    if (last?.gateState !== step.gateState) { for (const id of targets.keys()) this.#kind.enqueueDevice(id, "low"); }
     if (before === after) return;
     const { hold, phase } = after;
     if (hold !== undefined && hold.id !== before?.hold?.id) {
@@ -223,41 +279,15 @@ export class Rollouts<R extends StagedResource> {
     }
 
     const { admitted, inFlight, members } = listedIn(after);
-    const was = before && listedIn(before);
+    const was = listedIn(before ?? after);
     const affected = [
-      inFlight.symmetricDifference(was?.inFlight ?? new Set<string>()),
-      before?.hold?.id === hold?.id
-        ? admitted.symmetricDifference(was?.admitted ?? new Set<string>())
-        : admitted.union(was?.admitted ?? new Set<string>()),
-      members.symmetricDifference(was?.members ?? new Set<string>()),
+      inFlight.symmetricDifference(was.inFlight),
+      members.symmetricDifference(was.members),
+      before?.hold?.id === hold?.id ? admitted.symmetricDifference(was.admitted) : admitted.union(was.admitted),
     ];
     for (const ids of affected) for (const id of ids) this.#kind.enqueueDevice(id);
-    if (before !== undefined && gateStateOf(before) === gateStateOf(after)) return;
-    for (const id of targets.keys()) this.#kind.enqueueDevice(id, "low");
   }
 }
-
-/** A device whose resource or groups a person must fix. Only canaries are read without being known, so it counts as one that is offline. */
-const UNREADABLE: Target = {
-  stage: "waiting",
-  problem: undefined,
-  fault: undefined,
-  prior: "healthy",
-  cohort: "unknown",
-  labels: { canary: "true" },
-  isOnline: false,
-  isOnHold: false,
-  toldAtMs: undefined,
-  tookAtMs: undefined,
-  failingSinceMs: undefined,
-  silentSinceMs: undefined,
-  extraSilenceMs: 0,
-  heartbeatAtMs: undefined,
-  process: undefined,
-  deferral: undefined,
-  slot: undefined,
-  reportRevision: undefined,
-};
 
 function soakingIn({ cohorts = [], members }: RolloutRecord): string[] {
   return [...members, ...cohorts.flatMap(({ soaks }) => soaks)].map(({ id }) => id);
@@ -282,11 +312,14 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   return record.phase === "Observing" ? Math.max(overdueMs, Date.parse(stableAt ?? "") + OBSERVATION_MS - nowMs) : null;
 }
 
-/** Changes whenever the gate does for devices that the record does not list, or their stable values do. */
-function gateStateOf(record: RolloutRecord): string {
+/** Changes whenever the gate does for devices that the record does not list, or what devices run while they wait. */
+function gateStateOf(record: RolloutRecord, stable: readonly StableVersion[] = []): string {
   const { releaseUid, identity, startedAt, rule, openedAt, hold, members, cohorts, round } = record;
   const open = cohorts?.filter(({ size }) => size === undefined).map(({ name }) => name) ?? "all";
   const stops = members.length === 0 ? holdRule(hold)?.stops : holdRule(hold)?.stops === "all";
-  return [releaseUid, identity, startedAt, rule, openedAt, stops, record.doubtedAt, open, round && isStable(record)]
+  const interim = round === undefined
+    ? stable.flatMap(({ digest, podmanV0 }) => podmanV0 ? digest : [])
+    : isStable(record);
+  return [releaseUid, identity, startedAt, rule, openedAt, stops, record.doubtedAt, open, interim]
     .join();
 }

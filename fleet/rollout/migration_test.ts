@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { recordOf } from "./history.ts";
 import { Tally } from "./tally.ts";
-import { stableFromHistory } from "./undo.ts";
+import { stableFromHistory } from "./migration.ts";
 
 const SAMPLE = recordOf({ resource: release({ name: "agent" }), tally: new Tally(), startMs: 0 });
 
