@@ -126,13 +126,16 @@ function canSpare({ excused, places }: Wave, devices: number, oneIn: number): bo
   return (devices - excused) * oneIn <= places.length;
 }
 
-/** Silent devices are waited for like slow ones, because an outage may hide that the change has killed them. */
+/** A few silent devices count as lost. More are waited for: an outage may hide that the change has killed them. */
+function lostIn(wave: Wave): Place[] {
+  return canSpare(wave, having(wave, "paused").length, SLOW_ONE_IN)
+    ? having(wave, "lost", "paused")
+    : having(wave, "lost");
+}
+
 function hasPassed(wave: Wave): boolean {
   const unfinished = wave.places.length - having(wave, "passed").length;
-  if (canSpare(wave, unfinished, SLOW_ONE_IN)) return true;
-  const isSettled = having(wave, "busy", "late").length === 0 &&
-    canSpare(wave, having(wave, "paused").length, SLOW_ONE_IN);
-  return isSettled && canSpare(wave, unfinished, LOST_ONE_IN);
+  return canSpare(wave, unfinished, lostIn(wave).length === unfinished ? LOST_ONE_IN : SLOW_ONE_IN);
 }
 
 /** Later waves do not soak, and silence takes minutes to show. So a wave waits while the first devices are overdue. */
@@ -260,7 +263,7 @@ export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | 
     if (hasFallen && record.phase !== "Succeeded") return problem("WaveFailed", fallen, "restarted during the soak");
 
     if (roomIn(wave) > 0 || !wave.waiting.some(([, { isOnline }]) => isOnline)) continue;
-    const [lost, late] = [having(wave, "lost"), having(wave, "late")];
+    const [lost, late] = [lostIn(wave), having(wave, "late")];
     if (!canSpare(wave, lost.length, LOST_ONE_IN)) {
       return problem("WaveFailed", lost, "failed, restarted or fell silent");
     }
