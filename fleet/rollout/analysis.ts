@@ -61,7 +61,9 @@ export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutReco
 
 /** The percentage of the targets that have fallen silent in the last hour. It is the baseline once all have the change. */
 export function churnOf(targets: Targets, nowMs: number): number {
-  const recent = silenceAmong(targets.values(), nowMs - SOON_AFTER_MS, Infinity);
+  // A device that has this content already may have died of it, which must not excuse it.
+  const unchanged = targets.values().filter(({ tookAtMs }) => tookAtMs === undefined);
+  const recent = silenceAmong(unchanged, nowMs - SOON_AFTER_MS, Infinity);
   return areMany(recent) ? Math.min(Math.ceil(100 * shareOf(recent)), CHURN_MAX_PERCENT) : 0;
 }
 
