@@ -10,6 +10,8 @@ import { gateOf, listedIn } from "./gate.ts";
 
 /** How many slots and places fit in a record together, with the longest ids. */
 const LISTED_MAX = 6_500;
+/** A canary with its soak takes the room of about this many ids. */
+const IDS_PER_CANARY = 3;
 
 export function assignSlots(record: RolloutRecord, { change: { settings }, targets }: RolloutFacts): string[] {
   const { maxInFlight } = settings;
@@ -22,7 +24,7 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
   const keepsSlot = (id: string) =>
     targets.get(id)?.slot === "uses" || ["open", "ReleaseHeld", "undecided"].includes(gateIfWanting(id) ?? "");
   const slots = new Set(record.inFlight.filter(keepsSlot));
-  const room = LISTED_MAX - listedIn(record).admitted.size;
+  const room = LISTED_MAX - listedIn(record).admitted.size - IDS_PER_CANARY * record.members.length;
 
   // A device that was silent may come back in the middle of its attempt, and then exceeds the limit.
   for (const [id, { slot, stage }] of targets) {
