@@ -4,7 +4,6 @@ import {
   DEVICE_ID_MAX_CHARS,
   IN_FLIGHT_MAX,
   ROLLOUT_CANARIES_MAX,
-  ROLLOUT_IDENTITIES_MAX,
   ROLLOUT_MAX_BYTES,
   SOAK_MAX_S,
 } from "../../contracts/limits.ts";
@@ -12,11 +11,11 @@ import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
+import { CANARY, DONE, factsOf, openRecord, START_MS, target } from "../../testing/samples/rollout_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
-import { brakeApplies } from "./brake.ts";
-import type { Target } from "./target.ts";
-import { resumedCohort } from "./waves.ts";
-import { nextRollout, type RolloutFacts, rolloutSummary } from "./rollout.ts";
+import { placesOf } from "./gate.ts";
+import { newCohort } from "./places.ts";
+import { nextRollout, rolloutSummary } from "./rollout.ts";
 import { currentRollout } from "./recovery.ts";
 
 const RELEASE = release({ name: "r", maxInFlight: IN_FLIGHT_MAX, soakSeconds: SOAK_MAX_S });
@@ -25,79 +24,34 @@ function longIds(count: number): string[] {
   return Array.from({ length: count }, (_, index) => String(index).padStart(DEVICE_ID_MAX_CHARS, "d"));
 }
 
-/** The rollout of a fleet in which every device is a canary, and soaks. */
-function soaking(fleetSize: number, facts: Partial<RolloutFacts> = {}, record: Partial<RolloutRecord> = {}) {
-  const target: Target = {
-    stage: "done",
-    slot: undefined,
-    cohort: "x86_64 compiled",
-    hasRunBefore: false,
-    isOnline: true,
-    isOnHold: false,
-    hasCanaryLabel: true,
-    process: { id: 2 ** 30, sinceMs: 0 },
-    heartbeatAtMs: 0,
-    deferral: undefined,
-    reportRevision: 1,
-  };
-  return nextRollout({ ...currentRollout(releaseChange(RELEASE), undefined, 0), ...record }, {
-    nowMs: 0,
-    change: releaseChange(RELEASE),
-    defaultSoakMs: 0,
-    candidates: new Map(longIds(fleetSize).map((id) => [id, target])),
-    target: () => target,
-    retirement: () => undefined,
-    results: () => new Map(),
-    isReturn: false,
-    cohorts: [],
-    inLine: () => [],
-    uncounted: new Set(),
-    underWay: [],
-    queued: [],
-    ...facts,
-  });
+/** The rollout of a fleet in which half of the devices are canaries that soak, and the others want a slot to go back. */
+function soaking(fleetSize: number): RolloutRecord {
+  const process = { id: 2 ** 30, boot: 2 ** 30, sinceMs: START_MS, order: digest("a").slice(0, 20) };
+  const [canary, returning] = [target({ ...CANARY, ...DONE, process }), target({ prior: "ranWell" })];
+  const targets = new Map(longIds(fleetSize).map((id, index) => [id, index % 2 === 0 ? canary : returning]));
+  const facts = factsOf([], { change: releaseChange(RELEASE), targets });
+  return nextRollout(nextRollout(currentRollout(undefined, facts), facts), facts);
 }
 
-Deno.test("a step of a paused rollout does not go through the devices that wait", () => {
-  const asked: string[] = [];
-  const { cohorts } = soaking(0, {
-    change: releaseChange(release({ name: "r", maxInFlight: 5, paused: true })),
-    cohorts: ["x86_64 compiled"],
-    inLine: (_cohort, line) => line === "taken" ? [] : ["waiting"],
-    queued: ["queued"],
-    target: (id) => void asked.push(id),
-  });
-  assertEquals([cohorts?.length, asked], [1, []]);
+Deno.test("a paused rollout gives no place and no slot to the devices that wait", () => {
+  const change = releaseChange(release({ name: "r", maxInFlight: 5, paused: true }));
+  const cohorts = [newCohort("x86_64")];
+  const next = nextRollout(openRecord({ cohorts }), factsOf([[20, { stage: "waiting", slot: undefined }]], { change }));
+  assertEquals([next.cohorts?.flatMap(placesOf), next.inFlight], [[], []]);
 });
 
-Deno.test("a step of the last wave does not go through the devices whose statuses still say that they wait", () => {
-  const asked: string[] = [];
-  const last = resumedCohort({ cohort: "x86_64 compiled", number: 4 });
-  const facts = { inLine: () => ["upgraded"], target: (id: string) => void asked.push(id) };
-  const { cohorts } = soaking(0, facts, { cohorts: [last] });
-  assertEquals([cohorts, asked], [[last], []]);
+Deno.test("the last wave lists no devices", () => {
+  const { size: _, ...last } = { ...newCohort("x86_64"), wave: 4 };
+  assertEquals(nextRollout(openRecord({ cohorts: [last] }), factsOf([[20, DONE], [20]])).cohorts, [last]);
 });
 
-Deno.test("the brake needs three failures, and a failure rate above 10%", () => {
-  const applies = (failed: number, ended: number) => brakeApplies({ ended, failed });
-  assertEquals([applies(2, 2), applies(3, 3), applies(3, 29), applies(3, 30), applies(4, 30)], [
-    false,
-    true,
-    true,
-    false,
-    true,
-  ]);
-});
-
-Deno.test("from 100 to 100,000 devices only a count changes in the status, and the record fits its bucket", () => {
+Deno.test("from 100 to 100,000 devices only counts change in the status, and the record fits its bucket", () => {
   const large = soaking(100_000);
-  assertEquals(rolloutSummary(large), { ...rolloutSummary(soaking(100)), canaries: ROLLOUT_CANARIES_MAX });
-  const full = {
-    ...large,
-    inFlight: longIds(IN_FLIGHT_MAX),
-    attempted: Array(ROLLOUT_IDENTITIES_MAX).fill(digest("a")),
-  };
-  assert(JSON.stringify(rolloutRecord(full, "")).length < 0.9 * ROLLOUT_MAX_BYTES);
+  const withoutCounts = (record: RolloutRecord) =>
+    JSON.stringify(rolloutSummary(record), (_, value) => typeof value === "number" ? 0 : value);
+  assertEquals([withoutCounts(large), large.canaries], [withoutCounts(soaking(100)), ROLLOUT_CANARIES_MAX]);
+  assert(large.inFlight.length > ROLLOUT_CANARIES_MAX);
+  assert(JSON.stringify(rolloutRecord(large, "")).length < 0.9 * ROLLOUT_MAX_BYTES);
 });
 
 Deno.test("an imported release keeps its rollout, and a recreated one starts over", () => {
@@ -105,8 +59,8 @@ Deno.test("an imported release keeps its rollout, and a recreated one starts ove
   const recreated = { ...RELEASE, metadata: { ...RELEASE.metadata, uid: crypto.randomUUID() } };
   const annotations = identityAnnotations("r", RELEASE.metadata, 1);
   const imported = { ...recreated, metadata: { ...recreated.metadata, annotations } };
-  assertEquals(currentRollout(releaseChange(imported), record, 1), record);
-  assertEquals(currentRollout(releaseChange(recreated), record, 1).rule, "Undecided");
+  assertEquals(currentRollout(record, factsOf([], { change: releaseChange(imported) })), record);
+  assertEquals(currentRollout(record, factsOf([], { change: releaseChange(recreated) })).rule, "Undecided");
 });
 
 Deno.test("soakSeconds and maxInFlight have limits", () => {

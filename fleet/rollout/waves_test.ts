@@ -1,25 +1,16 @@
 import { assert, assertEquals } from "@std/assert";
 import { DEVICE_ID_MAX_CHARS, IN_FLIGHT_MAX, ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
-import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
+import { type Cohort, type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
+import { factsOf, HOUR_MS, OVERDUE_MS, target } from "../../testing/samples/rollout_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
 import type { Target } from "./target.ts";
+import { placesOf } from "./gate.ts";
+import { isIdle, mustSoak, newCohort } from "./places.ts";
 import { previewRollout } from "./preview.ts";
 import type { RolloutSettings } from "./change.ts";
 
-const DUE: Target = {
-  stage: "due",
-  slot: "wants",
-  cohort: "x86_64 script",
-  hasRunBefore: false,
-  isOnline: true,
-  isOnHold: false,
-  hasCanaryLabel: false,
-  process: { id: 1, sinceMs: 0 },
-  heartbeatAtMs: 0,
-  deferral: undefined,
-  reportRevision: 1,
-};
+const DUE = target({ process: { id: 1, sinceMs: 0 }, heartbeatAtMs: 0 });
 const DONE = { stage: "done", slot: undefined } as const;
 const FAILED = { stage: "failed", slot: undefined } as const;
 
@@ -41,7 +32,8 @@ class Fleet {
   /** Takes a step, and gives each device that may start its outcome. @returns how many those were */
   step(outcome: (target: Target, index: number) => Partial<Target> = () => DONE): number {
     const change = releaseChange(release({ name: "r", ...this.settings }));
-    const { gates, record } = previewRollout(change, this.targets, this.nowMs, this.record);
+    const { nowMs, targets } = this;
+    const { gates, record } = previewRollout(this.record, { change, targets, nowMs, others: () => [] });
     this.record = rolloutRecord(record, "");
     const open = [...this.targets].filter(([id]) => gates.get(id) === "open");
     for (const [index, [id, target]] of open.entries()) this.targets.set(id, { ...target, ...outcome(target, index) });
@@ -80,7 +72,60 @@ Deno.test("a wave widens without its slowest fifth, or an unlucky half", () => {
   assertEquals(next(3, { stage: "underWay" }), [0, undefined]);
   assertEquals(next(5, FAILED), [90, undefined]);
   assertEquals(next(6, FAILED), [0, "WaveFailed"]);
-  assertEquals(next(6, { stage: "underWay", isOnline: false }), [0, "WaveFailed"]);
+  const silentFor = (ms: number) => ({ stage: "underWay", isOnline: false, toldAtMs: -ms } as const);
+  assertEquals(next(3, silentFor(HOUR_MS - 1)), [0, undefined]);
+  assertEquals(next(5, silentFor(HOUR_MS)), [90, undefined]);
+  assertEquals(next(6, silentFor(HOUR_MS)), [0, "WaveFailed"]);
+});
+
+Deno.test("inconclusive devices are replaced, but only once a device has passed", () => {
+  const next = (count: number) => {
+    const fleet = new Fleet({ "x86_64 script": 200 });
+    fleet.step((_, index) => index < count ? { ...FAILED, fault: "device" } : DONE);
+    return [fleet.step(() => ({})), fleet.record?.hold?.reason];
+  };
+  assertEquals([next(9), next(10)], [[9, undefined], [0, "WaveFailed"]]);
+});
+
+Deno.test("a device that has started keeps its place when it is retired, and one that has not gives it up", () => {
+  const next = (outcome: Partial<Target>) => {
+    const fleet = new Fleet({ "x86_64 script": 200 });
+    fleet.step(() => outcome);
+    fleet.step(() => ({}));
+    const { offered = [], started = [] } = fleet.record?.cohorts?.[0] ?? {};
+    const placed = [...offered, ...started];
+    fleet.targets.delete(placed[0] ?? "");
+    fleet.step(() => ({}));
+    return fleet.record?.cohorts?.flatMap(placesOf).filter((id) => !placed.includes(id)).length;
+  };
+  assertEquals([next({ stage: "underWay" }), next({})], [0, 1]);
+});
+
+Deno.test("the first wave widens only when each model has passed, or three of it have failed", () => {
+  const fleet = new Fleet({ "x86_64 script": 200 });
+  for (const [index, [id, target]] of [...fleet.targets].entries()) {
+    fleet.targets.set(id, { ...target, labels: { model: `${index % 8}` } });
+  }
+  const step = () => fleet.step(({ labels }) => labels.model === "0" ? FAILED : DONE);
+  const failed = () => [...fleet.targets.values()].filter(({ stage }) => stage === "failed").length;
+  step();
+  const missing = 3 - failed();
+  assertEquals([step(), failed(), fleet.record?.cohorts?.[0]?.wave], [missing, 3, 1]);
+  step();
+  assertEquals(fleet.record?.cohorts?.[0]?.wave, 2);
+});
+
+Deno.test("after canaries the first wave soaks too, unless it is the whole fleet", () => {
+  const soaks = (size: number, cohort: Partial<Cohort>) =>
+    mustSoak({ ...newCohort("x86_64"), ...cohort }, factsOf([[size]]));
+  assertEquals([9, 10, 11].map((size) => soaks(size, { hasSoaked: true })), [false, false, true]);
+  assertEquals([soaks(10, {}), soaks(200, { wave: 2 })], [true, false]);
+});
+
+Deno.test("a device that defers keeps its place until a heartbeat is overdue", () => {
+  const deferring = target({ deferral: { reason: "DiskFull", sinceMs: 0 } });
+  const isIdleAt = (nowMs: number) => isIdle(deferring, factsOf([], { nowMs }));
+  assertEquals([-1, 0, 1].map((ms) => isIdleAt(OVERDUE_MS + ms)), [false, true, true]);
 });
 
 Deno.test("a device that is stuck in its startup gives up its place", () => {
@@ -94,7 +139,7 @@ for (const stage of ["due", "underWay"] as const) {
     const stuck = (count: number) => {
       const fleet = new Fleet({ "x86_64 script": 200 });
       fleet.step((_, index) => index < count ? { stage, toldAtMs: 0 } : { ...DONE, heartbeatAtMs: Infinity });
-      fleet.nowMs = 3_599_999;
+      fleet.nowMs = HOUR_MS - 1;
       fleet.step(() => ({}));
       assertEquals(fleet.record?.hold, undefined);
       fleet.nowMs++;

@@ -29,15 +29,20 @@ function apply(fleet: MemoryFleet, flags: string, ...resources: { metadata: { na
   });
 }
 
-/** The release r, held by a canary that has been retired since. */
+/** The release r, held by a canary that has been retired during its soak. */
 async function heldFleet(): Promise<MemoryFleet> {
   const fleet = await openFleet();
   const hold = { id: "h", reason: "CanaryWithdrawn", device: "c1", message: "canary c1 was retired" };
   const record: RolloutRecord = {
-    ...currentRollout(releaseChange(release({ name: "r" })), undefined, FLEET_NOW_MS),
+    ...currentRollout(undefined, {
+      change: releaseChange(release({ name: "r" })),
+      targets: new Map(),
+      nowMs: FLEET_NOW_MS,
+    }),
+    phase: "Canaries",
     rule: "CanariesFirst",
     canaries: 1,
-    members: [{ id: "c1" }],
+    members: [{ id: "c1", soak: { process: 1, since: new Date(FLEET_NOW_MS).toISOString() } }],
     hold,
   };
   await fleet.release(

@@ -4,7 +4,6 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployment_rollout.ts";
 import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../contracts/history.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
-import { presentEntry } from "../../fleet/deployments/entries.ts";
 import { contentOf, versionOf } from "../../fleet/history/content.ts";
 import { offersUndo } from "../../fleet/history/way_back.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
@@ -215,7 +214,8 @@ Deno.test("release undo finds the artifacts of a rollout that an earlier operato
 Deno.test("deployment undo falls back on the operator's last good workload if the history is lost", async () => {
   const fleet = await MemoryFleet.open();
   await rollOut(fleet, web("1"));
-  const entries = [{ ...presentEntry(web("1"), 1), deploymentId: await fleet.uidOf("x") }];
+  const { podmanV0 } = web("1").spec;
+  const entries = [{ schema: 1, deploymentId: await fleet.uidOf("x"), name: "x", generation: 1, podmanV0 }];
   await fleet.reportAt(BUCKETS.releaseRollout, `${GOOD_WORKLOADS_PREFIX}x`, { schema: 1, entries }, 0);
   await rollOut(fleet, web("2"));
   fleet.lose(BUCKETS.taskHistory);

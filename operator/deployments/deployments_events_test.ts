@@ -1,9 +1,10 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
+import { surveyOf } from "../../fleet/deployments/figures.ts";
+import { leftOverStanding } from "../../fleet/deployments/standing.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
@@ -12,13 +13,15 @@ import { Deployments } from "./deployments.ts";
 const UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a21";
 const OTHER_UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a22";
 const { podmanV0 } = deployment({ name: "web" }).spec;
-const IDENTITY = workloadIdentity({ podmanV0 });
 
 /** The deployment controller, fed by hand. */
 class World extends FakeOperatorContext {
   readonly fleet = this.context.fleet;
   readonly cache = new DeploymentCache();
-  readonly deployments = new Deployments({ ...this.context, heartbeatIntervalMs: 1_000 }, this.cache);
+  readonly deployments = new Deployments(
+    { ...this.context, heartbeatIntervalMs: 1_000, hasSeenAll: () => true },
+    this.cache,
+  );
   #revision = 0;
 
   /** Without the history's queues. */
@@ -63,6 +66,15 @@ class World extends FakeOperatorContext {
     const value = new TextEncoder().encode(changes === null ? "" : JSON.stringify(document));
     const entry = { key: `${id}.${uid}`, value, revision, receivedAtMs: revision, deleted: changes === null };
     this.bucketEvent(BUCKETS.deploymentStatus, { kind: "entry", entry });
+  }
+
+  /** What the cached entries and reports add up to. */
+  counts() {
+    const standingOf = (id: string) => {
+      const entry = this.cache.held(id).entries.get(UID)?.content;
+      return leftOverStanding(deployment({ name: "web" }), entry, this.cache.reports(id).get(UID));
+    };
+    return surveyOf(new Map(this.cache.holders("web", UID).map((id) => [id, standingOf(id)]))).counts;
   }
 
   entry(id: string, uid = UID, generation = 1): void {
@@ -145,7 +157,7 @@ Deno.test("a bucket that comes back without documents enqueues every device", ()
     world.desired(`${id}._generation`, { schema: 1, generation: 9, entries: 1, updatedAt: "2026-06-01T00:00:00.000Z" });
     world.report(id, UID);
   }
-  assertEquals(world.cache.counts.countsOf(UID, IDENTITY), {
+  assertEquals(world.counts(), {
     targets: 2,
     ready: 2,
     failed: 0,
@@ -171,22 +183,22 @@ Deno.test("a bucket that comes back without documents enqueues every device", ()
   assertEquals([world.cache.reports("d1").size, world.cache.reports("d2").size], [0, 1]);
 });
 
-Deno.test("reports change the counts once, and those of unknown deployments not at all", () => {
+Deno.test("a report enqueues its deployment once, and that of an unknown deployment nothing", () => {
   const world = new World();
   world.put();
   world.entry("d1");
   world.enqueued();
-  world.report("d1", UID);
+  world.report("d1", UID, {}, 50);
   // Without a generation, what it reports of decides whether it gets one.
   assertEquals(world.enqueued(), ["deployment web", "desired-state d1 later"]);
   world.cache.putGeneration("d1", { revision: 1, value: { generation: 1, entries: 1 } });
-  world.report("d1", UID);
+  world.report("d1", UID, {}, 50);
   world.report("d1", OTHER_UID);
   assertEquals(world.enqueued(), []);
   world.report("d1", UID, { phase: "failed", error: "app: no" });
   assertEquals(world.enqueued(), ["deployment web"]);
   world.report("d1", UID, null);
-  assertEquals([world.enqueued(), world.cache.counts.countsOf(UID, IDENTITY)], [
+  assertEquals([world.enqueued(), world.counts()], [
     ["deployment web"],
     { targets: 1, ready: 0, failed: 0, pending: 1, waiting: 0, due: 0 },
   ]);

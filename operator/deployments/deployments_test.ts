@@ -1,13 +1,17 @@
 import { assertEquals } from "@std/assert";
-import { BUCKET_SPECS } from "../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../contracts/buckets.ts";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { workloadEntry } from "../../fleet/deployments/entries.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { Deployments } from "./deployments.ts";
+
+const WEB = deployment({ name: "web" });
 
 /** A reconciler whose writes are listed as reason of `Ready` and number of targets. */
 function world() {
@@ -22,22 +26,27 @@ function world() {
   const broker = new MemoryBroker();
   for (const spec of BUCKET_SPECS) broker.createBucket(spec, 10);
   const get = (_kind: string, name: string) => Promise.resolve(cache.named(name)?.resource ?? null);
-  const { context } = new FakeOperatorContext({
+  const operator = new FakeOperatorContext({
     clock,
     bucket: (name) => broker.connect().bucket(name),
     store: { get, replaceStatus } as unknown as ResourceStore,
   });
-  const reconciler = new Deployments({ ...context, heartbeatIntervalMs: 1_000 }, cache);
+  const reconciler = new Deployments(
+    { ...operator.context, heartbeatIntervalMs: 1_000, hasSeenAll: () => true },
+    cache,
+  );
   const assign = (id: string) => {
     const uid = cache.named("web")?.uid ?? "";
-    cache.putEntry(id, uid, { revision: 1, name: "web", receivedAtMs: 0 });
+    const value = bytesOf(workloadEntry(WEB, WEB.spec, 1));
+    const entry = { key: desiredEntryKey(id, uid), value, revision: 1, receivedAtMs: 0, deleted: false };
+    operator.bucketEvent(BUCKETS.desiredState, { kind: "entry", entry });
   };
   return { clock, cache, written, reconciler, assign };
 }
 
 Deno.test("several changes within the interval are coalesced into one write", async () => {
   const { clock, reconciler, assign, cache, written } = world();
-  cache.putDeployment(deployment({ name: "web" }));
+  cache.putDeployment(WEB);
   assertEquals(await reconciler.reconcile("web"), null);
   assign("d1");
   await clock.advance(100);
@@ -54,7 +63,7 @@ Deno.test("several changes within the interval are coalesced into one write", as
 
 Deno.test("a new spec is counted during assignment, but a starting operator waits for its reconciles", async () => {
   const { clock, reconciler, assign, cache, written } = world();
-  cache.putDeployment(deployment({ name: "web" }));
+  cache.putDeployment(WEB);
   cache.placing.add("web");
   for (const id of ["d1", "d2"]) {
     await reconciler.reconcile("web");
@@ -76,7 +85,7 @@ Deno.test("a new spec is counted during assignment, but a starting operator wait
 
 Deno.test("a deleted deployment gets no status write", async () => {
   const { reconciler, cache, written } = world();
-  cache.putDeployment(deployment({ name: "web" }));
+  cache.putDeployment(WEB);
   cache.dropDeployment("web", true);
   assertEquals([await reconciler.reconcile("web"), written], [null, []]);
 });

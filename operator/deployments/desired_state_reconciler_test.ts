@@ -55,7 +55,7 @@ class World {
       },
       clock: this.clock,
     });
-    new Deployments({ ...operator.context, heartbeatIntervalMs: 1_000 }, this.cache);
+    new Deployments({ ...operator.context, heartbeatIntervalMs: 1_000, hasSeenAll: () => true }, this.cache);
     return operator;
   }
 
@@ -75,8 +75,10 @@ class World {
   /** Brings the cache of a device up to date, as the watch does. */
   async see(id: string): Promise<void> {
     const device = await this.store.get("Device", id);
-    if (device !== null) this.fleet.putDevice(device);
-    else {
+    if (device !== null) {
+      this.fleet.putDevice(device);
+      this.fleet.putGroups(id, device.spec.groups);
+    } else {
       this.fleet.markDeleted(id);
       this.fleet.dropDevice(id, null);
     }
@@ -95,9 +97,7 @@ class World {
       "FleetDeployment",
       resource === null ? { kind: "delete", name } : { kind: "put", resource },
     );
-    // A rollout begins once a reconcile has found its first target.
-    if (resource === null || this.cache.hasTurns(name)) return;
-    for (const id of [...this.fleet.deviceIds]) await this.reconcile(id);
+    if (resource === null) return;
     await this.operator.reconcile("deployment", name);
   }
 

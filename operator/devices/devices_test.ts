@@ -97,13 +97,12 @@ class World {
       : await this.store.replace("AgentRelease", input, present.metadata.resourceVersion);
     assert(written.ok);
     this.operator.storeEvent("AgentRelease", { kind: "put", resource: written.resource });
-    const { cohorts: _cohorts, ...rollout } = currentRollout(
-      releaseChange(written.resource),
-      undefined,
-      this.clock.nowMs(),
-    );
-    const value = documentBytes({ ...rollout, rule: "AllAtOnce", openedAt: rollout.startedAt });
-    await (await this.bus.bucket(BUCKETS.releaseRollout)).put(name, value);
+    const facts = { change: releaseChange(written.resource), targets: new Map(), nowMs: this.clock.nowMs() };
+    const { cohorts: _cohorts, ...rollout } = currentRollout(undefined, facts);
+    const value = documentBytes({ ...rollout, phase: "Waves", rule: "AllAtOnce", openedAt: rollout.startedAt });
+    const revision = await (await this.bus.bucket(BUCKETS.releaseRollout)).put(name, value);
+    const entry = { key: name, value, revision, receivedAtMs: this.clock.nowMs(), deleted: false };
+    this.operator.bucketEvent(BUCKETS.releaseRollout, { kind: "entry", entry });
     await this.options.releases.rollouts.step(written.resource);
   }
 

@@ -1,0 +1,40 @@
+import { assertEquals } from "@std/assert";
+import { deployment } from "../../testing/samples/operator_samples.ts";
+import { target } from "../../testing/samples/rollout_samples.ts";
+import { entryContent, workloadEntry } from "./entries.ts";
+import { surveyOf } from "./figures.ts";
+import type { Report } from "./reports.ts";
+import { type DeploymentStanding, leftOverStanding } from "./standing.ts";
+
+const RESOURCE = deployment({ name: "web" });
+const EARLIER = { podmanV0: { containers: [{ name: "app", image: "registry.example/app:earlier" }] } };
+
+function reporting(changes: Partial<Report>, spec: typeof EARLIER | typeof RESOURCE.spec = RESOURCE.spec) {
+  const report: Report = { generation: 1, phase: "ready", receivedAtMs: 1_000, ...changes };
+  return leftOverStanding(RESOURCE, entryContent(workloadEntry(RESOURCE, spec, 1)), report);
+}
+
+function survey(standings: Record<string, DeploymentStanding>) {
+  return surveyOf(new Map(Object.entries(standings)));
+}
+
+Deno.test("the latest error comes from the present workload, with ties broken by ID", () => {
+  const failed = (error: string, receivedAtMs: number) => reporting({ phase: "failed", error, receivedAtMs });
+  const all = { d1: failed("first", 1_000), d3: failed("same time", 2_000), d2: failed("same time too", 2_000) };
+  assertEquals(survey(all).lastError, "d3: same time");
+  assertEquals(survey({ ...all, d3: reporting({}) }).lastError, "d2: same time too");
+  assertEquals(survey({ d1: reporting({ phase: "failed", error: "old" }, EARLIER) }).lastError, undefined);
+});
+
+Deno.test("each target is ready, failed or pending, and a pending one is due if it is online and not on hold", () => {
+  const { counts } = survey({
+    ready: { ...reporting({}), version: target() },
+    failed: { ...reporting({ phase: "failed" }), version: target() },
+    starting: { ...reporting({ phase: "progressing" }), version: target() },
+    waiting: { ...reporting({}, EARLIER), version: target() },
+    offline: { ...reporting({}, EARLIER), version: target({ isOnline: false }) },
+    held: { ...reporting({}, EARLIER), version: target({ isOnHold: true }) },
+  });
+  assertEquals(counts, { targets: 6, ready: 1, failed: 1, pending: 4, waiting: 3, due: 2 });
+  assertEquals(survey({}).counts, { targets: 0, ready: 0, failed: 0, pending: 0, waiting: 0, due: 0 });
+});

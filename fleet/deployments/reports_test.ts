@@ -1,0 +1,34 @@
+import { assertEquals } from "@std/assert";
+import { entryState, type Report, reportedVersion } from "./reports.ts";
+
+function report(changes: Partial<Report> = {}): Report {
+  return { generation: 2, phase: "ready", receivedAtMs: 1_000, ...changes };
+}
+
+Deno.test("a target is ready or failed only if it reports on the generation in its entry", () => {
+  const state = (said: Report | undefined) => entryState({ generation: 2 }, said);
+  assertEquals(state(report()), "ready");
+  assertEquals(state(report({ phase: "failed" })), "failed");
+  assertEquals(state(report({ phase: "progressing" })), "pending");
+  assertEquals(state(report({ generation: 1 })), "pending");
+  assertEquals(state(report({ generation: 1, phase: "failed" })), "pending");
+  assertEquals(state(undefined), "pending");
+  // A device that cannot read its entry names no generation.
+  const refused = { phase: "failed", receivedAtMs: 1 } as const;
+  assertEquals([state(refused), state({ ...refused, phase: "pending" })], ["failed", "pending"]);
+});
+
+Deno.test("a report on another version or other values does not count, although a restore has reused its generation", () => {
+  const state = (changes: Partial<Report>) => entryState({ generation: 2, version: "a", values: "v" }, report(changes));
+  assertEquals(state({ version: "a", values: "v" }), "ready");
+  assertEquals([state({ version: "b", values: "v" }), state({ version: "a", values: "w" })], ["pending", "pending"]);
+  // An older agent names no version.
+  assertEquals(state({ values: "v" }), "ready");
+});
+
+Deno.test("the version of an older agent's report is that of the entry with its generation", () => {
+  const known = [undefined, { generation: 3, retried: 2, version: "a" }];
+  const versions = [1, 2, 3].map((generation) => reportedVersion(report({ generation }), known));
+  assertEquals(versions, [undefined, "a", "a"]);
+  assertEquals(reportedVersion(report({ version: "b" }), known), "b");
+});

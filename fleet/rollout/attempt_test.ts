@@ -1,0 +1,103 @@
+import { assertEquals } from "@std/assert";
+import {
+  CRASHED,
+  DONE,
+  FAILED,
+  instantAfter,
+  MINUTE_MS,
+  START_MS,
+  target,
+} from "../../testing/samples/rollout_samples.ts";
+import { type Attempt, judgeAttempt, type Result } from "./attempt.ts";
+import type { Process, Target } from "./target.ts";
+
+const SOAK_MS = 10 * MINUTE_MS;
+const FACTS = { nowMs: START_MS, soakMs: SOAK_MS, isOutage: false };
+
+/** A device that runs the change, and whose latest heartbeat came that many ms after the start. */
+function heard(afterMs: number, process: Partial<Process> = {}): Partial<Target> {
+  return { ...DONE, heartbeatAtMs: START_MS + afterMs, process: { id: 1, boot: 1, sinceMs: START_MS, ...process } };
+}
+
+/** The results of one step for each state of a device. Each is taken at the time of its heartbeat. */
+function resultsOf(...states: Partial<Target>[]): Result[] {
+  let attempt: Attempt | undefined;
+  return states.map((state) => {
+    attempt = judgeAttempt(target(state), attempt?.soak, { ...FACTS, nowMs: state.heartbeatAtMs ?? START_MS });
+    return attempt.result;
+  });
+}
+
+const RESULTS: Readonly<Record<string, readonly [Result, Partial<Target>]>> = {
+  "is still downloading": ["underWay", { stage: "underWay" }],
+  "could not start the change": ["failed", FAILED],
+  "crashes": ["failed", CRASHED],
+  "fails for a reason of its own": ["inconclusive", { ...FAILED, fault: "device" }],
+  "fails after a later change": ["paused", { ...FAILED, fault: "laterChange" }],
+  "is silent": ["paused", { ...DONE, isOnline: false }],
+  "is on hold": ["withdrawn", { ...DONE, isOnHold: true }],
+};
+
+for (const [name, [result, state]] of Object.entries(RESULTS)) {
+  Deno.test(`the result is ${result} if the device ${name}`, () => assertEquals(resultsOf(state), [result]));
+}
+
+Deno.test("the attempt of a device that is no target any more is withdrawn", () => {
+  assertEquals(judgeAttempt(undefined, undefined, FACTS).result, "withdrawn");
+});
+
+Deno.test("an outage excuses a crash, but not a change that does not start", () => {
+  const result = (state: Partial<Target>) =>
+    judgeAttempt(target(state), undefined, { ...FACTS, isOutage: true }).result;
+  assertEquals([result(CRASHED), result(FAILED)], ["paused", "failed"]);
+});
+
+Deno.test("a device passes with a heartbeat at the end of the soak or later", () => {
+  assertEquals(resultsOf(heard(SOAK_MS - 1), heard(SOAK_MS), heard(SOAK_MS + 1)), ["underWay", "passed", "passed"]);
+});
+
+Deno.test("time alone passes no soak, and without a soak no heartbeat is needed", () => {
+  assertEquals(
+    judgeAttempt(target(heard(0)), undefined, { ...FACTS, nowMs: START_MS + 9 * SOAK_MS }).result,
+    "underWay",
+  );
+  assertEquals(judgeAttempt(target(DONE), undefined, { ...FACTS, soakMs: 0 }).result, "passed");
+});
+
+Deno.test("silence pauses the soak at the last heartbeat", () => {
+  const silent = { ...heard(MINUTE_MS), isOnline: false };
+  const backMs = 5 * SOAK_MS;
+  const endMs = backMs + SOAK_MS - MINUTE_MS;
+  assertEquals(
+    resultsOf(heard(0), silent, silent, heard(backMs), heard(endMs - 1), heard(endMs)),
+    ["underWay", "paused", "paused", "underWay", "underWay", "passed"],
+  );
+});
+
+Deno.test("a restart during the soak fails the attempt for good, unless the device was failing before", () => {
+  const restarted = heard(2 * SOAK_MS, { id: 2 });
+  assertEquals(resultsOf(heard(0), restarted, restarted), ["underWay", "restarted", "restarted"]);
+  assertEquals(resultsOf(heard(0), { ...restarted, prior: "failing" }), ["underWay", "inconclusive"]);
+});
+
+Deno.test("one reboot starts the soak over, and after a second the device has failed until it stays up", () => {
+  const boot = (number: number, upMs = 0) =>
+    heard(number * SOAK_MS + upMs, { id: number, boot: number, sinceMs: START_MS + number * SOAK_MS });
+  assertEquals(resultsOf(boot(1), boot(2), boot(2, SOAK_MS)), ["underWay", "underWay", "passed"]);
+  assertEquals(resultsOf(boot(1), boot(2), boot(3), boot(3, SOAK_MS)), ["underWay", "underWay", "rebooted", "passed"]);
+});
+
+Deno.test("a process that is replaced on an operator's order, or during a hold, starts the soak over", () => {
+  const replaced = { id: 2, sinceMs: START_MS + MINUTE_MS };
+  const soakOf = (state: Partial<Target>) => judgeAttempt(target(state), undefined, FACTS).soak;
+  const ordered = judgeAttempt(
+    target(heard(SOAK_MS, { ...replaced, order: "b" })),
+    soakOf(heard(0, { order: "a" })),
+    FACTS,
+  );
+  assertEquals([ordered.result, ordered.soak?.since], ["underWay", instantAfter(MINUTE_MS)]);
+  assertEquals(
+    resultsOf(heard(0), { ...heard(0), isOnHold: true }, heard(SOAK_MS, replaced)),
+    ["underWay", "withdrawn", "underWay"],
+  );
+});
