@@ -12,7 +12,7 @@ import { sha256Hex, shortText, uuid } from "./formats.ts";
 import type { PodmanV0 } from "./podman_workload.ts";
 import type { RolloutRecord } from "./rollout.ts";
 import { secretVersion } from "./secrets.ts";
-import { type ValueChange, valueChange } from "./value_change.ts";
+import { valueChange } from "./value_change.ts";
 
 /** Followed by a deployment's name, the key of its rollout record. */
 export const DEPLOYMENT_ROLLOUT_PREFIX = "_deployment.";

@@ -10,7 +10,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { SecretRef } from "../../contracts/stored_secret.ts";
 import { entryState, foundReport } from "../../fleet/deployments/reports.ts";
 import { counted } from "../../fleet/display/format.ts";
-import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { type DeploymentOnDevice, type FleetAccess } from "../../fleet/fleet_access.ts";
 import { grantedGroups } from "../../fleet/placement.ts";
 import { type KnownSecret, SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { latestValues, memberOf, namedBy, sourceOf, takesSecrets } from "../../fleet/secrets/device_values.ts";

@@ -1,9 +1,5 @@
 import { assertEquals, assertMatch } from "@std/assert";
-import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
-import { bytesOf } from "../../../testing/bytes.ts";
-import { RUN_ID } from "../../../testing/samples/task_samples.ts";
-import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import type { ModelDevice } from "../releases/simulated_fleet.ts";
 import { type ContainerFleet, containerTest as test, image } from "./container_fleet.ts";
 

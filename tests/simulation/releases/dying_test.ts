@@ -1,11 +1,8 @@
 import { assertEquals, assertMatch } from "@std/assert";
-import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
+import { BUCKETS } from "../../../contracts/buckets.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
-import { bytesOf } from "../../../testing/bytes.ts";
 import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
-import { RUN_ID } from "../../../testing/samples/task_samples.ts";
-import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { fleetTest as test, type ModelDevice, type SimulatedFleet } from "./simulated_fleet.ts";
 
 function setOnline(devices: readonly ModelDevice[], isOnline: boolean): void {

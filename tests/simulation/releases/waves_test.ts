@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertMatch } from "@std/assert";
+import { assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
