@@ -181,6 +181,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   brakedOn: optional(object({ succeeded: integer(0), latest: instant })),
   doubtedAt: optional(instant),
   content: optional(object({ name: shortText, since: optional(instant) })),
+  inheritedHold: optional(shortText),
   stableAt: optional(instant),
   churnPercent: optional(integer(0, 100)),
   round: optional(object({
@@ -224,6 +225,8 @@ export type RolloutRecord = {
   readonly doubtedAt?: string;
   /** What the devices are to run, and since when their attempts count against it. A retry keeps both. */
   readonly content?: { readonly name: string; readonly since?: string };
+  /** The id of the hold that an operator without phases has left. */
+  readonly inheritedHold?: string;
   /** When its observation period began. */
   readonly stableAt?: string;
   /** How many of the targets had fallen silent in the hour before it began. */

@@ -16,7 +16,8 @@ export function withPhase(
   if (record.phase !== undefined) return record;
   if (record.rule === "Undecided") return { ...record, phase: "Starting" };
   if (record.openedAt === undefined) return { ...record, phase: "Canaries" };
-  if (!change.isStable || record.hold !== undefined) return { ...record, phase: "Waves" };
+  if (record.hold !== undefined) return { ...record, phase: "Waves", inheritedHold: record.hold.id };
+  if (!change.isStable) return { ...record, phase: "Waves" };
   return { ...record, phase: "Succeeded", content: { name: change.content, since: new Date(nowMs).toISOString() } };
 }
 
@@ -40,4 +41,9 @@ export function stableFromHistory(records: readonly RolloutHistoryRecord[], pres
   }
   const good = new Map(oldestFirst.filter(wentWell).map((record) => [record.version, record]));
   return path.flatMap((version) => good.get(version) ?? []).reverse();
+}
+
+/** Such an operator replaced no inconclusive devices. Doing so under its hold would let the change spread unasked. */
+export function isHoldInherited({ hold, inheritedHold }: RolloutRecord): boolean {
+  return hold !== undefined && hold.id === inheritedHold;
 }

@@ -18,6 +18,7 @@ import type { Change } from "./change.ts";
 import { newCohort, waveStatus } from "./places.ts";
 import { currentRollout } from "./recovery.ts";
 import { nextRollout, rolloutSummary } from "./rollout.ts";
+import type { Target } from "./target.ts";
 
 const HOLD = { id: "h", reason: "BrakeApplied", message: "" };
 
@@ -81,4 +82,17 @@ Deno.test("a record of an operator without phases gets the one that it was in", 
   assertEquals(phaseOf(startingRecord({ rule: "CanariesFirst" })), "Canaries");
   assertEquals([phaseOf(openRecord()), phaseOf(openRecord({ hold: HOLD }), true)], ["Waves", "Waves"]);
   assertEquals(phaseOf(openRecord(), true), "Succeeded");
+});
+
+Deno.test("such an operator's hold over inconclusive devices lasts until they recover or a person proceeds", () => {
+  const ids = Array.from({ length: 10 }, (_, index) => `d${index}`);
+  const cohorts = [{ ...newCohort("x86_64"), succeeded: ids.slice(0, 4), started: ids.slice(4) }];
+  const { phase: _, ...stored } = openRecord({ cohorts, hold: { ...HOLD, reason: "WaveFailed" } });
+  const holdAfter = (state: Partial<Target>, settings = {}) => {
+    const facts = factsWith({ settings }, [[4, DONE], [6, state], [3]]);
+    return nextRollout(nextRollout(currentRollout(stored, facts), facts), facts).hold?.id;
+  };
+  const inconclusive = { ...FAILED, fault: "device" } as const;
+  assertEquals(holdAfter(inconclusive), HOLD.id);
+  assertEquals([holdAfter(DONE), holdAfter(inconclusive, { acknowledgedHold: HOLD.id })], [undefined, undefined]);
 });

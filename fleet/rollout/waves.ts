@@ -12,6 +12,7 @@ import type { Result } from "./attempt.ts";
 import { namesText } from "./canaries.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
 import type { Problem } from "./holds.ts";
+import { isHoldInherited } from "./migration.ts";
 import { attemptIn, isIdle, newCohort, type WaveFacts } from "./places.ts";
 import { firstInLine, kindLabels, type Member, sample, traitOf } from "./sample.ts";
 import { isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
@@ -70,7 +71,7 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   );
   // If no device gets the change to run, or too many do not, the cause may well be the change.
   const hasPass = all.some(({ role }) => role === "passed");
-  const spared = new Set([...impaired, ...unlucky.slice(0, hasPass ? size : 0)]);
+  const spared = new Set([...impaired, ...unlucky.slice(0, hasPass && !isHoldInherited(record) ? size : 0)]);
 
   const listed = new Set(record.cohorts?.flatMap(placesOf));
   const names = cohorts.map(({ name }) => name);
