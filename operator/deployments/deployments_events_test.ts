@@ -82,14 +82,13 @@ class World extends FakeOperatorContext {
   }
 }
 
-Deno.test("a deployment enqueues the devices in its groups and those that have it, and is placed after them", () => {
+Deno.test("a deployment enqueues the devices in its groups and those that have it", () => {
   const world = new World();
   for (const [id, group] of [["d1", "edge"], ["d2", "core"], ["d3", "core"]] as const) world.device(id, [group]);
   world.entry("d3");
   assertEquals(world.enqueued(), ["desired-state d3 later"]);
   world.put();
-  assertEquals(world.enqueued(), ["deployment web", "desired-state d1", "desired-state d3", "desired-state =web"]);
-  assertEquals([...world.cache.placing], ["web"]);
+  assertEquals(world.enqueued(), ["deployment web", "desired-state d1", "desired-state d3"]);
   world.put();
   assertEquals(world.enqueued(), []);
   world.put({ resourceVersion: "2" });

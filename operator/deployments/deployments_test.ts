@@ -17,6 +17,7 @@ const WEB = deployment({ name: "web" });
 function world() {
   const [clock, cache, written] = [new FakeClock(), new DeploymentCache(), [] as string[]];
   let version = 1;
+  const devices = { areAllSeen: true };
   const replaceStatus = (_kind: string, name: string, status: FleetDeploymentStatus) => {
     written.push(`${status.conditions?.[1]?.reason} ${status.targets}`);
     const resource = deployment({ name });
@@ -32,7 +33,7 @@ function world() {
     store: { get, replaceStatus } as unknown as ResourceStore,
   });
   const reconciler = new Deployments(
-    { ...operator.context, heartbeatIntervalMs: 1_000, hasSeenAll: () => true },
+    { ...operator.context, heartbeatIntervalMs: 1_000, hasSeenAll: () => devices.areAllSeen },
     cache,
   );
   const assign = (id: string) => {
@@ -41,7 +42,7 @@ function world() {
     const entry = { key: desiredEntryKey(id, uid), value, revision: 1, receivedAtMs: 0, deleted: false };
     operator.bucketEvent(BUCKETS.desiredState, { kind: "entry", entry });
   };
-  return { clock, cache, written, reconciler, assign };
+  return { clock, cache, devices, written, reconciler, assign };
 }
 
 Deno.test("several changes within the interval are coalesced into one write", async () => {
@@ -61,26 +62,30 @@ Deno.test("several changes within the interval are coalesced into one write", as
   assertEquals(written, ["NoTargets 0", "NotAllReady 2"]);
 });
 
-Deno.test("a new spec is counted during assignment, but a starting operator waits for its reconciles", async () => {
-  const { clock, reconciler, assign, cache, written } = world();
+Deno.test("a starting operator writes no status until it has seen every device", async () => {
+  const { reconciler, assign, cache, devices, written } = world();
+  devices.areAllSeen = false;
   cache.putDeployment(WEB);
-  cache.placing.add("web");
-  for (const id of ["d1", "d2"]) {
-    await reconciler.reconcile("web");
+  assign("d1");
+  await reconciler.reconcile("web");
+  assertEquals(written, []);
+  devices.areAllSeen = true;
+  await reconciler.reconcile("web");
+  assertEquals(written, ["NotAllReady 1"]);
+});
+
+Deno.test("a new spec is counted while devices are looked up, and once placed it stays so", async () => {
+  const { clock, reconciler, assign, cache, devices, written } = world();
+  cache.putDeployment(deployment({ name: "other" }));
+  await reconciler.reconcile("other");
+  cache.putDeployment(WEB);
+  for (const [id, areAllSeen] of [["d1", false], ["d2", true], ["d3", false]] as const) {
+    devices.areAllSeen = areAllSeen;
     assign(id);
     await clock.advance(1_000);
+    await reconciler.reconcile("web");
   }
-  cache.placing.delete("web");
-  await reconciler.reconcile("web");
-  assertEquals(written, ["Placing 0", "Placing 1", "NotAllReady 2"]);
-  cache.placing.add("web");
-  assign("d3");
-  await clock.advance(1_000);
-  assertEquals(await reconciler.reconcile("web"), null);
-  assertEquals(written.length, 3);
-  cache.placing.delete("web");
-  await reconciler.reconcile("web");
-  assertEquals(written.at(-1), "NotAllReady 3");
+  assertEquals(written.slice(1), ["Placing 1", "NotAllReady 2", "NotAllReady 3"]);
 });
 
 Deno.test("a deleted deployment gets no status write", async () => {

@@ -100,9 +100,9 @@ class World {
     const facts = { change: releaseChange(written.resource), targets: new Map(), nowMs: this.clock.nowMs() };
     const { cohorts: _cohorts, ...rollout } = currentRollout(undefined, facts);
     const value = documentBytes({ ...rollout, phase: "Waves", rule: "AllAtOnce", openedAt: rollout.startedAt });
-    const revision = await (await this.bus.bucket(BUCKETS.releaseRollout)).put(name, value);
-    const entry = { key: name, value, revision, receivedAtMs: this.clock.nowMs(), deleted: false };
-    this.operator.bucketEvent(BUCKETS.releaseRollout, { kind: "entry", entry });
+    await (await this.bus.bucket(BUCKETS.releaseRollout)).put(name, value);
+    // No watch tells the operator of the new record.
+    await this.options.releases.rollouts.records.matchesBucket(name, true);
     await this.options.releases.rollouts.step(written.resource);
   }
 
