@@ -20,6 +20,7 @@ import { managedPaths } from "../../contracts/managed_paths.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
+import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/stable_versions.ts";
 import { deliveredLogin, deliveredSecret } from "../../contracts/secrets.ts";
 import { serverMove } from "../../contracts/server_move.ts";
 import { storedSecret } from "../../contracts/stored_secret.ts";
@@ -64,7 +65,10 @@ const DECODERS: Readonly<
   "system-upgrade-intent": () => systemUpgradeAttempt,
   "system-upgrade-status": () => systemUpgradeStatus,
   "task-plan": (key) => key.includes(".") ? taskPlanChunk : taskPlanManifest,
-  "release-rollout": (key) => key.startsWith(GOOD_WORKLOADS_PREFIX) ? goodWorkloads : rolloutRecord,
+  "release-rollout": (key) => {
+    if (Object.values(STABLE_VERSIONS_PREFIX).some((prefix) => key.startsWith(prefix))) return stableVersions;
+    return key.startsWith(GOOD_WORKLOADS_PREFIX) ? goodWorkloads : rolloutRecord;
+  },
   "task-history": (key) =>
     key.startsWith(workloadKey("")) ? podmanV0 : HISTORY_DECODERS[key.split(".", 1).join()] ?? taskHistoryRecord,
   "device-groups": () => deviceGroups,

@@ -37,6 +37,8 @@ import { logAnswer, logRequest } from "../../contracts/logs.ts";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
 import { storedMetadata } from "../../contracts/resource.ts";
+import { rolloutRecord } from "../../contracts/rollout.ts";
+import { stableVersions } from "../../contracts/stable_versions.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
 import {
   SYSTEM_UPGRADE_PHASES,
@@ -82,8 +84,10 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   progressCurve,
   releaseChangeRecord,
   rolloutHistoryRecord,
+  rolloutRecord,
   tickRecord,
   selfTestReport,
+  stableVersions,
   storedMetadata,
   systemUpgradeAttempt,
   systemUpgradeStatus,
@@ -111,6 +115,10 @@ const ELSEWHERE = new Set([
   "previous",
   "reasons",
   "progress",
+  "members",
+  "cohorts[].soaks",
+  "versions[].release",
+  "versions[].podmanV0",
 ]);
 
 const page = await readWirePages();
