@@ -71,7 +71,7 @@ const devicePast = object({
   retried: optional(integer(1)),
   round: optional(integer(1)),
   suspect: optional(oneOf(["version", "values", "device"])),
-  recovered: optional(flag),
+  changedAtMs: optional(integer(0)),
 });
 
 /** Decodes an entry with the members that only operators read. */
@@ -89,8 +89,8 @@ export type StagedEntry = DesiredDeployment & {
   readonly round?: number;
   /** Default `values` if it belongs to the latest rounds, and else `version`. */
   readonly suspect?: Suspect;
-  /** Set if it was rebuilt from the device's report, and so is younger than the change. */
-  readonly recovered?: boolean;
+  /** When the device took this content, if that was before this entry: it was rebuilt, or a retry changed nothing. */
+  readonly changedAtMs?: number;
 };
 
 /** What a failure on a device is blamed on: its latest change, unless it was failing before that. */
@@ -125,7 +125,7 @@ export interface EntryContent {
   readonly retried?: number;
   readonly round?: number;
   readonly suspect?: Suspect;
-  readonly recovered?: boolean;
+  readonly changedAtMs?: number;
   /** The digest of its values, if it has any. */
   readonly values?: string;
 }

@@ -97,7 +97,10 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
   const isFresh = silenceMs <= bounds.staleAfterMs - (silentBefore ? bounds.heartbeatIntervalMs : 0);
   // A heartbeat from before a step may be of any age, so it revives no device.
   const mayBeOnline = steppedAtMs === undefined || previous?.liveness === "Online";
-  if (isFresh && mayBeOnline && !(silentBefore && isOldNews(heartbeatAtMs, extraMs, previous.sinceMs, nowMs))) {
+  if (
+    isFresh && mayBeOnline &&
+    !(silentBefore && isOldNews(heartbeatAtMs + bounds.heartbeatIntervalMs, extraMs, previous.sinceMs, nowMs))
+  ) {
     return { ...became("Online", heartbeatAtMs, previous), recheckAtMs: quietUntilMs + bounds.staleAfterMs + 1 };
   }
   if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
@@ -118,14 +121,19 @@ export function overdueLiveness(
   if (liveness === "Online") return nowMs > staleAtMs(heard) + LIVENESS_OVERDUE_MS ? "Stale" : undefined;
   if (heard.steppedAtMs !== undefined) return undefined;
   const isHeard = nowMs > heard.atMs + LIVENESS_OVERDUE_MS && nowMs <= staleAtMs(heard) - HEARTBEAT_INTERVAL_MS;
-  return isHeard && !isOldNews(heard.atMs, extraSilenceMs(heard), Date.parse(livenessSince), nowMs)
+  return isHeard &&
+      !isOldNews(heard.atMs + HEARTBEAT_INTERVAL_MS, extraSilenceMs(heard), Date.parse(livenessSince), nowMs)
     ? "Online"
     : undefined;
 }
 
-/** A quiet device that has ignored a change turns silent before its next heartbeat is due. Only that one revives it. */
-function isOldNews(heartbeatAtMs: number, extraMs: number, silentSinceMs: number, nowMs: number): boolean {
-  return extraMs > 0 && heartbeatAtMs <= silentSinceMs && !isAhead(silentSinceMs, nowMs);
+/**
+ * A quiet device that has ignored a change turns silent before its next heartbeat is due. Only that one revives it.
+ *
+ * @param knownAtMs When every operator had seen the heartbeat. One that lags may find a device silent just after it
+ */
+function isOldNews(knownAtMs: number, extraMs: number, silentSinceMs: number, nowMs: number): boolean {
+  return extraMs > 0 && knownAtMs <= silentSinceMs && !isAhead(silentSinceMs, nowMs);
 }
 
 function judgeSilent(facts: LivenessFacts, bounds: LivenessBounds, sinceMs: number): LivenessJudgement {

@@ -16,7 +16,7 @@ import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
 import { storedEntry, workloadEntry } from "./entries.ts";
 import { reportedEntry, type WorkloadView } from "./recovery.ts";
-import { hasAnswered, isBroken, reportedVersion } from "./reports.ts";
+import { changedAtMs, entryState, hasAnswered, isBroken, reportedVersion } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment } from "./rollout.ts";
 import {
   canTakeBack,
@@ -97,7 +97,7 @@ function takeBack(
   const running = report && reportedEntry(deployment, view, report);
   if (running !== undefined) {
     const past = entry.ranWell.length > 0 ? [...entry.ranWell] : undefined;
-    return { put: defined({ ...running, ranWell: past, recovered: true }), reliesOn };
+    return { put: defined({ ...running, ranWell: past }), reliesOn };
   }
   const stable = stableEntry(deployment);
   return stable === undefined
@@ -143,17 +143,29 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
     document.podmanV0,
     lost === "values" ? undefined : entry?.document,
   );
+  const next = defined({
+    ...document,
+    generation,
+    values,
+    retried: isRetry ? report.generation : undefined,
+    round: entry?.round,
+  });
+  // A retry changes nothing on a device that is well, so it is not that device's latest change.
+  if (
+    isRetry && entry !== undefined && entryState(entry, report) === "ready" && sameJson(values, entry.document.values)
+  ) {
+    return withPast(
+      deployment,
+      view,
+      defined({ ...next, changedAtMs: changedAtMs(entry, report) }),
+      suspectOf(deployment, entry),
+    );
+  }
   const suspect = nextSuspect(deployment, view, "version");
   // Whatever fails on a version that is stable, its failure elsewhere is not to blame.
   const isCleared = suspect === "version" && isFailing(deployment, view) &&
     isStableVersion(deployment, document.version);
-  const retried = isRetry ? report.generation : undefined;
-  return withPast(
-    deployment,
-    view,
-    defined({ ...document, generation, values, retried, round: entry?.round }),
-    isCleared ? "device" : suspect,
-  );
+  return withPast(deployment, view, next, isCleared ? "device" : suspect);
 }
 
 function nextValues(
@@ -169,7 +181,7 @@ function nextValues(
   if (!isOnline && isSuspectUnproven(deployment, view)) return undefined;
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const given = (values: typeof latest, round: number | undefined, suspect: Suspect) =>
-    withPast(deployment, view, defined({ ...storedEntry(entry), values, round, recovered: undefined }), suspect);
+    withPast(deployment, view, defined({ ...storedEntry(entry), values, round, changedAtMs: undefined }), suspect);
 
   // Nothing would take a bad value back from a device that is away.
   if (isOnline && standing.values?.stage === "due" && standing.values.toldAtMs === undefined) {

@@ -36,17 +36,17 @@ export function workloadEntry(
 }
 
 export function entryContent(entry: StagedEntry): EntryContent {
-  const { ranWell = [], recovered, retried, round, suspect, ...document } = entry;
+  const { ranWell = [], changedAtMs, retried, round, suspect, ...document } = entry;
   const { generation, podmanV0 } = document;
   const digests = { version: workloadVersion(podmanV0), identity: workloadIdentity(document) };
   const values = valuesDigest(document.values);
-  return defined({ document, generation, ...digests, ranWell, retried, round, suspect, recovered, values });
+  return defined({ document, generation, ...digests, ranWell, retried, round, suspect, changedAtMs, values });
 }
 
 /** The reverse of {@link entryContent}. */
-export function storedEntry({ document, ranWell, recovered, retried, round, suspect }: EntryContent): StagedEntry {
+export function storedEntry({ document, ranWell, changedAtMs, retried, round, suspect }: EntryContent): StagedEntry {
   const past = ranWell.length > 0 ? [...ranWell] : undefined;
-  return defined({ ...document, ranWell: past, retried, round, suspect, recovered });
+  return defined({ ...document, ranWell: past, retried, round, suspect, changedAtMs });
 }
 
 /**

@@ -45,7 +45,7 @@ export function recover(deployment: StagedDeployment, view: StoredView): Workloa
   if (!isPresent && !isUncounted) return view;
   // A backup brings back old reports, but no heartbeat. A device without one may have moved on.
   if (running === undefined || (!isPresent && heartbeatAtMs === undefined)) return { ...view, lost: "version" };
-  const content = entryContent({ ...running, recovered: true });
+  const content = entryContent(running);
   const rebuilt: DeviceEntry = defined({ ...content, values: report.values, receivedAtMs: report.receivedAtMs });
   return { ...view, entry: rebuilt, lost: content.values === report.values ? "entry" : "values" };
 }
@@ -60,7 +60,9 @@ export function reportedEntry(deployment: StagedDeployment, view: StoredView, re
   const found = [...known, present].find((version) => version.digest === digest);
   if (found?.podmanV0 === undefined) return undefined;
   const revision = report.version === undefined ? found.revision : specRevision;
-  const entry = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
+  const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
+  // The report may have been published again, so only the device's own clock tells when it took this.
+  const entry = { ...document, changedAtMs: Math.min(report.receivedAtMs, report.spell ?? Infinity) };
 
   const { latest, stable: values } = valuesFor(deployment, view.source, entry.podmanV0, undefined);
   if (report.values === undefined) return entry;

@@ -108,8 +108,8 @@ export function hasCrashed(report: Report | undefined): boolean {
 }
 
 /** When the device's containers changed to what it reports. Undefined if they have not, as while it pulls an image. */
-export function changedAtMs({ receivedAtMs, recovered }: DeviceEntry, report: Report): number | undefined {
+export function changedAtMs(entry: DeviceEntry | undefined, report: Report): number | undefined {
   if (report.reason === "Pulling" || (report.phase === "failed" && !isBroken(report))) return undefined;
-  // An entry that is younger than its report was only written again. After a restore both are, and only the device knows.
-  return Math.min(receivedAtMs, report.receivedAtMs, recovered ? report.spell ?? Infinity : Infinity);
+  // An entry that is younger than its report was only written again, or has yet to be answered.
+  return Math.min(report.receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

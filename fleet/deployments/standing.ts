@@ -180,7 +180,8 @@ function faultOf(
 ): Target["fault"] {
   if (entry === undefined) return undefined;
   const suspect = suspectOf(deployment, entry);
-  const isOvertaken = suspect !== part && suspect !== "device" && hasAnswered(entry, report);
+  const hasTakenOther = part === "version" ? report?.values === entry.values : hasWorkload(entry, report);
+  const isOvertaken = suspect !== part && suspect !== "device" && hasTakenOther;
   if (stage === "failed") {
     if (!isBroken(report) || suspect === "device") return "device";
     if (isOvertaken) return "laterChange";

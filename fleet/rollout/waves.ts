@@ -164,10 +164,9 @@ function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
       tried: [...wave.places, ...wave.spared].filter(({ target }) => target && traitOf(target, key) === trait),
     }))
   );
+  const isAwaited = ({ role }: Place) => role === "busy" || (role === "paused" && wave.excused === 0);
   return gaps.filter(({ tried }) => !tried.some(({ role }) => role === "passed"))
-    .filter(({ tried }) =>
-      tried.length < BRAKE_FAILURES_MIN || tried.some(({ role }) => role === "busy" || role === "paused")
-    );
+    .filter(({ tried }) => tried.length < BRAKE_FAILURES_MIN || tried.some(isAwaited));
 }
 
 /** Widens each full wave that has passed, and gives the free places to the devices that wait. */

@@ -15,7 +15,7 @@ import type {
   PlacedDeployment,
 } from "../../fleet/deployments/desired_plan.ts";
 import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
-import { changedAtMs, hasWorkload } from "../../fleet/deployments/reports.ts";
+import { changedAtMs } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
@@ -92,10 +92,10 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   /** When a device last changed the containers of any deployment but one; 0 if it never has. */
   changedAtMs(id: string, exceptUid?: string): number {
     let latestMs = 0;
-    for (const [uid, held] of this.held(id).entries) {
-      const [entry, report] = [deviceEntry(held), this.reports(id).get(uid)];
-      if (uid === exceptUid || entry === undefined || !hasWorkload(entry, report)) continue;
-      latestMs = Math.max(latestMs, changedAtMs(entry, report) ?? 0);
+    for (const [uid, report] of this.reports(id)) {
+      if (uid !== exceptUid) {
+        latestMs = Math.max(latestMs, changedAtMs(deviceEntry(this.held(id).entries.get(uid)), report) ?? 0);
+      }
     }
     return latestMs;
   }

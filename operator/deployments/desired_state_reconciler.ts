@@ -175,7 +175,7 @@ export class DesiredStateReconciler {
   #encoded(entry: StagedEntry) {
     const encode = () => ({ bytes: documentBytes(entry), content: entryContent(entry) });
     // These may differ on every device.
-    if ((entry.values ?? entry.logins) !== undefined) return encode();
+    if ((entry.values ?? entry.logins ?? entry.changedAtMs) !== undefined) return encode();
     const key = JSON.stringify({ ...entry, podmanV0: workloadVersion(entry.podmanV0) });
     return this.#context.interner.sharedBy(key, encode);
   }
@@ -205,7 +205,8 @@ export class DesiredStateReconciler {
     const [{ entries, generation }, documents] = [this.#cache.held(id), this.#documentsOf(id)];
     // Taken now, because the cache may catch up with the bucket before the two are compared.
     const planned = new Set([...entries.values(), generation].map((one) => one?.revision));
-    await secrets.deliver(recipient, documents);
+    // Another operator may have taken a value for unneeded in the moment before its entry was written.
+    await secrets.deliver(recipient, documents, hasChanged ? [] : documents);
     const unneeded = secrets.unneeded(recipient, documents);
     // An entry that is lost or unreadable may name any of them.
     const isAnyUnknown = documents.length < entries.size || (generation === null && this.#cache.reports(id).size > 0);

@@ -13,7 +13,8 @@ import { PREVIEW_S, PreviewReferee } from "./preview_referee.ts";
 import type { Stage } from "./stage.ts";
 import { namesOf } from "./truth.ts";
 
-const FINISH_WITHIN_S = 3_000;
+/** A wave waits for silent devices for an hour. */
+const FINISH_WITHIN_S = 5_400;
 /** How long a hold may take to end by itself before anybody considers `proceed`. */
 const PATIENCE_MS = 60_000;
 

@@ -9,7 +9,7 @@ import { BUILDS, type Traits } from "./changes.ts";
 import { Chronicle } from "./chronicle.ts";
 import type { Dice } from "./dice.ts";
 import type { OperatorFaults } from "./faulty_operator.ts";
-import { HARMED_MIN, HarmReferee } from "./harm_referee.ts";
+import { HarmReferee } from "./harm_referee.ts";
 import { judgeLiveness } from "./liveness_referee.ts";
 import type { Machine } from "./machine.ts";
 import { PlacementReferee } from "./placement_referee.ts";
@@ -117,9 +117,6 @@ export class Stage {
         await world.startOperator(this.#faults());
       }
       if (this.operators === 0) this.truth.unattendedUntilMs = world.nowMs();
-      if (this.#outages.values().filter(Boolean).toArray().length >= HARMED_MIN) {
-        this.truth.outageUntilMs = world.nowMs();
-      }
       this.#comeAndGo();
       await world.tick();
       await this.#judge();

@@ -135,7 +135,7 @@ test("devices that cannot download are replaced once another has passed, up to t
   await world.until("AllCurrent");
   await world.addMany(24, { failure: "environment" });
   assertMatch(await world.until("WaveFailed"), / of 10 devices in wave 1/);
-  assertEquals(await reached(world), 20);
+  assertEquals(await reached(world), 18);
 });
 
 for (
