@@ -235,7 +235,10 @@ Deno.test("release pause, resume and retry change one field each", async () => {
   );
   const retry = await runLine(fleet, "release retry agent-1-1");
   assertEquals(retry.out, "agentrelease/agent-1-1 retried (revision 1 -> 2)\n");
-  assert(retry.err.includes("is paused, so nothing starts until you run: fleetctl release resume agent-1-1"));
+  assertEquals(
+    retry.err,
+    "fleetctl: nothing will start: it is paused until you run: fleetctl release resume agent-1-1\n",
+  );
   assertEquals([(await spec())?.paused, (await spec())?.revision], [true, 2]);
   assertEquals((await runLine(fleet, "release resume agent-1-1")).out, "agentrelease/agent-1-1 resumed\n");
   const missing = await runLine(fleet, "release retry agent-1-2");

@@ -5,7 +5,7 @@ import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { deviceWith, release } from "../../testing/samples/operator_samples.ts";
 import { nextRollouts } from "../rollout/history.ts";
-import { releaseSnapshots } from "./history.ts";
+import { releaseRolloutCounts } from "./history.ts";
 
 function edited(generation: number, version: string): AgentRelease {
   const sample = release({ name: "agent", version });
@@ -17,7 +17,7 @@ function seenAs(stored: RolloutHistoryRecord[], resource: AgentRelease, statuses
   const devices = statuses.map((changes, index) =>
     deviceWith(`d${index}`, sampleDeviceStatus({ agentVersion: "1.1.0", desiredRelease: "agent", ...changes }))
   );
-  const snapshots = releaseSnapshots([resource], devices, FLEET_NOW_MS);
+  const snapshots = releaseRolloutCounts([resource], devices).map((count) => ({ ...count, startMs: FLEET_NOW_MS }));
   return nextRollouts(stored, { nowMs: FLEET_NOW_MS, resource, hasTargets: devices.length > 0, snapshots });
 }
 
