@@ -7,7 +7,7 @@ metadata:
 spec:
   allowedGroups: [edge] # a device must be in one of these
   targetSelector: {} # all of them; or {matchLabels: {site: lab}}
-  soakSeconds: 600 # how long the canaries, or else the first wave, must stay ready before the others follow
+  soakSeconds: 600 # how long the canaries, and then the first wave, must stay ready before the others follow
   podmanV0:
     containers: # on each device, they change as a whole or not at all
       - name: app

@@ -8,7 +8,7 @@ spec:
   allowedGroups: [edge] # a device must be in one of these
   targetSelector: {} # all of them; or {matchLabels: {site: lab}}
   version: 1.5.0 # what the agent reports with --version
-  soakSeconds: 600 # how long the canaries, or else the first wave, must run it before the others follow
+  soakSeconds: 600 # how long the canaries, and then the first wave, must run it before the others follow
   artifacts: # one for each architecture and build type in the fleet
     - arch: aarch64 # or x86_64
       form: compiled # or script
