@@ -104,7 +104,10 @@ export class Operator {
     // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
     const isLost = (id: string) =>
       shared.store.namespace !== undefined && deployments.held(id).entries.size > 0 && !context.fleet.isDeleted(id);
-    const upgradeTimes = this.#upgradeTimes = new UpgradeTimes(context, (id) => this.#devices.enqueue(id));
+    const upgradeTimes = this.#upgradeTimes = new UpgradeTimes(context, (id) => {
+      context.fleet.forgetRestarts(id);
+      this.#devices.enqueue(id);
+    });
     this.#devices = new Devices({
       ...context,
       bounds,
@@ -114,7 +117,7 @@ export class Operator {
       isLost,
       workloadChangedAtMs: (id) => deployments.changedAtMs(id),
       otherFacts: (id) => ({
-        entryAtMs: this.#deployments.unansweredAtMs(id),
+        entryAtMs: deployments.unansweredAtMs(id),
         systemUpgradedAtMs: upgradeTimes.of(id),
       }),
       joins: options.joins,

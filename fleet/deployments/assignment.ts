@@ -15,7 +15,7 @@ import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
 import { storedEntry, workloadEntry } from "./entries.ts";
-import { reportedEntry, type WorkloadView } from "./recovery.ts";
+import { reportedEntry, valuesWith, type WorkloadView } from "./recovery.ts";
 import { changedAtMs, entryState, hasAnswered, isBroken, reportedVersion } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment } from "./rollout.ts";
 import {
@@ -95,14 +95,11 @@ function takeBack(
   if (!needsPlace || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  if (running !== undefined) {
-    const past = entry.ranWell.length > 0 ? [...entry.ranWell] : undefined;
-    return { put: defined({ ...running, ranWell: past }), reliesOn };
+  if (running) {
+    return { put: entry.ranWell.length > 0 ? { ...running, ranWell: [...entry.ranWell] } : running, reliesOn };
   }
   const stable = stableEntry(deployment);
-  return stable === undefined
-    ? { withdraw: true, reliesOn }
-    : { put: withWorkload(deployment, view, stable), reliesOn };
+  return stable ? { put: withWorkload(deployment, view, stable), reliesOn } : { withdraw: true, reliesOn };
 }
 
 /** The workload of the devices that wait. There is none while the spec has it, or it would be a way round the waves. */
@@ -132,34 +129,19 @@ function nextWorkload(deployment: StagedDeployment, view: WorkloadView, turn: Tu
 
 /** Another workload changes none of the device's values. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
-  const { entry, lost, report, source } = view;
+  const { entry, lost, report } = view;
   // After a restore a generation can come twice, and an older agent's report on one would pass for that on the other.
   let { generation } = document;
   while (generation === entry?.generation || (lost !== undefined && generation === report?.generation)) generation++;
   const isRetry = report !== undefined && reportedVersion(report, [entry]) === document.version;
-  const { stable: values } = valuesFor(
-    deployment,
-    source,
-    document.podmanV0,
-    lost === "values" ? undefined : entry?.document,
-  );
-  const next = defined({
-    ...document,
-    generation,
-    values,
-    retried: isRetry ? report.generation : undefined,
-    round: entry?.round,
-  });
+  const values = valuesWith(deployment, view, document.podmanV0);
+  const retried = isRetry ? report.generation : undefined;
+  const next = defined({ ...document, generation, values, retried, round: entry?.round });
   // A retry changes nothing on a device that is well, so it is not that device's latest change.
-  if (
-    isRetry && entry !== undefined && entryState(entry, report) === "ready" && sameJson(values, entry.document.values)
-  ) {
-    return withPast(
-      deployment,
-      view,
-      defined({ ...next, changedAtMs: changedAtMs(entry, report) }),
-      suspectOf(deployment, entry),
-    );
+  const isWell = entryState(entry, report) === "ready" && sameJson(values, entry?.document.values);
+  if (isRetry && isWell && entry !== undefined) {
+    const unchanged = defined({ ...next, changedAtMs: changedAtMs(entry, report) });
+    return withPast(deployment, view, unchanged, suspectOf(deployment, entry));
   }
   const suspect = nextSuspect(deployment, view, "version");
   // Whatever fails on a version that is stable, its failure elsewhere is not to blame.

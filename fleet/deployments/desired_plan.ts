@@ -43,7 +43,7 @@ export interface EntryFacts {
 export interface GenerationFacts {
   readonly revision: number;
   /** Null for one that cannot be read. */
-  readonly value: { readonly generation: number; readonly entries: number } | null;
+  readonly value: NextGeneration | null;
 }
 
 /** A device's stored desired state. Entries are keyed by what follows the device id in their key. */
@@ -62,17 +62,10 @@ interface EntryPut<D> {
   readonly revision: number | null;
 }
 
-interface EntryDelete {
-  readonly token: string;
-  readonly revision: number;
-  /** Name of its deployment; null where the entry cannot be read. */
-  readonly name: string | null;
-}
-
 /** The writes that bring a device's entries up to date. */
 export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
   readonly puts: readonly EntryPut<D>[];
-  readonly deletes: readonly EntryDelete[];
+  readonly deletes: readonly (EntryFacts & { readonly token: string })[];
   /** The deployments that are placed on the device, and for which it has no entry yet. */
   readonly withheld: readonly PlacedDeployment[];
   /** Number of deployments beyond the device's limit. */

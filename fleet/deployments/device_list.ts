@@ -13,10 +13,10 @@ import { SecretCatalog } from "../secrets/catalog.ts";
 import { sourceOf } from "../secrets/device_values.ts";
 import { deploymentPhaseCell, deploymentStatusColumns } from "./kind.ts";
 import { DEPLOYMENT_TARGET_STATES, type DeploymentTargetState, foundReport } from "./reports.ts";
-import { workloadGenerationOf } from "./rollout.ts";
-import { type DeploymentStanding, leftOverStanding, standingOf } from "./standing.ts";
+import { standingOf, workloadStanding } from "./standing.ts";
 
 export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES];
+const ABSENT = { kind: "absent" } as const;
 
 /**
  * @param devices All devices, because one that waits for its first workload has no entry
@@ -29,42 +29,23 @@ export function targetsOfDeployment(
   catalog = new SecretCatalog(),
 ) {
   const { metadata, status } = deployment;
-  const staged = {
-    resource: deployment,
-    workloadGeneration: workloadGenerationOf(deployment),
-    stable: [],
-    records: {},
-  };
+  const staged = { resource: deployment, workloadGeneration: 0, stable: [], records: {} };
   const byId = new Map(found.map((one) => [one.deviceId, one]));
-  const waiting = new Set(
-    status?.waiting
-      ? devices.values().filter((device) => isPlacedOn(deployment, device)).map((device) => device.metadata.name)
-      : [],
-  );
-  const absent = {
-    deploymentId: resourceIdentity(metadata).uid,
-    desired: { kind: "absent" },
-    status: { kind: "absent" },
-  } as const;
-  const ids = waiting.union(
-    new Set(found.filter(({ desired }) => desired.kind !== "absent").map((one) => one.deviceId)),
-  );
+  const ids = new Set(found.filter(({ desired }) => desired.kind !== "absent").map(({ deviceId }) => deviceId));
+  for (const [id, device] of status?.waiting ? devices : []) if (isPlacedOn(deployment, device)) ids.add(id);
+  const absent = { deploymentId: resourceIdentity(metadata).uid, desired: ABSENT, status: ABSENT };
   return [...ids].sort().map((deviceId) => {
     const target: DeploymentOnDevice = byId.get(deviceId) ?? { ...absent, deviceId };
-    const desiredGeneration = reportedValue(target.desired)?.generation ?? null;
     const [device, { entry }, report] = [devices.get(deviceId), target, foundReport(target)];
-    if (device === undefined || !isPlacedOn(deployment, device)) {
-      return { ...target, desiredGeneration, state: stateOf(leftOverStanding(deployment, entry, report)) };
-    }
-    const source = status?.waiting ? sourceOf(device, device.spec.groups, catalog) : undefined;
-    const view = { device, entry, report, source, isOnHold: false, isUncounted: false, heartbeatAtMs: undefined };
-    // The operator counts with the same function, so a list matches its count.
-    return { ...target, desiredGeneration, state: stateOf(standingOf(staged, view)) };
+    const source = device && status?.waiting ? sourceOf(device, device.spec.groups, catalog) : undefined;
+    const view = { entry, report, source, isOnHold: false, isUncounted: false, heartbeatAtMs: undefined };
+    // The operator counts with the same functions, so a list matches its count.
+    const { outcome } = device && isPlacedOn(deployment, device)
+      ? standingOf(staged, { ...view, device })
+      : workloadStanding(deployment, entry, report);
+    const state: DeploymentTargetState = outcome?.kind === "succeeded" ? "ready" : outcome?.kind ?? "pending";
+    return { ...target, desiredGeneration: reportedValue(target.desired)?.generation ?? null, state };
   });
-}
-
-function stateOf({ outcome }: DeploymentStanding): DeploymentTargetState {
-  return outcome?.kind === "succeeded" ? "ready" : outcome?.kind ?? "pending";
 }
 
 type Target = ReturnType<typeof targetsOfDeployment>[number];

@@ -32,27 +32,20 @@ export interface DeploymentSurvey {
   readonly isUnderWay: boolean;
   /** Whether a device that is no target any more is about to lose its entry. */
   readonly isRemoving: boolean;
-  /** Whether any device has yet to finish with the workload and could, and whether changed values concern any. */
-  readonly isVersionDue: boolean;
-  readonly hasValueTargets: boolean;
 }
 
 export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): DeploymentSurvey {
   const failures = new Tally();
   const problems = new Map<string, number>();
-  const count = { ready: 0, waiting: 0, due: 0, underWay: 0, versionDue: 0, valueTargets: 0 };
-  for (const [id, { isWaiting, outcome, problems: own = [], values, version }] of standings) {
-    const isAvailable = version !== undefined && version.isOnline && !version.isOnHold;
+  for (const [id, { outcome, problems: own = [] }] of standings) {
     if (outcome?.kind === "failed") failures.add(id, { outcome });
-    if (outcome?.kind === "succeeded") count.ready++;
-    if (isWaiting) count.waiting++;
-    if (isAvailable && outcome === undefined) count.due++;
-    if (version?.slot === "uses") count.underWay++;
-    if (version?.slot !== undefined && values?.slot !== "uses") count.versionDue++;
-    if (values !== undefined) count.valueTargets++;
     for (const problem of own) addCount(problems, problem, 1);
   }
-  const [{ due, ready, waiting }, failed, targets] = [count, failures.size, standings.size];
+  const all = [...standings.values()];
+  const [targets, failed] = [all.length, failures.size];
+  const ready = all.filter(({ outcome }) => outcome?.kind === "succeeded").length;
+  const waiting = all.filter(({ isWaiting }) => isWaiting).length;
+  const due = all.filter(({ outcome, version }) => !outcome && version?.isOnline && !version.isOnHold).length;
   const secretProblems = [...problems.keys()].sort().slice(0, SECRET_PROBLEMS_MAX).map((problem) => {
     const [reason = "", secret = ""] = problem.split(" ");
     return { reason, secret, devices: problems.get(problem) ?? 0 };
@@ -62,18 +55,18 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
     rolledBack: failures.failedWith("RolledBack"),
     lastError: failures.lastError,
     secretProblems: secretProblems.length > 0 ? secretProblems : undefined,
-    isUnderWay: count.underWay > 0,
-    isRemoving: standings.values().some(({ isLeaving }) => isLeaving),
-    isVersionDue: count.versionDue > 0,
-    hasValueTargets: count.valueTargets > 0,
+    isUnderWay: all.some(({ version }) => version?.slot === "uses"),
+    isRemoving: all.some(({ isLeaving }) => isLeaving),
   });
 }
 
 /** Whether the status shows the rollout of values instead of the workload's: if it is in worse trouble, or the only one at work. */
-export function showsValues({ records: { values, version } }: StagedDeployment, survey: DeploymentSurvey): boolean {
-  if (values === undefined || !survey.hasValueTargets) return false;
+export function showsValues({ records }: StagedDeployment, standings: readonly DeploymentStanding[]): boolean {
+  const { values, version } = records;
+  if (values === undefined || standings.every((standing) => standing.values === undefined)) return false;
   if (troubleOf(values) + troubleOf(version) > 0) return troubleOf(values) >= troubleOf(version);
-  const isVersionAtWork = !isStable(version) && (survey.isVersionDue || version?.soaking !== undefined);
+  const isVersionDue = standings.some((one) => one.version?.slot !== undefined && one.values?.slot !== "uses");
+  const isVersionAtWork = !isStable(version) && (isVersionDue || version?.soaking !== undefined);
   return !isStable(values) && !isVersionAtWork;
 }
 

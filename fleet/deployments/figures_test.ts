@@ -4,14 +4,14 @@ import { target } from "../../testing/samples/rollout_samples.ts";
 import { entryContent, workloadEntry } from "./entries.ts";
 import { surveyOf } from "./figures.ts";
 import type { Report } from "./reports.ts";
-import { type DeploymentStanding, leftOverStanding } from "./standing.ts";
+import { type DeploymentStanding, workloadStanding } from "./standing.ts";
 
 const RESOURCE = deployment({ name: "web" });
 const EARLIER = { podmanV0: { containers: [{ name: "app", image: "registry.example/app:earlier" }] } };
 
 function reporting(changes: Partial<Report>, spec: typeof EARLIER | typeof RESOURCE.spec = RESOURCE.spec) {
   const report: Report = { generation: 1, phase: "ready", receivedAtMs: 1_000, ...changes };
-  return leftOverStanding(RESOURCE, entryContent(workloadEntry(RESOURCE, spec, 1)), report);
+  return workloadStanding(RESOURCE, entryContent(workloadEntry(RESOURCE, spec, 1)), report);
 }
 
 function survey(standings: Record<string, DeploymentStanding>) {

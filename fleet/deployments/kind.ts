@@ -19,7 +19,6 @@ import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import {
   type Advice,
-  type Cell,
   type CellValue,
   type Column,
   type Count,
@@ -30,6 +29,7 @@ import {
   toned,
 } from "../display/blocks.ts";
 import { ageOf, byteSize, counted, joined, withDetail } from "../display/format.ts";
+import { stateCell } from "../display/rollout_state.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
 import { workloadText } from "../history/content.ts";
 import { offersUndo } from "../history/way_back.ts";
@@ -84,7 +84,7 @@ spec:
   columns: (nowMs) => [
     NAME_COLUMN,
     numberColumn("GEN", ({ metadata }) => metadata.generation),
-    { title: "STATE", cell: stateCell },
+    { title: "STATE", cell: (deployment) => stateCell(deploymentState(deployment)) },
     { title: "READY", align: "right", cell: ({ status }) => status && `${status.ready}/${status.targets}` },
     numberColumn("PENDING", ({ status }) => status?.pending, "busy"),
     numberColumn("FAILED", ({ status }) => status?.failed, "bad"),
@@ -100,22 +100,7 @@ spec:
   describe,
 };
 
-const STATE_TONES = {
-  New: "faint",
-  NotAccepted: "bad",
-  Placing: "busy",
-  NoTargets: "faint",
-  Ready: "good",
-  Soaking: "busy",
-  Dying: "bad",
-  Paused: "busy",
-  Held: "bad",
-  Canaries: "busy",
-  Pending: "busy",
-  Degraded: "bad",
-} as const;
-
-export function deploymentState(deployment: FleetDeployment): keyof typeof STATE_TONES {
+export function deploymentState(deployment: FleetDeployment) {
   const { failed = 0, ready = 0, waiting = 0 } = deployment.status ?? {};
   const state = rolloutState(deployment, ready, deployment.spec.paused === true && waiting > 0);
   if (state !== undefined && state !== "Canaries") return state;
@@ -127,11 +112,6 @@ export function deploymentProgress(deployment: FleetDeployment): Progress {
   if (state === "Ready") return "done";
   if (state === "Degraded") return deployment.status?.pending ? "unfinished" : "blocked";
   return ["NotAccepted", "NoTargets", "Paused", "Held"].includes(state) ? "blocked" : "unfinished";
-}
-
-function stateCell(deployment: FleetDeployment): Cell {
-  const state = deploymentState(deployment);
-  return { text: state, tone: STATE_TONES[state] };
 }
 
 const DEFAULT_SOAK = "three heartbeats";
@@ -153,6 +133,7 @@ function portsText({ ports = [] }: WorkloadContainer): string | undefined {
 
 async function describe(deployment: FleetDeployment, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { metadata, spec, status } = deployment;
+  const state = deploymentState(deployment);
   const fields: Field[] = [
     ...metadataFields(metadata, nowMs),
     ["UID", metadata.uid],
@@ -161,7 +142,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
     ["Workload", workloadVersion(spec.podmanV0)],
     ["Revision", String(spec.revision ?? 1)],
     ...placementFields(spec),
-    ["State", stateCell(deployment)],
+    ["State", stateCell(state)],
     ["Rolling out", status?.valueChange && secretText(status.valueChange)],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
@@ -174,7 +155,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
     ["failed", status.failed, "bad"],
   ];
   return {
-    data: { deployment, state: deploymentState(deployment) },
+    data: { deployment, state },
     blocks: [
       { fields },
       section("Containers", tableBlock(spec.podmanV0.containers, CONTAINER_COLUMNS)),
@@ -200,7 +181,7 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
   const fields: Field[] = [
     ["Name", metadata.name],
     ["Workload", workloadText(spec.podmanV0)],
-    ["State", stateCell(deployment)],
+    ["State", stateCell(state)],
     ["Rolling out", deployment.status?.valueChange && secretText(deployment.status.valueChange)],
     ["Devices", counts],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
@@ -229,6 +210,7 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
       ...canUndo && !hasSucceeded(rollout) ? [`or go back: ${shell`fleetctl deployment undo ${name}`}`] : [],
     ],
   }];
+  const troubles = [...values, ...hold, ...failures];
   switch (deploymentState(deployment)) {
     case "New":
       return [NO_STATUS_ADVICE];
@@ -241,12 +223,7 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
         steps: [checkPlacementStep(spec)],
       }];
     case "Paused":
-      return [...values, ...hold, ...failures, pausedAdvice("deployment", name)];
-    case "Held":
-      return [...values, ...hold, ...failures];
-    case "Degraded":
-    case "Dying":
-      return [...values, ...failures];
+      return [...troubles, pausedAdvice("deployment", name)];
     case "Pending":
       // Devices that only wait for the wave before theirs need nobody.
       if (waiting === pending && rollout?.waves?.some(({ soaking }) => soaking)) return [];
@@ -255,8 +232,11 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
         problem: `Waiting for ${counted(pending, "device")} to apply this spec and report back`,
         steps: [`check whether they are online: ${shell`fleetctl deployment devices ${name} --phase pending`}`],
       }];
-    default:
+    case "Ready":
+    case "Placing":
       return [];
+    default:
+      return troubles;
   }
 }
 

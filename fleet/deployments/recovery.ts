@@ -6,7 +6,7 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceEntry, StagedEntry } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import { isPastWaves, listedIn } from "../rollout/gate.ts";
@@ -50,6 +50,11 @@ export function recover(deployment: StagedDeployment, view: StoredView): Workloa
   return { ...view, entry: rebuilt, lost: content.values === report.values ? "entry" : "values" };
 }
 
+/** The values that a device would get with a workload: its own if they are known, or else the stable ones. */
+export function valuesWith(deployment: StagedDeployment, { entry, lost, source }: WorkloadView, workload: PodmanV0) {
+  return valuesFor(deployment, source, workload, lost === "values" ? undefined : entry?.document).stable;
+}
+
 /** The entry that a report is about, if it is the present or a stable version. It has values if those are still known. */
 export function reportedEntry(deployment: StagedDeployment, view: StoredView, report: Report): StagedEntry | undefined {
   const { records, resource, stable } = deployment;
@@ -84,12 +89,4 @@ function mayHavePresent(deployment: StagedDeployment, { device, entry }: StoredV
   // One that falls silent before it gets the change anew must not pass its place on.
   const listed = device.status?.liveness === "Online" ? taken : admitted;
   return listed.has(device.metadata.name) || isPastWaves(record, cohortName(device.status?.arch));
-}
-
-/** The generation whose entries hold the last stable workload, if the list of those is lost. */
-export function rememberedGeneration({ metadata, status }: FleetDeployment): number | undefined {
-  if (status?.rollout !== undefined || status?.observedGeneration === undefined) return status?.lastGoodGeneration;
-  // An operator without rollouts gave its last spec to every device.
-  const offset = resourceIdentity(metadata).generation - metadata.generation;
-  return status.ready > status.failed ? status.observedGeneration + offset : undefined;
 }

@@ -10,8 +10,9 @@ import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_d
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import type { StableVersion } from "../../contracts/stable_versions.ts";
-import { isRefusal } from "../conditions.ts";
+import { memoized } from "../../lib/memoized.ts";
 import type { Change } from "../rollout/change.ts";
+import { summaryIn } from "../rollout/migration.ts";
 import type { ValueSource } from "../secrets/device_values.ts";
 import type { Report } from "./reports.ts";
 
@@ -67,30 +68,19 @@ export function workloadGenerationOf(
 }
 
 /** Every device's plan asks for the change, and its digests are costly. */
-const CHANGES = new WeakMap<FleetDeployment, Change>();
-
-export function deploymentChange(deployment: FleetDeployment): Change {
-  const known = CHANGES.get(deployment);
-  if (known !== undefined) return known;
-  const { metadata, spec, status } = deployment;
-  const wasHandled = status?.observedGeneration === metadata.generation && !isRefusal(status);
-  const summary = status?.rollout ?? (wasHandled ? "unguarded" : undefined);
-  const change: Change = {
-    noun: "deployment",
-    attemptNoun: "change",
-    title: `workload ${workloadVersion(spec.podmanV0)}`,
-    processText: "a container during its soak",
-    uid: resourceIdentity(metadata).uid,
-    identity: workloadIdentity(spec),
-    content: workloadVersion(spec.podmanV0),
-    settings: spec,
-    defaultSoakFactor: DEFAULT_SOAK_FACTOR,
-    // The status may show the rollout of values instead.
-    summary: status?.valueChange === undefined ? summary : undefined,
-  };
-  CHANGES.set(deployment, change);
-  return change;
-}
+export const deploymentChange = memoized(({ metadata, spec, status }: FleetDeployment): Change => ({
+  noun: "deployment",
+  attemptNoun: "change",
+  title: `workload ${workloadVersion(spec.podmanV0)}`,
+  processText: "a container during its soak",
+  uid: resourceIdentity(metadata).uid,
+  identity: workloadIdentity(spec),
+  content: workloadVersion(spec.podmanV0),
+  settings: spec,
+  defaultSoakFactor: DEFAULT_SOAK_FACTOR,
+  // The status may show the rollout of values instead.
+  summary: status?.valueChange === undefined ? summaryIn({ metadata, status }) : undefined,
+}));
 
 export function isStableVersion(
   { resource, stable }: StagedDeployment,
@@ -100,12 +90,8 @@ export function isStableVersion(
 }
 
 /** A spec or an entry, as the list of stable versions would hold it. */
-export function stableVersionOf(
-  { generation, podmanV0, revision, rollBack }: Pick<
-    DesiredDeployment,
-    "generation" | "podmanV0" | "revision" | "rollBack"
-  >,
-): StableVersion {
+export function stableVersionOf(workload: Omit<DesiredDeployment, "deploymentId" | "name" | "schema">): StableVersion {
+  const { generation, podmanV0, revision, rollBack } = workload;
   return defined({ digest: workloadVersion(podmanV0), generation, revision, podmanV0, rollBack });
 }
 

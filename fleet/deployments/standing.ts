@@ -15,7 +15,7 @@ import { agentChangedAtMs, cohortName, type PriorState, silentSinceMs, type Targ
 import { isStable } from "../rollout/transitions.ts";
 import { sameJson } from "../same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
-import { reportedEntry, type WorkloadView } from "./recovery.ts";
+import { reportedEntry, valuesWith, type WorkloadView } from "./recovery.ts";
 import {
   changedAtMs,
   deploymentOutcome,
@@ -61,12 +61,14 @@ interface Progress {
   readonly cohort: string;
 }
 
+const SLOTS: Partial<Record<Target["stage"], Target["slot"]>> = { due: "wants", underWay: "uses" };
+
 export function standingOf(deployment: StagedDeployment, view: WorkloadView): DeploymentStanding {
   const { records, resource, resource: { spec: { paused = false, podmanV0 } } } = deployment;
   const { device: { status }, entry, isOnHold, lost, report, source } = view;
   const { content, identity } = deploymentChange(resource);
   const isSent = entry?.identity === identity;
-  const interim = valuesFor(deployment, source, podmanV0, lost === "values" ? undefined : entry?.document).stable;
+  const interim = valuesWith(deployment, view, podmanV0);
   const version = targetOf(deployment, view, {
     part: "version",
     isSent,
@@ -76,9 +78,9 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
     content: contentName(content, isSent ? entry.values : valuesDigest(interim)),
     cohort: cohortName(status?.arch),
   });
-  const outcome = isSent ? deploymentOutcome(entry, report) : undefined;
   const problems = source && secretProblemsOf(podmanV0, source, entry?.document);
-  if (entry === undefined || source === undefined) return { isWaiting: !isSent, outcome, version, problems };
+  const own = { ...workloadStanding(resource, entry, report), version, problems };
+  if (entry === undefined || source === undefined) return own;
 
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const hasLatest = lost !== "values" && sameJson(latest, entry.document.values);
@@ -99,18 +101,11 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
     // The devices of earlier rounds count towards the ten, but their passes say nothing about this edit.
     cohort: cohortName(status?.arch, isTakingPart && entry.round !== records.values?.round?.id ? "earlier" : undefined),
   });
-  return {
-    isWaiting: !isSent || !hasLatest,
-    outcome: hasLatest ? outcome : undefined,
-    version,
-    values,
-    edit,
-    problems,
-  };
+  return { ...own, values, edit, ...!hasLatest && { isWaiting: true, outcome: undefined } };
 }
 
-/** A device that is no target counts for as long as it has its entry, as one on hold does. */
-export function leftOverStanding(
+/** How a device counts. That is all there is to one that is no target any more, for as long as it has its entry. */
+export function workloadStanding(
   deployment: FleetDeployment,
   entry: EntryContent | undefined,
   report: Report | undefined,
@@ -125,9 +120,6 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const stage = stageOf(deployment, view, progress);
   const tookAtMs = progress.isRunning && entry && report ? changedAtMs(entry, report) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
-  const slot = stage === "due" || stage === "underWay"
-    ? ({ due: "wants", underWay: "uses" } as const)[stage]
-    : undefined;
   const isFailingAlone = hasCrashed(report) && !isSuspectUnproven(deployment, view);
   return {
     stage,
@@ -156,7 +148,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
       order: contentName(`${entry?.generation}`, entry?.values),
     },
     deferral: undefined,
-    slot: isOnline && !isOnHold ? slot : undefined,
+    slot: isOnline && !isOnHold ? SLOTS[stage] : undefined,
     reportRevision: report?.revision,
   };
 }
@@ -173,14 +165,18 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
 
 function faultOf(
   deployment: StagedDeployment,
-  { device: { status }, entry, otherChangeAtMs, report }: WorkloadView,
+  view: WorkloadView,
   part: Part,
   stage: Target["stage"],
-  tookAtMs: number | undefined,
-): Target["fault"] {
+  tookAtMs?: number,
+) {
+  const { device: { status }, entry, otherChangeAtMs, report } = view;
   if (entry === undefined) return undefined;
   const suspect = suspectOf(deployment, entry);
-  const hasTakenOther = part === "version" ? report?.values === entry.values : hasWorkload(entry, report);
+  const hasTakenOther = part === "version"
+    // Values that are written while a device is away leave its suspect as it was.
+    ? report?.values === entry.values || isUntaken(view)
+    : hasWorkload(entry, report);
   const isOvertaken = suspect !== part && suspect !== "device" && hasTakenOther;
   if (stage === "failed") {
     if (!isBroken(report) || suspect === "device") return "device";
@@ -196,11 +192,15 @@ function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, is
   const { device: { status }, entry, lost } = view;
   // A device that has stayed on a workload while the spec went away and back has run it before this rollout.
   const isOwn = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
-  if ((isOwn ? entry?.ranWell : ranWell(deployment, view))?.includes(content)) return "ranWell";
+  const past = (isOwn ? entry?.ranWell : ranWell(deployment, view)) ?? [];
+  // Values that are on trial have waves of their own, and must not hold up the way back to a workload.
+  const takesAnyValues = part === "version" && isUnproven(deployment, view, "values");
+  const { content: version } = deploymentChange(deployment.resource);
+  if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
   if (entry === undefined) return lost === "version" ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
-  if (isSent) return suspect === "device" ? "failing" : "healthy";
+  if (isOwn) return suspect === "device" ? "failing" : "healthy";
   if (isFailing(deployment, view)) return suspect === part && isUnproven(deployment, view, part) ? "broken" : "failing";
   if (isUnproven(deployment, view, part)) return "unproven";
   return isUnproven(deployment, view, part === "version" ? "values" : "version") ? "busy" : "healthy";

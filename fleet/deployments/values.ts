@@ -11,6 +11,7 @@ import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import type { DeviceValues } from "../../contracts/secrets.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
+import { memoized } from "../../lib/memoized.ts";
 import type { Change } from "../rollout/change.ts";
 import { listedIn } from "../rollout/gate.ts";
 import { isStable } from "../rollout/transitions.ts";
@@ -18,13 +19,8 @@ import { type SecretCatalog, secretText } from "../secrets/catalog.ts";
 import { changesBetween, interimValues, latestValues, namedBy, type ValueSource } from "../secrets/device_values.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment } from "./rollout.ts";
 
-const SETS = new WeakMap<readonly string[], ReadonlySet<string>>();
-
 /** Every device asks, and a secret may be set for thousands of groups. */
-function setOf(versions: readonly string[] = []): ReadonlySet<string> {
-  if (!SETS.has(versions)) SETS.set(versions, new Set(versions));
-  return SETS.get(versions) as ReadonlySet<string>;
-}
+const setOf = memoized((versions: readonly string[]) => new Set(versions));
 
 export type Values = Readonly<Record<"latest" | "stable", DeviceValues | undefined>>;
 
@@ -62,7 +58,7 @@ export function unstagedEdit(
   const changes = changesBetween(entry.document.values, latest, source);
   // Even a version that the device has must be listed, or nobody could go back to it.
   const unlisted = [...changes, ...changesBetween(undefined, latest, source)].find(({ group, version = "" }) =>
-    group !== undefined && !setOf(record?.round?.versions).has(version) &&
+    group !== undefined && !setOf(record?.round?.versions ?? []).has(version) &&
     source.catalog.ofVersion(version)?.versions[0]?.version === version
   );
   // A place is earned with one set of values.

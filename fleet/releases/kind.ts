@@ -27,6 +27,7 @@ import {
   toned,
 } from "../display/blocks.ts";
 import { byteSize, counted, joined, kebab } from "../display/format.ts";
+import { stateCell } from "../display/rollout_state.ts";
 import type { FleetAccess } from "../fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
 import {
@@ -91,7 +92,7 @@ spec:
     { title: "VERSION", cell: ({ spec }) => spec.version },
     numberColumn("REV", ({ spec }) => spec.revision),
     numberColumn("PRIORITY", ({ spec }) => spec.priority),
-    { title: "STATE", cell: stateCell },
+    { title: "STATE", cell: releaseCell },
     {
       title: "CURRENT",
       align: "right",
@@ -125,23 +126,7 @@ async function loadRows(releases: readonly AgentRelease[], fleet: FleetAccess): 
   return { rows, notes: [] };
 }
 
-const STATE_TONES = {
-  New: "faint",
-  NotAccepted: "bad",
-  Conflict: "bad",
-  NoTargets: "faint",
-  Complete: "good",
-  Soaking: "busy",
-  Dying: "bad",
-  Paused: "busy",
-  Held: "bad",
-  Canaries: "busy",
-  Upgrading: "busy",
-  Waiting: "busy",
-  Stuck: "bad",
-} as const;
-
-export function releaseState(release: AgentRelease): keyof typeof STATE_TONES {
+export function releaseState(release: AgentRelease) {
   const { spec, status } = release;
   if (status === undefined) return "New";
   const state = rolloutState(release, status.current, spec.paused);
@@ -165,10 +150,8 @@ export function releaseProgress(release: AgentRelease): Progress {
   return ["New", "Canaries", "Upgrading", "Waiting", "Soaking", "Dying"].includes(state) ? "unfinished" : "blocked";
 }
 
-function stateCell(release: ResourceRow<AgentRelease>): Cell {
-  if (release.replaced !== undefined) return { text: "Replaced", tone: "faint" };
-  const state = releaseState(release);
-  return { text: state, tone: STATE_TONES[state] };
+function releaseCell(release: ResourceRow<AgentRelease>): Cell {
+  return stateCell(release.replaced === undefined ? releaseState(release) : "Replaced");
 }
 
 /** The counts that need someone's attention. */
@@ -210,7 +193,7 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
     ["Revision", String(spec.revision)],
     ["Priority", String(spec.priority)],
     ...placementFields(spec),
-    ["State", stateCell({ ...release, replaced })],
+    ["State", releaseCell({ ...release, replaced })],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
     ...progressFields(release),
     ["Updaters", updatersText(release)],
@@ -251,7 +234,7 @@ export function describeReleaseProgress(stored: AgentRelease, canUndo: boolean):
   const fields: Field[] = [
     ["Name", metadata.name],
     ["Version", spec.version],
-    ["State", stateCell(release)],
+    ["State", releaseCell(release)],
     ["Devices", status && joined([counts, problemText(status)])],
     ...progressFields(release),
   ];

@@ -9,11 +9,13 @@ import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { StableVersion } from "../../contracts/stable_versions.ts";
-import { conditionOf, isRefusal } from "../conditions.ts";
+import { memoized } from "../../lib/memoized.ts";
+import { conditionOf } from "../conditions.ts";
 import { extraSilenceMs } from "../liveness.ts";
 import { joined } from "../display/format.ts";
 import type { Change } from "../rollout/change.ts";
 import type { Entrant } from "../rollout/gate.ts";
+import { summaryIn } from "../rollout/migration.ts";
 import { agentChangedAtMs, cohortName, silentSinceMs, SOON_AFTER_MS, type Target } from "../rollout/target.ts";
 import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
@@ -38,27 +40,17 @@ export function releaseVersion(
 }
 
 /** Every device's plan asks for the change, and its digests are costly. */
-const CHANGES = new WeakMap<AgentRelease, Change>();
-
-export function releaseChange(release: AgentRelease): Change {
-  const known = CHANGES.get(release);
-  if (known !== undefined) return known;
-  const { metadata, spec, spec: { version }, status } = release;
-  const wasHandled = status?.observedGeneration === metadata.generation && !isRefusal(status);
-  const change: Change = {
-    noun: "release",
-    attemptNoun: "upgrade",
-    title: `version ${version}`,
-    processText: "its agent after the upgrade",
-    uid: resourceIdentity(metadata).uid,
-    identity: rolloutIdentity(spec),
-    content: version,
-    settings: spec,
-    summary: status?.rollout ?? (wasHandled ? "unguarded" : undefined),
-  };
-  CHANGES.set(release, change);
-  return change;
-}
+export const releaseChange = memoized(({ metadata, spec, spec: { version }, status }: AgentRelease): Change => ({
+  noun: "release",
+  attemptNoun: "upgrade",
+  title: `version ${version}`,
+  processText: "its agent after the upgrade",
+  uid: resourceIdentity(metadata).uid,
+  identity: rolloutIdentity(spec),
+  content: version,
+  settings: spec,
+  summary: summaryIn({ metadata, status }),
+}));
 
 /** Whether a target can start an upgrade now. */
 export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReason"> | undefined): boolean {
@@ -96,7 +88,7 @@ export function targetOf(
   const entrant = entrantOf(release, status);
   const prior = entrant.prior === "ranWell" ? entrant.prior : priorOf(release, stable, status);
   const deferred = conditionOf({ status }, "UpgradeDeferred");
-  const { problem, stage } = stageOf(status);
+  const { problem, stage } = stageOf(release, status);
   const tookAtMs = tookAt(release, status, stage);
   const isOvertaken = tookAtMs !== undefined && status.liveness !== "Online" && (otherChangeAtMs?.() ?? 0) > tookAtMs;
   const restartingSinceMs = status.restartingSince === undefined ? undefined : Date.parse(status.restartingSince);
@@ -124,10 +116,15 @@ export function targetOf(
   };
 }
 
-function stageOf(status: DeviceStatus): Pick<Target, "stage"> & Partial<Pick<Target, "problem">> {
-  const { desiredReason, step } = status;
+function stageOf(
+  { spec }: AgentRelease,
+  status: DeviceStatus,
+): Pick<Target, "stage"> & Partial<Pick<Target, "problem">> {
+  const { desiredReason, liveness, step, upgrade } = status;
+  // A retry frees no place of a device that fell silent in the middle of its attempt: it may have installed the version.
+  const isCutOff = liveness !== "Online" && upgrade?.targetVersion === spec.version && !isTerminalPhase(upgrade.phase);
   if (desiredReason === "UpToDate") return { stage: "done" };
-  if (desiredReason === "Pending") return { stage: "due" };
+  if (desiredReason === "Pending") return { stage: isCutOff ? "underWay" : "due" };
   if (desiredReason === "Upgrading") return { stage: "underWay" };
   if (desiredReason === "Failed" || desiredReason === "RolledBack" || desiredReason === "Quarantined") {
     const what = { Failed: "failed", RolledBack: "rolled back", Quarantined: "is quarantined" }[desiredReason];

@@ -6,6 +6,7 @@
 import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice, Field } from "../display/blocks.ts";
+import type { StagedResource } from "../resource_store.ts";
 import { hasSucceeded } from "./conditions.ts";
 import type { RolloutSettings } from "./change.ts";
 import { waveText } from "./places.ts";
@@ -43,9 +44,7 @@ export function rolloutFields(
 }
 
 /** Whether no more devices get the change. */
-export function isStopped(
-  { spec, status }: { readonly spec: RolloutSettings; readonly status?: { readonly rollout?: RolloutStatus } },
-): boolean {
+export function isStopped({ spec, status }: Pick<StagedResource, "spec" | "status">): boolean {
   return spec.paused === true || status?.rollout?.hold !== undefined;
 }
 
@@ -102,13 +101,9 @@ export function holdAdvice(
 }
 
 export function pausedAdvice(noun: StagedNoun, name: string): Advice {
-  return {
-    code: "Paused",
-    problem: `The ${noun} is paused: running ${
-      noun === "release" ? "upgrades" : "changes"
-    } finish, but no new ones start`,
-    steps: [`resume it: ${shell`fleetctl ${noun} resume ${name}`}`],
-  };
+  const attempts = noun === "release" ? "upgrades" : "changes";
+  const problem = `The ${noun} is paused: running ${attempts} finish, but no new ones start`;
+  return { code: "Paused", problem, steps: [`resume it: ${shell`fleetctl ${noun} resume ${name}`}`] };
 }
 
 type Revised = { readonly revision?: number };

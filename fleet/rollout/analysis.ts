@@ -107,11 +107,8 @@ function* groupsInTrouble(changed: readonly Member[], troubled: readonly Member[
     hit: troubled.filter(([, target]) => includes(target)),
   });
   const cohorts = [...new Set(troubled.map(([, { cohort }]) => cohort))].sort();
-  const wide = [
-    groupOf(() => true),
-    ...cohorts.map((cohort) => ({ ...groupOf((one) => one.cohort === cohort), cohort })),
-  ];
-  yield* wide.filter(({ hit, size }) => areMany({ hit: hit.length, size }));
+  const byCohort = cohorts.map((cohort) => ({ ...groupOf((one) => one.cohort === cohort), cohort }));
+  yield* [groupOf(() => true), ...byCohort].filter(({ hit, size }) => areMany({ hit: hit.length, size }));
   // A site goes dark as a whole for reasons of its own, and has a finding for that.
   for (const key of kindLabels(targets.values()).filter((key) => key !== SITE_LABEL)) {
     for (const trait of new Set(troubled.map(([, target]) => traitOf(target, key)))) {

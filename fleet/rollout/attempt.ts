@@ -49,10 +49,10 @@ export interface SoakFacts {
 /** @param stored The soak, if it has begun */
 export function judgeAttempt(target: Target | undefined, stored: Soak | undefined, facts: SoakFacts): Attempt {
   if (target === undefined) return { result: "withdrawn", soak: stored };
-  const { fault, heartbeatAtMs, process, stage } = target;
+  const { fault, heartbeatAtMs, prior, process, stage } = target;
   if (stage === "failed") {
     if (fault === "laterChange" || (fault === "crash" && facts.isOutage)) return { result: "paused" };
-    return fault === "device" ? { result: "inconclusive" } : { result: "failed", soak: stored };
+    return fault === "device" || prior === "failing" ? { result: "inconclusive" } : { result: "failed", soak: stored };
   }
   // Whoever holds a device may restart it or switch it off, so its soak starts over.
   if (target.isOnHold) return { result: "withdrawn" };
@@ -60,7 +60,7 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   if (stage !== "done" || process === undefined) return { result: "underWay", soak: stored };
 
   const soak = continuedSoak(stored, process, facts.nowMs);
-  if (soak === undefined) return { result: target.prior === "failing" ? "inconclusive" : "restarted", soak: stored };
+  if (soak === undefined) return { result: prior === "failing" ? "inconclusive" : "restarted", soak: stored };
   // Time alone proves nothing: the process must have been heard from after the soak.
   const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
   if (hasPassed) return { result: "passed", soak };

@@ -4,16 +4,12 @@
  *
  * @module
  */
+import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
 import type { Silence, Targets } from "./target.ts";
 
 /** The fields of a spec that steer its rollout. */
-export interface RolloutSettings {
-  readonly paused?: boolean;
-  readonly soakSeconds?: number;
-  readonly maxInFlight?: number;
-  readonly acknowledgedHold?: string;
-}
+export type RolloutSettings = Pick<FleetDeploymentSpec, "acknowledgedHold" | "maxInFlight" | "paused" | "soakSeconds">;
 
 /** What a resource wants on its devices. */
 export interface Change {
@@ -30,7 +26,7 @@ export interface Change {
   readonly settings: RolloutSettings;
   /** Lengthens the default soak, for a kind whose devices are slow to notice a failure. */
   readonly defaultSoakFactor?: number;
-  /** The summary in the resource's status; `unguarded` if an operator that knew no rollouts has acted on this spec. */
+  /** See `summaryIn`. */
   readonly summary: RolloutStatus | "unguarded" | undefined;
   /** Whether the version is among the resource's stable ones. */
   readonly isStable?: boolean;
@@ -52,6 +48,14 @@ export interface RolloutFacts {
   readonly unreadable?: readonly string[];
   /** Whether the labels of canaries may still be on their way. */
   readonly awaitsLabels?: boolean;
+}
+
+/** What it takes to begin a rollout. */
+export type StartFacts = Pick<RolloutFacts, "change" | "nowMs" | "targets">;
+
+/** Says in a record that attempts at this content count from a time on. */
+export function judgedContent({ content: name }: Change, sinceMs: number) {
+  return { name, since: new Date(Math.max(0, sinceMs)).toISOString() };
 }
 
 export function soakMsOf({ change: { defaultSoakFactor = 1, settings }, overdueMs }: RolloutFacts): number {

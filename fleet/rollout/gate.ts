@@ -4,6 +4,7 @@
  * @module
  */
 import type { Cohort, RolloutRecord } from "../../contracts/rollout.ts";
+import { memoized } from "../../lib/memoized.ts";
 import { holdRule } from "./holds.ts";
 import type { Target } from "./target.ts";
 
@@ -20,20 +21,12 @@ export function placesOf({ leaving = [], offered, started, succeeded }: Cohort):
   return [...succeeded, ...started, ...offered, ...leaving];
 }
 
-type Listed = Readonly<Record<"members" | "admitted" | "taken" | "inFlight", ReadonlySet<string>>>;
-const LISTED = new WeakMap<RolloutRecord, Listed>();
-
 /** The record's lists as sets. `taken` have started, and `admitted` may. */
-export function listedIn(record: RolloutRecord): Listed {
-  const known = LISTED.get(record);
-  if (known !== undefined) return known;
-  const { cohorts = [], inFlight, members } = record;
+export const listedIn = memoized(({ cohorts = [], inFlight, members }: RolloutRecord) => {
   const taken = new Set(cohorts.flatMap(({ started, succeeded }) => [...started, ...succeeded]));
   const admitted = taken.union(new Set(cohorts.flatMap(({ offered }) => offered)));
-  const listed = { members: new Set(members.map(({ id }) => id)), admitted, taken, inFlight: new Set(inFlight) };
-  LISTED.set(record, listed);
-  return listed;
-}
+  return { members: new Set(members.map(({ id }) => id)), admitted, taken, inFlight: new Set(inFlight) };
+});
 
 export function gateOf(
   record: RolloutRecord | undefined,

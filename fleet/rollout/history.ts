@@ -34,12 +34,8 @@ export interface RolloutOutcome {
   readonly startMs: number;
   readonly verdict?: Verdict;
   /** The deaths that hold it, and until when a person has accepted them. */
-  readonly deaths?: Deaths | undefined;
-}
-
-interface Deaths {
-  readonly died: RolloutHistoryRecord["died"];
-  readonly acceptedAt: string | undefined;
+  readonly died?: RolloutHistoryRecord["died"];
+  readonly acceptedAt?: string | undefined;
 }
 
 /** A resource's targets at one moment. */
@@ -55,15 +51,11 @@ export function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutOu
   const diedAtMs = (id: string) => facts.targets.get(id)?.silentSinceMs ?? facts.targets.get(id)?.tookAtMs ?? 0;
   const at = new Date(dead.reduce((last, id) => Math.max(last, diedAtMs(id)), 0)).toISOString();
   const died = dead.length === 0 ? undefined : { at, devices: dead.slice(0, HISTORY_DEAD_MAX) };
-  return {
-    startMs: Date.parse(record.startedAt),
-    verdict: verdictOn(record),
-    deaths: { died, acceptedAt: record.proceededAt },
-  };
+  return { startMs: Date.parse(record.startedAt), verdict: verdictOn(record), died, acceptedAt: record.proceededAt };
 }
 
 /** The dead stay on record when the hold ends, because it also ends when another resource takes them over. */
-function withDeaths(record: RolloutHistoryRecord, { died = record.died, acceptedAt }: Partial<Deaths> = {}) {
+function withDeaths(record: RolloutHistoryRecord, { died = record.died, acceptedAt }: Partial<RolloutOutcome>) {
   const isAccepted = died !== undefined && Date.parse(died.at) <= Date.parse(acceptedAt ?? "");
   return defined({ ...record, died: isAccepted ? undefined : died });
 }
@@ -116,15 +108,6 @@ export function rolloutOf(
   return latest?.version === spec.version && latest.revision === spec.revision ? latest : undefined;
 }
 
-/** Adds what was rolled out, with its latest URLs, and whether that went well. */
-function withContent(
-  record: RolloutHistoryRecord,
-  { resource: { spec }, verdict }: RolloutSnapshot,
-): RolloutHistoryRecord {
-  const good = verdict === undefined ? record.good : verdict === "good";
-  return defined({ ...record, good, artifacts: spec.artifacts, podmanV0: spec.podmanV0 });
-}
-
 interface HistoryFacts {
   readonly nowMs: number;
   /** Undefined if no resource has the name. */
@@ -141,12 +124,15 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   for (const snapshot of snapshots) {
     const known = rolloutOf(snapshot.resource, records);
     const furthest = known === undefined || isNews(snapshot, known) ? recordOf(snapshot, known) : known;
-    const next = withContent(withDeaths(furthest, snapshot.deaths), snapshot);
+    const { resource: { spec: { artifacts, podmanV0 } }, verdict } = snapshot;
+    const good = verdict === undefined ? furthest.good : verdict === "good";
+    // The content comes with its latest URLs.
+    const next = withDeaths(defined({ ...furthest, good, artifacts, podmanV0 }), snapshot);
     records[known === undefined ? records.length : records.indexOf(known)] = next;
     // To proceed with a retry accepts the deaths of the earlier attempts too.
     for (const [index, record] of records.entries()) {
       if (record.uid !== next.uid || record.version !== next.version) continue;
-      records[index] = withDeaths(record, { acceptedAt: snapshot.deaths?.acceptedAt });
+      records[index] = withDeaths(record, { acceptedAt: snapshot.acceptedAt });
     }
   }
   const present = resource && rolloutOf(resource, records);
@@ -155,9 +141,9 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   if (records.some(({ generation, uid }) => uid === own?.uid && generation > own.generation)) return records;
   return records.map((record) => {
     const { end, ...open } = record;
-    const exists = own?.uid === record.uid;
+    const cause = own?.uid === record.uid ? "Changed" : "Deleted";
     if (record === present && hasTargets) return open;
-    const reason = record === present ? "Replaced" : exists ? "Changed" : "Deleted";
+    const reason = record === present ? "Replaced" : cause;
     return { ...open, end: end ?? { reason, at: new Date(nowMs).toISOString() } };
   });
 }

@@ -3,10 +3,26 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
-import type { RolloutFacts } from "./change.ts";
+import { isRefusal } from "../conditions.ts";
+import type { StagedResource } from "../resource_store.ts";
+import type { Change, RolloutFacts } from "./change.ts";
 import { wentWell } from "./history.ts";
+
+/** The summary in a resource's status; `unguarded` if an operator that knew no rollouts has acted on this spec. */
+export function summaryIn(
+  { metadata, status }: { readonly metadata: StagedResource["metadata"]; readonly status: StagedResource["status"] },
+): Change["summary"] {
+  const wasHandled = status?.observedGeneration === metadata.generation && !isRefusal(status);
+  return status?.rollout ?? (wasHandled ? "unguarded" : undefined);
+}
+
+/** What an operator without rollouts has begun stays open to all devices. */
+export function unguarded(fresh: RolloutRecord): RolloutRecord {
+  return defined({ ...fresh, phase: "Waves", rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
+}
 
 /** A version that such an operator has found good stays stable, whatever has happened to its devices since. */
 export function withPhase(

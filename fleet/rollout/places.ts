@@ -49,33 +49,25 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
     if (!unlisted.has(target.cohort) && (hasChange || target.stage === "due")) unlisted.set(target.cohort, []);
     if (hasChange && !listed.has(id)) unlisted.get(target.cohort)?.push(id);
   }
-  const hasStarted = (id: string) => {
-    const target = facts.targets.get(id);
-    return target !== undefined && (hasBegun(target) || fellSilent(target, sinceMs));
-  };
   return [...unlisted].slice(0, COHORTS_MAX).sort(([a], [b]) => a < b ? -1 : 1).map(([name, ids]) => {
     const cohort = known.find((cohort) => cohort.name === name) ?? newCohort(name);
     if (cohort.size === undefined) return cohort;
     const adopted = ids.slice(0, Math.max(0, ADOPTED_MAX - placesOf(cohort).length));
-    return withResults(
-      withStarts({ ...cohort, offered: [...cohort.offered, ...adopted] }, hasStarted, record, facts),
-      facts,
-    );
+    const placed = withStarts({ ...cohort, offered: [...cohort.offered, ...adopted] }, record, facts);
+    return withResults(placed, facts);
   });
 }
 
 /** A device that defers its attempt may have announced it, but has changed nothing. */
-function hasBegun({ deferral, stage }: Target): boolean {
+function hasBegun(target: Target | undefined, sinceMs: number): boolean {
+  if (target !== undefined && fellSilent(target, sinceMs)) return true;
+  const { deferral, stage } = target ?? {};
   return stage === "done" || stage === "failed" || (stage === "underWay" && deferral === undefined);
 }
 
 /** A device that loses its place could still start, so the place is free only once its attempt has been withdrawn. */
-function withStarts(
-  cohort: Cohort,
-  hasStarted: (id: string) => boolean,
-  record: RolloutRecord,
-  { targets }: WaveFacts,
-): Cohort {
+function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: WaveFacts): Cohort {
+  const sinceMs = judgedSinceMs(record, nowMs);
   const { leaving = [], offered } = cohort;
   const isLeaving = new Set(leaving);
   const keepsOffer = (id: string) => {
@@ -84,7 +76,7 @@ function withStarts(
     return needsPlace && isTurnOf(record, id) && !isLeaving.has(id);
   };
   const { started = [], staying = [], going = [] } = Object.groupBy([...offered, ...leaving], (id) => {
-    if (hasStarted(id)) return "started";
+    if (hasBegun(targets.get(id), sinceMs)) return "started";
     return keepsOffer(id) ? "staying" : "going";
   });
   const stillTold = going.filter((id) => targets.get(id)?.toldAtMs !== undefined);
@@ -110,10 +102,14 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
   };
 }
 
-/** Whether a device cannot use its place now. One that defers keeps it for a while, which spaces out its attempts. */
-export function isIdle(target: Target | undefined, { nowMs, overdueMs }: RolloutFacts): boolean {
-  if (target === undefined || !target.isOnline || target.isOnHold || target.stage === "waiting") return true;
-  return target.deferral !== undefined && nowMs - target.deferral.sinceMs >= overdueMs;
+/** Whether a device cannot take part now. One that defers counts as there for a while, which spaces out its attempts. */
+export function isAway({ deferral, isOnHold, isOnline }: Target, { nowMs, overdueMs }: RolloutFacts): boolean {
+  return !isOnline || isOnHold || (deferral !== undefined && nowMs - deferral.sinceMs >= overdueMs);
+}
+
+/** Whether a device cannot use its place now. */
+export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean {
+  return target === undefined || target.stage === "waiting" || isAway(target, facts);
 }
 
 /** How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already. */

@@ -7,32 +7,25 @@
 import { defined } from "../../contracts/defined.ts";
 import type { RolloutRecord, RolloutStatus } from "../../contracts/rollout.ts";
 import { LOOK_BACK_MS } from "./analysis.ts";
-import type { RolloutFacts } from "./change.ts";
-import { withPhase } from "./migration.ts";
+import { judgedContent, type StartFacts } from "./change.ts";
+import { unguarded, withPhase } from "./migration.ts";
 import { newCohort } from "./places.ts";
 import { isRolloutOf, newRollout } from "./rollout.ts";
 
-type Facts = Pick<RolloutFacts, "change" | "nowMs" | "targets">;
-
-export function currentRollout(stored: RolloutRecord | undefined, facts: Facts): RolloutRecord {
+export function currentRollout(stored: RolloutRecord | undefined, facts: StartFacts): RolloutRecord {
   const { change, change: { identity, summary } } = facts;
   if (stored !== undefined && isRolloutOf(change, stored)) return withPhase(stored, facts);
   if (stored?.releaseUid === change.uid) return newRollout(stored, facts);
   const fresh = newRollout(undefined, facts);
-  if (summary === "unguarded") {
-    return defined({ ...fresh, phase: "Waves", rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
-  }
+  if (summary === "unguarded") return unguarded(fresh);
   // Canaries that had not passed are chosen again.
   if (summary?.identity !== identity || summary.openedAt === undefined) return fresh;
   return withPhase(fromSummary(fresh, summary, facts), facts);
 }
 
 /** The status remembers the phase, the hold and the waves. The devices show who has a place in those. */
-function fromSummary(
-  fresh: RolloutRecord,
-  { waves, ...summary }: RolloutStatus,
-  { change, nowMs }: Facts,
-): RolloutRecord {
+function fromSummary(fresh: RolloutRecord, status: RolloutStatus, { change, nowMs }: StartFacts): RolloutRecord {
+  const { waves, ...summary } = status;
   const isHistory = summary.phase === "Succeeded" && summary.hold === undefined;
   const sinceMs = isHistory ? nowMs : Date.parse(summary.startedAt) - LOOK_BACK_MS;
   return defined({
@@ -40,7 +33,7 @@ function fromSummary(
     ...summary,
     phase: summary.phase,
     stableAt: summary.phase === "Observing" ? fresh.startedAt : undefined,
-    content: { name: change.content, since: new Date(Math.max(0, sinceMs)).toISOString() },
+    content: judgedContent(change, sinceMs),
     cohorts: waves?.map(({ cohort, number, size }) => defined({ ...newCohort(cohort), wave: number, size })),
   });
 }

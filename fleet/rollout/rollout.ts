@@ -8,7 +8,7 @@ import { defined } from "../../contracts/defined.ts";
 import { ROLLOUT_SCHEMA, type RolloutRecord, type RolloutStatus } from "../../contracts/rollout.ts";
 import { analyze, churnOf, judgedSinceMs, LOOK_BACK_MS } from "./analysis.ts";
 import { absentCanaries, canaryProblem, judgeCanaries } from "./canaries.ts";
-import { type Change, isReturn, type RolloutFacts, soakMsOf } from "./change.ts";
+import { type Change, isReturn, judgedContent, type RolloutFacts, soakMsOf, type StartFacts } from "./change.ts";
 import { holdRule, nextHold, type Problem } from "./holds.ts";
 import { followPlaces, stillSoaking, type WaveFacts, waveStatus } from "./places.ts";
 import { assignSlots } from "./slots.ts";
@@ -20,10 +20,7 @@ export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): b
 }
 
 /** @param earlier The record of the resource's rollout before this one */
-export function newRollout(
-  earlier: RolloutRecord | undefined,
-  facts: Pick<RolloutFacts, "change" | "nowMs" | "targets">,
-): RolloutRecord {
+export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts): RolloutRecord {
   const { change, nowMs, targets } = facts;
   const isRetry = earlier !== undefined && earlier.content?.name === change.content;
   // Going back starts without evidence: the few devices that still run that content are just those that were off.
@@ -44,7 +41,7 @@ export function newRollout(
     inFlight: earlier?.inFlight ?? [],
     cohorts: [],
     attempted: [],
-    content: { name: change.content, since: new Date(Math.max(0, sinceMs)).toISOString() },
+    content: judgedContent(change, sinceMs),
     ...churnPercent ? { churnPercent } : {},
   };
 }
@@ -55,13 +52,12 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
   const analysis = analyze(before, given);
   const facts = { ...given, soakMs: soakMsOf(given), isOutage: analysis.isOutage };
 
-  const { record: judged, problem } = judgeAttempts(before, facts);
+  const [judged, problem] = judgeAttempts(before, facts);
   const hold = nextHold(before.hold, analysis.problem ?? problem, facts.targets, facts.nowMs);
-  const held = withEvidenceKept(
-    defined({ ...judged, hold, dying: analysis.dying, doubtedAt: analysis.doubtedAt }),
-    before,
-    facts,
-  );
+  // After success only recent attempts count. A hold that begins notes since when, so that it does not simply expire.
+  const isLateHold = before.phase === "Succeeded" && hold !== undefined;
+  const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;
+  const held = defined({ ...judged, hold, content, dying: analysis.dying, doubtedAt: analysis.doubtedAt });
 
   const moved = nextPhase(withSoaking(held, facts), facts);
   const advanced = mayAdvance(moved) ? withSoaking({ ...moved, cohorts: advanceWaves(moved, facts) }, facts) : moved;
@@ -69,17 +65,14 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
 }
 
 /** Brings the canaries and the waves up to date. */
-function judgeAttempts(
-  before: RolloutRecord,
-  facts: WaveFacts,
-): { record: RolloutRecord; problem: Problem | undefined } {
+function judgeAttempts(before: RolloutRecord, facts: WaveFacts): [RolloutRecord, Problem | undefined] {
   // A rollout that an operator without waves has opened stays open to all.
   const placed = before.cohorts === undefined ? before : { ...before, cohorts: followPlaces(before, facts) };
   if (before.phase === "Starting") {
     const needsCanaries = before.rule === "Undecided" && !facts.change.settings.paused && !facts.awaitsLabels;
-    return { record: placed, problem: needsCanaries ? absentCanaries(facts) : undefined };
+    return [placed, needsCanaries ? absentCanaries(facts) : undefined];
   }
-  if (before.phase !== "Canaries") return { record: placed, problem: waveProblem(placed, facts) };
+  if (before.phase !== "Canaries") return [placed, waveProblem(placed, facts)];
   const canaries = judgeCanaries(before, facts);
   const record = {
     ...placed,
@@ -87,7 +80,7 @@ function judgeAttempts(
     canaries: before.canaries - (before.members.length - canaries.length),
     canariesPassed: canaries.filter(({ hasPassed }) => hasPassed).length,
   };
-  return { record, problem: canaryProblem(canaries) ?? waveProblem(record, facts) };
+  return [record, canaryProblem(canaries) ?? waveProblem(record, facts)];
 }
 
 /** Accepts the attempts so far, and of the canaries only those that the hold names. The others must still pass. */
@@ -101,16 +94,6 @@ function proceed({ hold, ...record }: RolloutRecord, given: RolloutFacts): Rollo
     cohorts: record.cohorts && excuseLosses(followPlaces(record, facts), facts),
     proceededAt: new Date(facts.nowMs).toISOString(),
   });
-}
-
-/** After success only recent attempts count. A hold that begins notes since when, so that it does not simply expire. */
-function withEvidenceKept(
-  record: RolloutRecord,
-  before: RolloutRecord,
-  { change, nowMs }: RolloutFacts,
-): RolloutRecord {
-  if (record.phase !== "Succeeded" || record.hold === undefined) return record;
-  return { ...record, content: { name: change.content, since: new Date(judgedSinceMs(before, nowMs)).toISOString() } };
 }
 
 function withSoaking(record: RolloutRecord, facts: WaveFacts): RolloutRecord {

@@ -7,8 +7,7 @@
 import { defined } from "../../contracts/defined.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/stable_versions.ts";
-import { holdRule } from "./holds.ts";
-import { isStable } from "./transitions.ts";
+import { isBlamed, isStable } from "./transitions.ts";
 
 /** A list keeps more than two versions only within this size, because all resources share one bucket. */
 const LIST_MAX_BYTES = 128 * 1_024;
@@ -18,8 +17,7 @@ export type Verdict = "good" | "bad" | undefined;
 
 export function verdictOn(record: RolloutRecord): Verdict {
   if (isStable(record)) return "good";
-  const isBlamed = holdRule(record.hold)?.source === "analysis" || (record.dying && record.doubtedAt === undefined);
-  return isBlamed ? "bad" : undefined;
+  return isBlamed(record) ? "bad" : undefined;
 }
 
 /** @param present The version in the spec, which `record` rolls out */

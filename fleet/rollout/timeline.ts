@@ -21,16 +21,10 @@ export function addCount<K>(counts: Map<K, number>, key: K, by: number): void {
 export class Timeline {
   readonly #bySecond = new Map<number, number>();
   #size = 0;
-  /** Null when it has to be searched for. */
-  #firstSecond: number | null = null;
 
   add(atMs: number, by: 1 | -1): void {
-    const second = Math.floor(atMs / 1_000);
-    addCount(this.#bySecond, second, by);
+    addCount(this.#bySecond, Math.floor(atMs / 1_000), by);
     this.#size += by;
-    if (this.#firstSecond !== null && second <= this.#firstSecond) {
-      this.#firstSecond = this.#bySecond.has(second) ? second : null;
-    }
   }
 
   get size(): number {
@@ -38,9 +32,7 @@ export class Timeline {
   }
 
   get firstMs(): number | undefined {
-    if (this.#size === 0) return undefined;
-    this.#firstSecond ??= this.#bySecond.keys().reduce((a, b) => Math.min(a, b));
-    return this.#firstSecond * 1_000;
+    return this.#size === 0 ? undefined : this.#bySecond.keys().reduce((a, b) => Math.min(a, b)) * 1_000;
   }
 
   get lastMs(): number | undefined {

@@ -10,10 +10,10 @@ import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
 import { areMany } from "./analysis.ts";
 import { chooseCanaries } from "./canaries.ts";
-import type { RolloutFacts } from "./change.ts";
+import { judgedContent, type RolloutFacts } from "./change.ts";
 import { holdRule } from "./holds.ts";
-import { isIdle, newCohort } from "./places.ts";
-import { isImpaired, SOON_AFTER_MS, type Target } from "./target.ts";
+import { isAway, newCohort } from "./places.ts";
+import { isImpaired, SOON_AFTER_MS } from "./target.ts";
 
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
@@ -83,8 +83,7 @@ export const TRANSITIONS: readonly Transition[] = [
     from: "Observing",
     to: "Waves",
     when: "the analysis holds it, or most of a few devices have died",
-    guard: ({ doubtedAt, dying, hold }) =>
-      holdRule(hold)?.source === "analysis" || (dying !== undefined && doubtedAt === undefined),
+    guard: isBlamed,
     enter: () => ({ stableAt: undefined }),
   },
   {
@@ -92,21 +91,25 @@ export const TRANSITIONS: readonly Transition[] = [
     to: "Succeeded",
     when: "an hour has passed, and nothing holds it",
     guard: (record, { nowMs }) => isCalm(record) && nowMs - Date.parse(record.stableAt ?? "") >= OBSERVATION_MS,
-    enter: (_, { change, nowMs }) => ({ content: { name: change.content, since: instant(nowMs) } }),
+    enter: (_, { change, nowMs }) => ({ content: judgedContent(change, nowMs) }),
   },
 ];
 
 /** The record after the transition that applies, if any does. */
 export function nextPhase(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   const row = TRANSITIONS.find(({ from, guard }) => from === record.phase && guard(record, facts));
-  return row === undefined
-    ? record
-    : defined({ ...record, ...row.enter(record, facts), phase: row.to }) as RolloutRecord;
+  if (row === undefined) return record;
+  return defined({ ...record, ...row.enter(record, facts), phase: row.to }) as RolloutRecord;
 }
 
 /** Whether the rollout's version is stable, for now or for good. */
 export function isStable(record: Pick<RolloutRecord, "phase"> | undefined): boolean {
   return record?.phase === "Observing" || record?.phase === "Succeeded";
+}
+
+/** Whether the evidence speaks against the version. */
+export function isBlamed({ doubtedAt, dying, hold }: RolloutRecord): boolean {
+  return holdRule(hold)?.source === "analysis" || (dying !== undefined && doubtedAt === undefined);
 }
 
 function canStart({ hold }: RolloutRecord, { awaitsLabels, change, targets }: RolloutFacts): boolean {
@@ -149,17 +152,13 @@ function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean
     count.fleet++;
     if (fault === "change" || fault === "crash") count.failed++;
     else if (stage === "done") count.passed += Number(!unproven.has(id));
-    else if (stage !== "failed" && canTakePart(target, facts)) count.due++;
+    // A pause does not excuse the devices that it keeps waiting.
+    else if (stage !== "failed" && !isAway(target, facts)) count.due++;
   }
   const { due, failed, fleet, passed } = count;
   // A person may have released the brake. That lets the change go on, and does not vouch for it.
   if (failed >= passed || areMany({ hit: failed, size: passed + failed })) return false;
   return 2 * passed > Math.min(fleet, FIRST_WAVE_SIZE) && due * STRAGGLERS_ONE_IN <= passed;
-}
-
-/** A pause does not excuse the devices that it keeps waiting. */
-function canTakePart(target: Target, facts: RolloutFacts): boolean {
-  return !isIdle(target.stage === "waiting" ? { ...target, stage: "due" } : target, facts);
 }
 
 function instant(atMs: number): string {

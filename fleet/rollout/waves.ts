@@ -129,9 +129,8 @@ function canSpare({ excused, places }: Wave, devices: number, oneIn: number): bo
 
 /** A few silent devices count as lost. More are waited for: an outage may hide that the change has killed them. */
 function lostIn(wave: Wave): Place[] {
-  return canSpare(wave, having(wave, "paused").length, SLOW_ONE_IN)
-    ? having(wave, "lost", "paused")
-    : having(wave, "lost");
+  const areFew = canSpare(wave, having(wave, "paused").length, SLOW_ONE_IN);
+  return areFew ? having(wave, "lost", "paused") : having(wave, "lost");
 }
 
 function hasPassed(wave: Wave): boolean {

@@ -11,6 +11,7 @@ import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { type DeviceValues, registryOf, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
+import { memoized } from "../../lib/memoized.ts";
 import type { KnownSecret, Recipient, SecretCatalog } from "./catalog.ts";
 
 /** Where a device's values come from. */
@@ -26,23 +27,17 @@ export function sourceOf({ metadata, status }: Device, groups: readonly string[]
 }
 
 type Named = Readonly<Record<"secrets" | "labels" | "registries", readonly string[]>>;
-const NAMED = new WeakMap<PodmanV0, Named>();
 
 /** What a workload asks for. */
-export function namedBy(workload: PodmanV0): Named {
-  let named = NAMED.get(workload);
-  if (named === undefined) {
-    const all = (names: (container: PodmanV0["containers"][number]) => string[]) =>
-      [...new Set(workload.containers.flatMap(names))].sort();
-    named = {
-      secrets: all(({ secrets = [] }) => secrets.map(({ name }) => name)),
-      labels: all(({ deviceEnv = {} }) => Object.values(deviceEnv).flatMap(({ label }) => label ?? [])),
-      registries: all(({ image }) => [registryOf(image)]),
-    };
-    NAMED.set(workload, named);
-  }
-  return named;
-}
+export const namedBy = memoized((workload: PodmanV0): Named => {
+  const all = (names: (container: PodmanV0["containers"][number]) => string[]) =>
+    [...new Set(workload.containers.flatMap(names))].sort();
+  return {
+    secrets: all(({ secrets = [] }) => secrets.map(({ name }) => name)),
+    labels: all(({ deviceEnv = {} }) => Object.values(deviceEnv).flatMap(({ label }) => label ?? [])),
+    registries: all(({ image }) => [registryOf(image)]),
+  };
+});
 
 /** An older agent goes on using the secrets that were made on its device. */
 export function takesSecrets({ status }: Pick<ValueSource, "status">): boolean {

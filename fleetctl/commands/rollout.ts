@@ -187,7 +187,9 @@ function retrySummary(resource: StagedResource, { hold }: RolloutStart): string 
   if (resource.status?.rollout?.hold !== undefined) {
     return "the hold ends, the canaries are chosen again, and the waves start over";
   }
-  if (targetCounts(resource).failed > 0) return "the waves start over, and failed devices try again in their turn";
+  // A device that has failed counts as waiting while a new secret is due.
+  const { failed, waiting } = targetCounts(resource);
+  if (failed + waiting > 0) return "the waves start over, and failed devices try again in their turn";
   return "it has not failed on any device, so there is nothing to retry";
 }
 

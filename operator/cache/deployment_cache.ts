@@ -15,7 +15,7 @@ import type {
   PlacedDeployment,
 } from "../../fleet/deployments/desired_plan.ts";
 import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
-import { changedAtMs } from "../../fleet/deployments/reports.ts";
+import { changedAtMs, hasAnswered } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
@@ -98,6 +98,16 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
       }
     }
     return latestMs;
+  }
+
+  /** When a device was last sent an entry that it has not answered; 0 if there is none. */
+  unansweredAtMs(id: string): number {
+    let atMs = 0;
+    for (const [uid, held] of this.held(id).entries) {
+      const entry = deviceEntry(held);
+      if (entry && !hasAnswered(entry, this.reports(id).get(uid))) atMs = Math.max(atMs, entry.receivedAtMs);
+    }
+    return atMs;
   }
 
   /** Scans the fleet until it finds one. */

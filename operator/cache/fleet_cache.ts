@@ -163,6 +163,12 @@ export class FleetCache {
     if (document === null) this.#forgetIfEmpty(record);
   }
 
+  /** A system upgrade has succeeded. Its reboot was ordered, so a few of those in a row are no restart loop. */
+  forgetRestarts(id: string): void {
+    const record = this.#devices.get(id);
+    if (record?.restarts) record.restarts = 0;
+  }
+
   /** @returns whether the device's id has started or stopped looking shared */
   putBeat(id: string, beat: Beat): boolean {
     const record = this.#record(id);

@@ -12,14 +12,13 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../../fleet/conditions.ts";
 import { showsValues } from "../../fleet/deployments/figures.ts";
 import { deploymentCount, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
-import { hasAnswered } from "../../fleet/deployments/reports.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import { DeploymentCache, deviceEntry, splitKey } from "../cache/deployment_cache.ts";
+import { DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
 import { readEntry, readGeneration, readReport } from "../cache/deployment_documents.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
@@ -118,16 +117,6 @@ export class Deployments {
     else this.enqueueDevice(id);
   }
 
-  /** When a device was last sent an entry that it has not answered; 0 if there is none. */
-  unansweredAtMs(id: string): number {
-    let atMs = 0;
-    for (const [uid, held] of this.#cache.held(id).entries) {
-      const entry = deviceEntry(held);
-      if (entry && !hasAnswered(entry, this.#cache.reports(id).get(uid))) atMs = Math.max(atMs, entry.receivedAtMs);
-    }
-    return atMs;
-  }
-
   /** Enqueues every device after an outage, including those known only by their entries. */
   resync(): void {
     for (const id of this.#context.fleet.deviceIds) this.enqueueDevice(id);
@@ -149,7 +138,8 @@ export class Deployments {
     // Devices whose groups are yet to be looked up may be targets. Once placed, a spec does not go back to `Placing`.
     const placing = !wasPlaced(resource) && (survey.isRemoving || !this.#context.hasSeenAll());
     const deployment = this.#staging.staged(resource);
-    const record = deployment.records[showsValues(deployment, survey) ? "values" : "version"];
+    const standings = [...this.#staging.standings.of(name).values()];
+    const record = deployment.records[showsValues(deployment, standings) ? "values" : "version"];
     if (record === undefined) return null;
     const status = nextDeploymentStatus(resource.status, {
       ...survey,

@@ -4,7 +4,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { surveyOf } from "../../fleet/deployments/figures.ts";
-import { leftOverStanding } from "../../fleet/deployments/standing.ts";
+import { workloadStanding } from "../../fleet/deployments/standing.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
@@ -72,7 +72,7 @@ class World extends FakeOperatorContext {
   counts() {
     const standingOf = (id: string) => {
       const entry = this.cache.held(id).entries.get(UID)?.content;
-      return leftOverStanding(deployment({ name: "web" }), entry, this.cache.reports(id).get(UID));
+      return workloadStanding(deployment({ name: "web" }), entry, this.cache.reports(id).get(UID));
     };
     return surveyOf(new Map(this.cache.holders("web", UID).map((id) => [id, standingOf(id)]))).counts;
   }

@@ -141,13 +141,8 @@ export class DesiredStateReconciler {
     if (!await this.#deploymentsMatchStore(plan)) throw LOST_RACE;
     const recipient = { id, groups: subject?.groups ?? [] };
     if (!await this.#secretsMatchBucket(recipient, plan)) throw LOST_RACE;
-    if (secrets.concerns(id)) {
-      await secrets.deliver(
-        recipient,
-        plan.puts.map(({ entry }) => entry),
-        this.#documentsOf(id),
-      );
-    }
+    const entries = plan.puts.map(({ entry }) => entry);
+    if (secrets.concerns(id)) await secrets.deliver(recipient, entries, this.#documentsOf(id));
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
     const { generation } = this.#cache.held(id);

@@ -17,7 +17,8 @@ import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
 import { assignEntry, type Assignment } from "../../fleet/deployments/assignment.ts";
 import { surveyOf } from "../../fleet/deployments/figures.ts";
-import { recover, rememberedGeneration } from "../../fleet/deployments/recovery.ts";
+import { recover } from "../../fleet/deployments/recovery.ts";
+import { rememberedGeneration } from "../../fleet/deployments/migration.ts";
 import {
   deploymentChange,
   type Part,
@@ -26,7 +27,7 @@ import {
   type StagedDeployment,
   type StoredView,
 } from "../../fleet/deployments/rollout.ts";
-import { type DeploymentStanding, leftOverStanding, standingOf } from "../../fleet/deployments/standing.ts";
+import { type DeploymentStanding, standingOf, workloadStanding } from "../../fleet/deployments/standing.ts";
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
@@ -202,7 +203,7 @@ export class Staging {
         }
         const held = this.#cache.held(id).entries.get(uid);
         const isLeaving = Boolean(device && !isOnHold(device, time.nowMs()));
-        return held && { ...leftOverStanding(resource, held.content, this.#cache.reports(id).get(uid)), isLeaving };
+        return held && { ...workloadStanding(resource, held.content, this.#cache.reports(id).get(uid)), isLeaving };
       },
     });
     const targets = new Map<string, Target>();

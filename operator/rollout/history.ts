@@ -98,10 +98,9 @@ export class RolloutHistory {
   }
 
   /** Call it after each step. A verdict or a death stays until there is another. */
-  onOutcome(name: string, { deaths, startMs, verdict }: RolloutOutcome): void {
+  onOutcome(name: string, outcome: RolloutOutcome): void {
     const known = this.#outcomes.get(name);
-    const died = deaths?.died ?? known?.deaths?.died;
-    const next = { startMs, verdict: verdict ?? known?.verdict, deaths: { died, acceptedAt: deaths?.acceptedAt } };
+    const next = { ...outcome, verdict: outcome.verdict ?? known?.verdict, died: outcome.died ?? known?.died };
     if (sameJson(next, known)) return;
     this.#outcomes.set(name, next);
     this.#stale.add(name);

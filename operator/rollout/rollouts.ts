@@ -136,10 +136,8 @@ export class Rollouts<R extends StagedResource> {
     if (waitMs > 0 && this.stepOf(resource) !== undefined) return waitMs;
 
     const present = versions?.present(resource);
-    const change = {
-      ...wanted,
-      isStable: this.stableOf(resource)?.some(({ digest }) => digest === present?.digest) ?? false,
-    };
+    const isKnown = this.stableOf(resource)?.some(({ digest }) => digest === present?.digest) ?? false;
+    const change = { ...wanted, isStable: isKnown };
     const targets = await this.#kind.targets(resource, polledIn(stored));
     const nowMs = time.nowMs();
     const before = recordAfterStep(currentRollout(stored, { change, targets, nowMs }), steppedMs, nowMs);
@@ -157,16 +155,9 @@ export class Rollouts<R extends StagedResource> {
 
     // Slots change hands all the time, and each time rewrites the record.
     const pollMs = Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS);
-    const pauseMs = Math.max(
-      record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS,
-      targets.size / TARGETS_PER_PAUSE_MS,
-    );
-    this.#steps.set(name, {
-      generation: isDone ? generation : 0,
-      nextMs: clock.monotonicMs() + pauseMs,
-      record,
-      gateState,
-    });
+    const shortestMs = record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS;
+    const nextMs = clock.monotonicMs() + Math.max(shortestMs, targets.size / TARGETS_PER_PAUSE_MS);
+    this.#steps.set(name, { generation: isDone ? generation : 0, nextMs, record, gateState });
     return isDone ? nextStepMs(record, facts, pollMs) : LOST_RACE_PAUSE_MS;
   }
 
@@ -317,9 +308,7 @@ function gateStateOf(record: RolloutRecord, stable: readonly StableVersion[] = [
   const { releaseUid, identity, startedAt, rule, openedAt, hold, members, cohorts, round } = record;
   const open = cohorts?.filter(({ size }) => size === undefined).map(({ name }) => name) ?? "all";
   const stops = members.length === 0 ? holdRule(hold)?.stops : holdRule(hold)?.stops === "all";
-  const interim = round === undefined
-    ? stable.flatMap(({ digest, podmanV0 }) => podmanV0 ? digest : [])
-    : isStable(record);
-  return [releaseUid, identity, startedAt, rule, openedAt, stops, record.doubtedAt, open, interim]
-    .join();
+  const workloads = stable.flatMap(({ digest, podmanV0 }) => podmanV0 ? digest : []);
+  const interim = round === undefined ? workloads : isStable(record);
+  return [releaseUid, identity, startedAt, rule, openedAt, stops, record.doubtedAt, open, interim].join();
 }

@@ -91,17 +91,13 @@ export class SharedDocuments<T> {
     if (known?.revision === revision) return known;
     const { value, problem } = tryDecode(() => entry && decodeBytes(this.#decoder, entry.value, ROLLOUT_MAX_BYTES));
     this.#context.malformed.report(BUCKET, this.#prefix + name, problem);
-    return this.#cache(name, {
-      value: value ?? undefined,
-      revision,
-      writtenAtMs: entry?.receivedAtMs ?? 0,
-      steppedMs: 0,
-    });
+    const writtenAtMs = entry?.receivedAtMs ?? 0;
+    return this.#cache(name, { value: value ?? undefined, revision, writtenAtMs, steppedMs: 0 });
   }
 
   /** Replaces the document that was last loaded. @returns false if this operator lags behind, or another was first */
   async write(resource: StagedResource, value: T): Promise<boolean> {
-    const { store, time } = this.#context;
+    const { bucket, store, time } = this.#context;
     const { name } = resource.metadata;
     const writtenAtMs = time.nowMs();
     // An operator with an old spec would replace the document of the new one.
@@ -109,12 +105,7 @@ export class SharedDocuments<T> {
     const revision = this.#stored.get(name)?.revision ?? null;
     // Whatever the outcome, the next load reads it again.
     this.#outdated.add(name);
-    const result = await compareAndSet(
-      await this.#context.bucket(BUCKET),
-      this.#prefix + name,
-      documentBytes(value),
-      revision,
-    );
+    const result = await compareAndSet(await bucket(BUCKET), this.#prefix + name, documentBytes(value), revision);
     if (!result.ok && !wasObserved(result)) return false;
     // Observe mode carries on as if it had written, to show the attempts that would follow.
     this.#cache(name, { value, revision: result.ok ? result.revision : revision, writtenAtMs, steppedMs: 0 });

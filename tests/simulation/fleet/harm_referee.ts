@@ -18,6 +18,9 @@ export const HARMED_MIN = 3;
 /** Silence takes 132 s to show, and as long again to tell from an outage. */
 const NOTICED_WITHIN_S = 300;
 
+/** Devices that turn silent this close together may be in the same outage. */
+const DEFAULT_OVERDUE_MS = 45_000;
+
 /** The devices of one architecture that one attempt at a bad change has harmed. */
 interface Toll {
   readonly kind: Kind;
@@ -49,7 +52,9 @@ export class HarmReferee {
     for (const toll of this.#tolls.values()) {
       const targets = truth.targets(toll.kind);
       for (const machine of toll.machines) {
-        if (!machine.isOnline || !targets.includes(machine)) toll.machines.delete(machine);
+        if (!machine.isOnline || !targets.includes(machine) || machine.runs[toll.kind] === undefined) {
+          toll.machines.delete(machine);
+        }
       }
       if (toll.kind === "deployment") toll.beforeRestore = [...toll.machines];
     }
@@ -128,6 +133,7 @@ export class HarmReferee {
     // To this change, the devices that the other one silences are an outage.
     const other = kind === "release" ? "deployment" : "release";
     if (this.#harmed(other).some(({ isSilenced }) => isSilenced)) return false;
+    if (flaw.symptom === "silences" && this.#coincidesWithOutage(kind)) return false;
     const symptom = flaw.symptom === "silences" ? "silence" : kind;
     const harmed = this.#harmed(kind, noticedMs).filter((machine) => {
       const trouble = truth.troubles.findLast((one) => one.machine === machine && one.symptom === symptom);
@@ -136,6 +142,13 @@ export class HarmReferee {
     const takers = truth.takers(kind);
     const exposed = takers.filter((machine) => harms(flaw, machine));
     return harmed >= HARMED_MIN && 2 * harmed > exposed.length && 10 * harmed > takers.length;
+  }
+
+  /** Whether an outage that still lasts came to light together with the first deaths, because heartbeats were lost. */
+  #coincidesWithOutage(kind: Kind): boolean {
+    const diedAtMs = Math.min(...this.#harmed(kind).map(({ harmedSinceMs }) => harmedSinceMs[kind] ?? Infinity));
+    const cutOff = [...this.#world.machines.values()].filter(({ hasNetwork }) => !hasNetwork);
+    return cutOff.length >= HARMED_MIN && diedAtMs <= this.#truth.heartbeatsLostAtMs + DEFAULT_OVERDUE_MS;
   }
 
   /** Call it once a bad change has had time to show. */

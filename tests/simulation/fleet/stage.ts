@@ -56,7 +56,7 @@ export class Stage {
     const [site, model, isOld] = [dice.pick(SITES), dice.pick(MODELS), dice.chance(oldShare)];
     // Names begin with the site, as they do in real fleets, so the first ten names are no fair sample.
     const id = `${site}${world.machines.size}-${model}-${build.arch[0]}${build.form[0]}${isOld ? "-old" : ""}`;
-    const traits = { build, isOld, installS: 20 + dice.below(25), model, site };
+    const traits = { build, isOld, installS: TICK_S * Math.ceil((20 + dice.below(25)) / TICK_S), model, site };
     return await world.add(id, traits, { ring: dice.chance(0.6) ? "early" : "late" });
   }
 

@@ -95,7 +95,7 @@ export class Storm {
       meter: () => stage.command(`device ${dice.pick(["meter", "unmeter"])} ${dice.pick([one.id, "--all"])}`),
       loseHeartbeats: () => {
         world.loseHeartbeats();
-        stage.watchedSinceMs = world.nowMs();
+        stage.watchedSinceMs = truth.heartbeatsLostAtMs = world.nowMs();
       },
       join: () => stage.join(),
       pause: async () => {

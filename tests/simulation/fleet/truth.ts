@@ -45,6 +45,7 @@ export class Truth {
   unattendedUntilMs = 0;
   /** The last moment of an outage, which hides what a change does to devices. */
   outageUntilMs = 0;
+  heartbeatsLostAtMs = 0;
   releaseRetriedAtMs = 0;
   readonly #world: World;
   readonly #ongoing = new Map<Machine, Partial<Record<Trouble["symptom"], Trouble | undefined>>>();
