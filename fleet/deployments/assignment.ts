@@ -11,6 +11,7 @@ import { defined } from "../../contracts/defined.ts";
 import { RAN_WELL_MAX, type StagedEntry, type Suspect } from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, entrySchemaOf } from "../../contracts/fleet_deployment.ts";
 import { VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
+import { hasSucceeded } from "../rollout/conditions.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
@@ -129,7 +130,7 @@ function nextWorkload(deployment: StagedDeployment, view: WorkloadView, turn: Tu
 
 /** Another workload changes none of the device's values. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
-  const { entry, lost, report } = view;
+  const { device, entry, lost, report } = view;
   // After a restore a generation can come twice, and an older agent's report on one would pass for that on the other.
   let { generation } = document;
   while (generation === entry?.generation || (lost !== undefined && generation === report?.generation)) generation++;
@@ -137,9 +138,9 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const values = valuesWith(deployment, view, document.podmanV0);
   const retried = isRetry ? report.generation : undefined;
   const next = defined({ ...document, generation, values, retried, round: entry?.round });
-  // A retry changes nothing on a device that is well, so it is not that device's latest change.
+  // A retry changes nothing on a device that is well or away, so it is not that device's latest change.
   const isWell = entryState(entry, report) === "ready" && sameJson(values, entry?.document.values);
-  if (isRetry && isWell && entry !== undefined) {
+  if (isRetry && (isWell || device.status?.liveness !== "Online") && entry !== undefined) {
     const unchanged = defined({ ...next, changedAtMs: changedAtMs(entry, report) });
     return withPast(deployment, view, unchanged, suspectOf(deployment, entry));
   }
@@ -159,8 +160,9 @@ function nextValues(
   const { device: { status }, entry, lost, report, source } = view;
   if (entry === undefined || deployment.resource.spec.paused) return undefined;
   const isOnline = status?.liveness === "Online";
-  // A device that is away with an unproven change keeps its entry, because its silence may be evidence against that.
-  if (!isOnline && isSuspectUnproven(deployment, view)) return undefined;
+  // A device that is away keeps its entry for as long as that decides which change its silence counts against.
+  const isJudged = suspectOf(deployment, entry) === "values" && !hasSucceeded(deployment.records.version);
+  if (!isOnline && (isJudged || isSuspectUnproven(deployment, view))) return undefined;
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const given = (values: typeof latest, round: number | undefined, suspect: Suspect) =>
     withPast(deployment, view, defined({ ...storedEntry(entry), values, round, changedAtMs: undefined }), suspect);

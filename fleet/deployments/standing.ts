@@ -173,10 +173,7 @@ function faultOf(
   const { device: { status }, entry, otherChangeAtMs, report } = view;
   if (entry === undefined) return undefined;
   const suspect = suspectOf(deployment, entry);
-  const hasTakenOther = part === "version"
-    // Values that are written while a device is away leave its suspect as it was.
-    ? report?.values === entry.values || isUntaken(view)
-    : hasWorkload(entry, report);
+  const hasTakenOther = part === "version" ? report?.values === entry.values : hasWorkload(entry, report);
   const isOvertaken = suspect !== part && suspect !== "device" && hasTakenOther;
   if (stage === "failed") {
     if (!isBroken(report) || suspect === "device") return "device";

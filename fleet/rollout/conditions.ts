@@ -35,7 +35,7 @@ export interface ConditionFacts {
 }
 
 /** Whether the result is final, so that trouble is about devices and no longer about the change. */
-export function hasSucceeded(rollout: RolloutStatus | undefined): boolean {
+export function hasSucceeded(rollout: Pick<RolloutStatus, "phase"> | undefined): boolean {
   return rollout?.phase === "Succeeded";
 }
 

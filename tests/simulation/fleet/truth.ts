@@ -7,7 +7,7 @@
 import type { Device } from "../../../contracts/device_resource.ts";
 import { contentIn, type Kind, KINDS, type Subject, SUBJECTS } from "./changes.ts";
 import type { Machine, Start } from "./machine.ts";
-import type { World } from "./world.ts";
+import { TICK_S, type World } from "./world.ts";
 
 /** The scope of the secret that every device uses, unless it has its own. */
 export const GROUP = "--group edge";
@@ -157,7 +157,9 @@ export class Truth {
 }
 
 function latestChanges({ changed }: Machine, nowMs: number): Subject[] {
-  const lastBeganMs = Math.max(nowMs - HOUR_MS, ...Object.values(changed).map(({ fromMs }) => fromMs));
+  // A change is sent a tick before the device reads it.
+  const sentAtMs = Object.values(changed).map(({ fromMs }) => fromMs - TICK_S * 1_000);
+  const lastBeganMs = Math.max(nowMs - HOUR_MS, ...sentAtMs);
   return SUBJECTS.filter((subject) => (changed[subject]?.untilMs ?? 0) >= lastBeganMs);
 }
 
