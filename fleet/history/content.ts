@@ -12,12 +12,12 @@ import { sameJson } from "../same_json.ts";
 export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
 
 export function contentOf(spec: Content): Content {
-  return "version" in spec ? { version: spec.version, artifacts: spec.artifacts } : { podmanV0: spec.podmanV0 };
+  return "podmanV0" in spec ? { podmanV0: spec.podmanV0 } : { version: spec.version, artifacts: spec.artifacts };
 }
 
 /** As in the history's records. */
 export function versionOf(content: Content): string {
-  return "version" in content ? content.version : workloadVersion(content.podmanV0);
+  return "podmanV0" in content ? workloadVersion(content.podmanV0) : content.version;
 }
 
 /** Whether devices would run the same. The URLs of an agent's binaries do not count. */
@@ -28,7 +28,7 @@ export function isSameVersion(a: Content, b: Content): boolean {
 }
 
 export function contentText(content: Content): string {
-  return "version" in content ? `version ${content.version}` : `workload ${workloadText(content.podmanV0)}`;
+  return "podmanV0" in content ? `workload ${workloadText(content.podmanV0)}` : `version ${content.version}`;
 }
 
 /** `3fa9c2d1e07b (registry.example/shop/app:1.4)` */

@@ -125,7 +125,7 @@ function judgeSilence(
   facts: RolloutFacts,
 ): Omit<Analysis, "isOutage"> | undefined {
   const { change: { title }, nowMs, overdueMs } = facts;
-  for (const group of groups) {
+  for (const group of Iterator.from(groups).flatMap((all) => [all, ...afterOutages(all, baseline, facts)])) {
     // An outage excuses only the silence of its own time, or closing time would lift a hold.
     const times = group.hit.map(([, { silentSinceMs = 0 }]) => silentSinceMs).sort((a, b) => a - b);
     const [firstMs = 0, lastMs = 0] = [times[0], times.at(-1)];
@@ -142,6 +142,14 @@ function judgeSilence(
     return { problem: problemOf("DevicesSilent", message, group), dying: group.hit.length };
   }
   return undefined;
+}
+
+/** The group without those that fell silent up to the last outage, if many have since. */
+function afterOutages(group: Group, baseline: readonly Target[], { others, overdueMs }: RolloutFacts): Group[] {
+  const endMs = [...baseline, ...others()].reduce((last, { silentSinceMs = 0 }) => Math.max(last, silentSinceMs), 0);
+  const hit = group.hit.filter(([, one]) => (one.silentSinceMs ?? 0) - one.extraSilenceMs > endMs + overdueMs);
+  const size = group.size - (group.hit.length - hit.length);
+  return hit.length < group.hit.length && areMany({ hit: hit.length, size }) ? [{ ...group, hit, size }] : [];
 }
 
 /** Whether a group could lose that many devices without the change, if each falls silent with this probability. */

@@ -40,6 +40,7 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "they are on hold": [undefined, [3, DEAD, { isOnHold: true }]],
   "they took another change after this one": [undefined, [3, DEAD, { fault: "laterChange" }]],
   "an outage hits both groups": [undefined, [6, DEAD], [4, DONE], [30, silent(5.5)], [70]],
+  "they die after an outage of both groups": ["DevicesSilent", [3, DEAD], [7, DONE, silent(15)], [5, silent(5)]],
   "the others suffer far less": ["DevicesSilent", [6, DEAD], [4, DONE], [20, silent(5)], [80]],
   "the others suffer less, but within chance": [undefined, [6, DEAD], [4, DONE], [22, silent(5)], [78]],
   "many die, and the others half as often": [undefined, [60, DEAD], [40, DONE], [30, silent(5)], [70]],

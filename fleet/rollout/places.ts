@@ -120,7 +120,8 @@ export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): numb
   ]).length;
 }
 
-export function waveStatus(cohort: Cohort): WaveStatus {
+/** @param soaking See {@link stillSoaking}. A cohort also keeps the soaks of devices that have failed */
+export function waveStatus(cohort: Cohort, soaking = 0): WaveStatus {
   const { name, size, soaks, started, succeeded, wave } = cohort;
   if (size === undefined) return { cohort: name, number: wave };
   return defined({
@@ -129,7 +130,7 @@ export function waveStatus(cohort: Cohort): WaveStatus {
     size: Math.max(size, placesOf(cohort).length),
     started: started.length + succeeded.length,
     succeeded: succeeded.length,
-    soaking: soaks.length || undefined,
+    soaking: Math.min(soaks.length, soaking) || undefined,
   });
 }
 

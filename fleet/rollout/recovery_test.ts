@@ -54,7 +54,13 @@ Deno.test("a lost record gets its hold back with the same id", () => {
 Deno.test("a lost record goes on in its wave, in which the devices that have the change keep their places", () => {
   const lost = openRecord({ cohorts: [{ ...newCohort("x86_64"), wave: 2, size: 100 }] });
   const { cohorts = [] } = stepAfterLoss(lost, [40, DONE], [500]);
-  assertEquals(cohorts.map(waveStatus), [{ cohort: "x86_64", number: 2, size: 100, started: 40, succeeded: 40 }]);
+  assertEquals(cohorts.map((cohort) => waveStatus(cohort)), [{
+    cohort: "x86_64",
+    number: 2,
+    size: 100,
+    started: 40,
+    succeeded: 40,
+  }]);
   assertEquals(cohorts[0]?.offered.length, 60);
 });
 

@@ -107,6 +107,6 @@ function mayAdvance({ cohorts, doubtedAt, hold, phase }: RolloutRecord): boolean
 
 export function rolloutSummary(record: RolloutRecord): RolloutStatus {
   const { identity, phase, rule, startedAt, openedAt, canaries, canariesPassed, hold, dying, soaking } = record;
-  const waves = record.cohorts?.map(waveStatus);
+  const waves = record.cohorts?.map((cohort) => waveStatus(cohort, soaking));
   return defined({ identity, phase, rule, startedAt, openedAt, canaries, canariesPassed, hold, dying, soaking, waves });
 }

@@ -11,7 +11,7 @@ import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
-import { CANARY, DONE, factsOf, openRecord, START_MS, target } from "../../testing/samples/rollout_samples.ts";
+import { CANARY, CRASHED, DONE, factsOf, openRecord, START_MS, target } from "../../testing/samples/rollout_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
 import { placesOf } from "./gate.ts";
 import { newCohort } from "./places.ts";
@@ -38,6 +38,12 @@ Deno.test("a paused rollout gives no place and no slot to the devices that wait"
   const cohorts = [newCohort("x86_64")];
   const next = nextRollout(openRecord({ cohorts }), factsOf([[20, { stage: "waiting", slot: undefined }]], { change }));
   assertEquals([next.cohorts?.flatMap(placesOf), next.inFlight], [[], []]);
+});
+
+Deno.test("a device that crashes during its soak is no longer shown as soaking", () => {
+  const soaks = nextRollout(openRecord({ cohorts: [newCohort("x86_64")] }), factsOf([[2, DONE]]));
+  const crashed = nextRollout(soaks, factsOf([[2, CRASHED]]));
+  assertEquals([soaks, crashed].map((record) => rolloutSummary(record).waves?.[0]?.soaking), [2, undefined]);
 });
 
 Deno.test("the last wave lists no devices", () => {

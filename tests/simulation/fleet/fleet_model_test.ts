@@ -6,9 +6,10 @@
  */
 import { tellStory } from "./story.ts";
 
-const SEEDS = 16;
+/** The first few, and stories that have each shown a wrong rule. */
+const SEEDS = [...Array(12).keys(), 361, 479, 510, 596, 634, 636];
 
-for (let seed = 0; seed < SEEDS; seed++) {
+for (const seed of SEEDS) {
   Deno.test(`bad changes stop and good ones finish, whatever else happens to the fleet (seed ${seed})`, async () => {
     const { diary, failure } = await tellStory(seed);
     if (failure !== undefined) throw new Error(diary.join("\n"), { cause: failure });

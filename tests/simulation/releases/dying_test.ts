@@ -66,13 +66,16 @@ test("a retry does not clear the deaths, and proceeding does", async (world) => 
   await world.until("AllCurrent");
 });
 
-test("devices that fell silent on an earlier version do not stall going back to it", async (world) => {
+test("a version that devices fell silent on is held again when it comes back, until a person proceeds", async (world) => {
   setOnline((await finished(world)).devices, false);
   await world.until("DevicesSilent");
   const late = await world.add("late");
   await world.apply({ version: "1.2.0", artifacts: [{ ...ARTIFACT, sha256: digest("b") }] });
   await world.run(8);
   await world.apply({ version: "1.1.0", artifacts: [ARTIFACT] });
+  await world.until("DevicesSilent");
+  assertEquals(late.executed.map(({ targetVersion }) => targetVersion), ["1.2.0"]);
+  await world.proceed();
   await world.until("AllCurrent");
   assertEquals(late.executed.map(({ targetVersion }) => targetVersion), ["1.2.0", "1.1.0"]);
 });
