@@ -116,9 +116,11 @@ function nextWorkload(deployment: StagedDeployment, view: WorkloadView, turn: Tu
   if (turn === "undecided" || entry?.identity === deploymentChange(resource).identity) return undefined;
   const reliesOn = ["version", turn] as const;
   if (turn === "open") {
-    // An offline device gets a change only if a hold could still take it back.
-    const isSafe = status?.liveness === "Online" || isStableVersion(deployment) || canTakeBack(deployment, view);
     const present = workloadEntry(resource, resource.spec, workloadGeneration);
+    // An offline device gets only another workload, and only if a hold could still take that back.
+    const hasIt = entry?.version === present.version && hasAnswered(entry, view.report);
+    const mayLeave = !hasIt && (isStableVersion(deployment) || canTakeBack(deployment, view));
+    const isSafe = status?.liveness === "Online" || mayLeave;
     return isSafe ? { put: withWorkload(deployment, view, present), reliesOn } : undefined;
   }
   const stable = stableEntry(deployment);
@@ -130,7 +132,7 @@ function nextWorkload(deployment: StagedDeployment, view: WorkloadView, turn: Tu
 
 /** Another workload changes none of the device's values. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
-  const { device, entry, lost, report } = view;
+  const { entry, lost, report } = view;
   // After a restore a generation can come twice, and an older agent's report on one would pass for that on the other.
   let { generation } = document;
   while (generation === entry?.generation || (lost !== undefined && generation === report?.generation)) generation++;
@@ -138,9 +140,9 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const values = valuesWith(deployment, view, document.podmanV0);
   const retried = isRetry ? report.generation : undefined;
   const next = defined({ ...document, generation, values, retried, round: entry?.round });
-  // A retry changes nothing on a device that is well or away, so it is not that device's latest change.
+  // A retry changes nothing on a device that is well, so it is not that device's latest change.
   const isWell = entryState(entry, report) === "ready" && sameJson(values, entry?.document.values);
-  if (isRetry && (isWell || device.status?.liveness !== "Online") && entry !== undefined) {
+  if (isRetry && isWell && entry !== undefined) {
     const unchanged = defined({ ...next, changedAtMs: changedAtMs(entry, report) });
     return withPast(deployment, view, unchanged, suspectOf(deployment, entry));
   }

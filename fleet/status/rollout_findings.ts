@@ -17,7 +17,7 @@ import { hasSucceeded } from "../rollout/conditions.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { secretProblemText } from "../secrets/advice.ts";
 import { secretText } from "../secrets/catalog.ts";
-import { failureLines, type Finding, instantOf } from "./finding.ts";
+import { areDownloadsFailing, failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { changeTitle, holdFinding, holdOn, remedyHint } from "./hold_findings.ts";
 
@@ -80,7 +80,7 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
     code: "ReleaseFailing",
     urgent,
     subject,
-    what: hasSucceeded(release.status?.rollout)
+    what: hasSucceeded(release.status?.rollout) || areDownloadsFailing(tally)
       ? `${devices} could not upgrade: ${problems}`
       : `Version ${spec.version} went wrong on ${devices}: ${problems}`,
     why,

@@ -93,8 +93,8 @@ export class BlameReferee {
   }
 }
 
-/** `DeploymentFailing` says that devices cannot run a workload, which is urgent whatever the cause. */
+/** `ReleaseFailing` and `DeploymentFailing` say that devices cannot take a change, which is urgent whatever the cause. */
 function isBlame({ code, command, next, urgent }: Finding): boolean {
   if (/ undo /.test(command)) return true;
-  return urgent && (code !== "DeploymentFailing" || / undo /.test(next) && !next.includes("if the change is at fault"));
+  return urgent && (!code.endsWith("Failing") || / undo /.test(next) && !next.includes("if the change is at fault"));
 }

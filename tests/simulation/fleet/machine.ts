@@ -271,7 +271,7 @@ export class Machine {
     const content = contentIn(attempt.targetVersion);
     const symptom = this.flawOf(content)?.symptom;
     if (!this.canDownload || symptom === "unavailable") {
-      const failure = { failureClass: "environment", reason: "DownloadFailed", error: "the server answered 404" };
+      const failure = { failureClass: "environment", reason: "FetchStatus", error: "the server answered 404" };
       return this.#failUpgrade(attempt, failure);
     }
     if (symptom === "neverStarts") {
