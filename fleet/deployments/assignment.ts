@@ -118,7 +118,7 @@ function nextWorkload(deployment: StagedDeployment, view: WorkloadView, turn: Tu
   if (turn === "open") {
     const present = workloadEntry(resource, resource.spec, workloadGeneration);
     // An offline device gets only another workload, and only if a hold could still take that back.
-    const hasIt = entry?.version === present.version && hasAnswered(entry, view.report);
+    const hasIt = entry !== undefined && entry.version === present.version && hasAnswered(entry, view.report);
     const mayLeave = !hasIt && (isStableVersion(deployment) || canTakeBack(deployment, view));
     const isSafe = status?.liveness === "Online" || mayLeave;
     return isSafe ? { put: withWorkload(deployment, view, present), reliesOn } : undefined;
@@ -147,7 +147,7 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
     return withPast(deployment, view, unchanged, suspectOf(deployment, entry));
   }
   const suspect = nextSuspect(deployment, view, "version");
-  // Whatever fails on a version that is stable, its failure elsewhere is not to blame.
+  // If a failing device gets a stable version and still fails, the fault is the device's.
   const isCleared = suspect === "version" && isFailing(deployment, view) &&
     isStableVersion(deployment, document.version);
   return withPast(deployment, view, next, isCleared ? "device" : suspect);

@@ -11,7 +11,7 @@ import { Tally } from "../rollout/tally.ts";
 import { addCount } from "../rollout/timeline.ts";
 import { isStable } from "../rollout/transitions.ts";
 import type { DeploymentTargetState } from "./reports.ts";
-import type { StagedDeployment } from "./rollout.ts";
+import type { Part, StagedDeployment } from "./rollout.ts";
 import type { DeploymentStanding } from "./standing.ts";
 
 /** Counts of one deployment. */
@@ -32,6 +32,8 @@ export interface DeploymentSurvey {
   readonly isUnderWay: boolean;
   /** Whether a device that is no target any more is about to lose its entry. */
   readonly isRemoving: boolean;
+  /** The rollout that the status shows. Default `version`. */
+  readonly shown?: Part;
 }
 
 export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): DeploymentSurvey {

@@ -1,10 +1,11 @@
 /**
- * Reads what an earlier operator has left in a deployment's status.
+ * Reads what an earlier operator has left of a deployment's rollout.
  *
  * @module
  */
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { StagedDeployment } from "./rollout.ts";
 
 /** The generation whose entries hold the last stable workload, for a deployment without a list of those. */
 export function rememberedGeneration({ metadata, status }: FleetDeployment): number | undefined {
@@ -12,4 +13,13 @@ export function rememberedGeneration({ metadata, status }: FleetDeployment): num
   // An operator without rollouts gave its last spec to every device.
   const offset = resourceIdentity(metadata).generation - metadata.generation;
   return status.ready > status.failed ? status.observedGeneration + offset : undefined;
+}
+
+/**
+ * Such an operator held a workload and the values that changed with it as one. Those values wait until that hold ends or
+ * somebody edits them, or the upgrade would send them to further devices.
+ */
+export function areValuesHeld({ records: { values, version } }: StagedDeployment): boolean {
+  if (values?.inheritedHold === undefined || version?.hold === undefined) return false;
+  return values.inheritedHold === (version.inheritedHold ?? version.hold.id);
 }

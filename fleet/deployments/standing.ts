@@ -15,6 +15,7 @@ import { agentChangedAtMs, cohortName, type PriorState, silentSinceMs, type Targ
 import { isStable } from "../rollout/transitions.ts";
 import { sameJson } from "../same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
+import { areValuesHeld } from "./migration.ts";
 import { reportedEntry, valuesWith, type WorkloadView } from "./recovery.ts";
 import {
   changedAtMs,
@@ -86,7 +87,7 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
   const hasLatest = lost !== "values" && sameJson(latest, entry.document.values);
   // Values that are stable need no turn.
   const isDue = lost === "values" || (!hasLatest && !sameJson(latest, stable));
-  const edit = unstagedEdit(deployment, source, entry, latest, isDue && version.isOnline && !isOnHold);
+  const edit = version.isOnline && !isOnHold ? unstagedEdit(deployment, source, entry, latest, isDue) : undefined;
   const isTakingPart = hasLatest && isInRound(deployment, entry);
   // One change at a time, or nobody could tell which one has failed.
   const isChanging = version.isOnline && entryState(entry, report) === "pending" &&
@@ -96,7 +97,7 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
     isSent: isTakingPart,
     isAnswered: isTakingPart && hasAnswered(entry, report),
     isRunning: isTakingPart && report?.values === entry.values,
-    mustWait: paused || isChanging || edit !== undefined,
+    mustWait: paused || isChanging || edit !== undefined || areValuesHeld(deployment),
     content: contentName(entry.version, hasLatest ? entry.values : valuesDigest(latest)),
     // The devices of earlier rounds count towards the ten, but their passes say nothing about this edit.
     cohort: cohortName(status?.arch, isTakingPart && entry.round !== records.values?.round?.id ? "earlier" : undefined),
@@ -127,7 +128,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     fault: faultOf(deployment, view, progress.part, stage, tookAtMs),
     prior: priorOf(deployment, view, progress),
     cohort: progress.cohort,
-    labels,
+    // Each group may have another secret, so the first wave of values must try each.
+    labels: progress.part === "values" ? { ...labels, groups: view.source?.groups.join("+") ?? "" } : labels,
     isOnline,
     isOnHold,
     // A device may be at work on the same entry again long after it got it, as after a reboot.

@@ -1,6 +1,6 @@
 /**
  * The rollout of a deployment's secrets and labels. An edit begins a round: a new record, which the rules of every
- * rollout advance. Further edits join it, unless they are of a group's secret or of a device that has had its turn.
+ * rollout advance. A further edit of one device's value joins that round, unless the device has had its turn in it.
  *
  * @module
  */
@@ -46,7 +46,7 @@ export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<Dev
 /**
  * The edit for which a device needs a new round.
  *
- * @param isDue Whether it needs a turn to get its latest values, and could take them now
+ * @param isDue Whether it needs a turn to get its latest values
  */
 export function unstagedEdit(
   { records: { values: record } }: StagedDeployment,
@@ -61,7 +61,7 @@ export function unstagedEdit(
     group !== undefined && !setOf(record?.round?.versions ?? []).has(version) &&
     source.catalog.ofVersion(version)?.versions[0]?.version === version
   );
-  // A place is earned with one set of values.
+  // A device that has had its turn needs a new round, or its pass would vouch for values that it has never run.
   const mayJoin = record !== undefined && !isStable(record) && entry.round !== record.round?.id &&
     !listedIn(record).taken.has(source.id);
   const edit = unlisted ?? (isDue && !mayJoin ? changes[0] ?? lostValue(entry, source) : undefined);
@@ -74,25 +74,31 @@ function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): Valu
   return secret === undefined ? { type: "label", name: label, device } : { type: "secret", name: secret, device };
 }
 
+/** @param present The groups that have a device online. The secret of any other gets its own round when one returns */
 export function nextRound(
   { records: { values: record }, resource: { spec } }: StagedDeployment,
   change: ValueChange,
   catalog: SecretCatalog,
+  present: ReadonlySet<string>,
   nowMs: number,
 ): ValueRound {
   const round = record?.round;
   const id = Math.max(Math.floor(nowMs), round?.id ?? 0) + 1;
   const listedNames = round?.versions.flatMap((version) => catalog.ofVersion(version)?.name ?? []) ?? [];
   const names = new Set([...namedBy(spec.podmanV0).secrets, ...listedNames, change.name]);
-  const secrets = [...names].flatMap((name) => [...catalog.ofGroups(name)]);
+  const earlier = stableSecrets(record);
+  const versions = [...names].flatMap((name) => [...catalog.ofGroups(name)]).flatMap(({ group = "", versions }) => {
+    const isTried = present.has(group) || group === change.group;
+    return versions.find(({ version }) => isTried || setOf(earlier).has(version))?.version ?? [];
+  });
   return {
     id,
     // If the last round is lost, any device that has ever been in one may have a bad value.
     since: isStable(record) ? id : round?.since ?? 1,
     revision: spec.revision ?? 1,
     change,
-    versions: secrets.flatMap(({ versions }) => versions[0]?.version ?? []),
-    earlier: stableSecrets(record),
+    versions,
+    earlier,
   };
 }
 

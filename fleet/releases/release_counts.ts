@@ -6,7 +6,8 @@
 import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import type { Device, DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
 import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
-import { type Outcome, type Standing, Tallies, type Tally } from "../rollout/tally.ts";
+import { type Outcome, type Standing, Tally } from "../rollout/tally.ts";
+import { sameJson } from "../same_json.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
 
 /** Most bytes that one device adds to its release's total, so that a false report cannot overflow it. */
@@ -137,6 +138,40 @@ export function releaseStanding(device: Device | undefined, release: string): St
   else if (state === "pending" && desiredReason !== "OnHold") counts.due = 1;
   if (state === "ineligible" && desiredReason === "UpdaterUnavailable") counts.awaitingUpdater = 1;
   return state === "ineligible" ? { counts } : { counts, device, outcome: releaseOutcome(status) };
+}
+
+/** A tally for each release, kept only while it has devices. */
+class Tallies<Count extends string = never> {
+  readonly #tallies = new Map<string, Tally<Count>>();
+
+  get keys(): string[] {
+    return [...this.#tallies.keys()];
+  }
+
+  of(key: string): Tally<Count> {
+    return this.#tallies.get(key) ?? new Tally();
+  }
+
+  /**
+   * Moves a device within one tally. Undefined stands for a device that is not in it.
+   *
+   * @param before What was last counted for the device
+   * @returns whether a count or a failure has changed
+   */
+  move(
+    key: string,
+    deviceId: string,
+    before: Standing<Count> | undefined,
+    after: Standing<Count> | undefined,
+  ): boolean {
+    const tally = this.of(key);
+    if (before !== undefined) tally.add(deviceId, before, -1);
+    if (after !== undefined) tally.add(deviceId, after, 1);
+    if (tally.size === 0) this.#tallies.delete(key);
+    else this.#tallies.set(key, tally);
+    const failure = ({ outcome }: Standing<Count> = {}) => outcome?.kind === "failed" ? outcome : undefined;
+    return !sameJson(before?.counts, after?.counts) || !sameJson(failure(before), failure(after));
+  }
 }
 
 /** The tally of every release. */

@@ -79,13 +79,15 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
     // One that was last heard of in the middle of its download may have installed the change since.
     else if (tookAtMs === undefined && stage !== "underWay") baseline.push(member[1]);
   }
-  // Nothing takes a version's standing any more. The brake only protects the devices that join.
-  if (record.phase === "Succeeded") return { problem: brakeProblem(changed, record, facts, false), isOutage: false };
-
-  const crashed = changed.filter(([, { fault }]) => fault === "crash");
-  const silent = changed.filter(([, target]) => fellSilent(target, sinceMs));
+  // After success, only the devices that join are protected. Many of those are switched off once they are ready, to be shipped.
+  const isFinal = record.phase === "Succeeded";
+  const crashed = isFinal ? [] : changed.filter(([, { fault }]) => fault === "crash");
+  const silent = changed.filter(([, target]) =>
+    fellSilent(target, sinceMs) && !(isFinal && target.stage !== "underWay")
+  );
   const crashing = crashesAmong(baseline, crashed.length === 0 ? Infinity : earliestOf(changed));
-  const isOutage = areMany(crashing) && crashed.length <= UNLIKE_FACTOR * shareOf(crashing) * changed.length;
+  const isOutage = !isFinal && areMany(crashing) &&
+    crashed.length <= UNLIKE_FACTOR * shareOf(crashing) * changed.length;
   const [restarting] = isOutage ? [] : groupsInTrouble(changed, crashed, facts.targets);
   if (restarting !== undefined) {
     const message = `${countText(restarting)} keep restarting or failing on ${facts.change.title}; ` +
@@ -95,7 +97,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const silence = judgeSilence(groupsInTrouble(changed, silent, facts.targets), baseline, record, facts);
   const problem = silence?.problem ?? brakeProblem(changed, record, facts, isOutage);
   const dying = silence?.dying ?? fewDying(new Set(isOutage ? silent : [...crashed, ...silent]).size, changed.length);
-  return { problem, dying, doubtedAt: silence?.doubtedAt, isOutage };
+  return { problem, dying: isFinal ? undefined : dying, doubtedAt: silence?.doubtedAt, isOutage };
 }
 
 /** The groups in which too many devices are in trouble, widest first. */

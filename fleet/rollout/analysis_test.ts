@@ -66,6 +66,12 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "three fail for reasons of their own": [undefined, [3, FAILED, { fault: "device" }]],
 };
 
+Deno.test("after success, devices that join hold a rollout if they die during their attempt, but not if they are shipped", () => {
+  const reasonWith = (stage: "underWay" | "done") =>
+    analysisOf([[3, DEAD, { stage }], [12, DONE]], { phase: "Succeeded" }).problem?.reason;
+  assertEquals([reasonWith("underWay"), reasonWith("done")], ["DevicesSilent", undefined]);
+});
+
 for (const [name, [reason, ...groups]] of Object.entries(CASES)) {
   Deno.test(`a rollout is ${reason === undefined ? "not held" : "held"} if ${name}`, () => {
     assertEquals(analysisOf(groups).problem?.reason, reason);

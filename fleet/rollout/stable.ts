@@ -32,7 +32,9 @@ export function nextStableVersions(
   const older = versions.slice(at + 1);
   const isFinal = record.phase === "Succeeded" || (known !== undefined && !known.isObserved);
   const verdict = verdictOn(record);
-  if (verdict === "good") return trimmed([defined({ ...present, isObserved: !isFinal || undefined }), ...older]);
+  // Devices compare only an agent's version, so nobody could go back to its earlier artifacts.
+  const others = older.filter(({ release }) => release === undefined || release.version !== present.release?.version);
+  if (verdict === "good") return trimmed([defined({ ...present, isObserved: !isFinal || undefined }), ...others]);
   if (known === undefined || (verdict === "bad" && !isFinal)) return older;
   return [defined({ ...known, release: present.release }), ...older];
 }

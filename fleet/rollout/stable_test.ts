@@ -62,3 +62,14 @@ Deno.test("a stable release takes the latest URLs of its binaries", () => {
   const renewed = at("https://artifacts.example/renewed");
   assertEquals(nextStableVersions([at("https://artifacts.example/expired")], renewed, openRecord()), [renewed]);
 });
+
+Deno.test("new artifacts of an agent's version take the place of its earlier ones", () => {
+  const agent = (digest: string, version: string) => ({
+    digest,
+    generation: 1,
+    release: { version, artifacts: [ARTIFACT] },
+  });
+  const list = [agent("b", "1.2.0"), agent("a", "1.1.0")];
+  const versions = nextStableVersions(list, agent("c", "1.2.0"), openRecord({ phase: "Observing" }));
+  assertEquals(versions.map(({ digest }) => digest), ["c", "a"]);
+});

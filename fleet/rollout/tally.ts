@@ -12,7 +12,6 @@ import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts
 import { bounded } from "../../contracts/formats.ts";
 import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
 import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/limits.ts";
-import { sameJson } from "../same_json.ts";
 import { addCount, Timeline } from "./timeline.ts";
 
 /** Devices that must fail or fall silent before it is urgent. One or two are usually a problem of those devices. */
@@ -191,40 +190,6 @@ export class Tally<Count extends string = never> {
     if (this.#latestError === undefined) return;
     if (by > 0) this.#latestError = laterError(this.#latestError, [deviceId, failure]);
     else if (this.#latestError?.deviceId === deviceId) this.#latestError = undefined;
-  }
-}
-
-/** A tally for each of many rollouts, kept only while it has devices. */
-export class Tallies<Count extends string = never> {
-  readonly #tallies = new Map<string, Tally<Count>>();
-
-  get keys(): string[] {
-    return [...this.#tallies.keys()];
-  }
-
-  of(key: string): Tally<Count> {
-    return this.#tallies.get(key) ?? new Tally();
-  }
-
-  /**
-   * Moves a device within one tally. Undefined stands for a device that is not in it.
-   *
-   * @param before What was last counted for the device
-   * @returns whether a count or a failure has changed
-   */
-  move(
-    key: string,
-    deviceId: string,
-    before: Standing<Count> | undefined,
-    after: Standing<Count> | undefined,
-  ): boolean {
-    const tally = this.of(key);
-    if (before !== undefined) tally.add(deviceId, before, -1);
-    if (after !== undefined) tally.add(deviceId, after, 1);
-    if (tally.size === 0) this.#tallies.delete(key);
-    else this.#tallies.set(key, tally);
-    const failure = ({ outcome }: Standing<Count> = {}) => outcome?.kind === "failed" ? outcome : undefined;
-    return !sameJson(before?.counts, after?.counts) || !sameJson(failure(before), failure(after));
   }
 }
 

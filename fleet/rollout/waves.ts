@@ -240,6 +240,7 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
       seed: [facts.change.identity, ...wave.cohorts.map(({ displaced }) => displaced)].join(),
     });
   if (room > 0) return draw(wave.waiting, room);
+  // A wave that has passed takes more devices of the kinds that it has not proved, but never leaves over ten unproved.
   const open = isOver(wave, facts) ? gapsIn(wave, facts) : [];
   const more = open.filter(({ tried }) => !tried.some(({ role }) => role === "busy"))
     .flatMap(({ tried, waiting }) => draw(waiting, BRAKE_FAILURES_MIN - tried.length));

@@ -10,7 +10,6 @@ import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_de
 import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../../fleet/conditions.ts";
-import { showsValues } from "../../fleet/deployments/figures.ts";
 import { deploymentCount, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -138,8 +137,7 @@ export class Deployments {
     // Devices whose groups are yet to be looked up may be targets. Once placed, a spec does not go back to `Placing`.
     const placing = !wasPlaced(resource) && (survey.isRemoving || !this.#context.hasSeenAll());
     const deployment = this.#staging.staged(resource);
-    const standings = [...this.#staging.standings.of(name).values()];
-    const record = deployment.records[showsValues(deployment, standings) ? "values" : "version"];
+    const record = deployment.records[survey.shown ?? "version"];
     if (record === undefined) return null;
     const status = nextDeploymentStatus(resource.status, {
       ...survey,

@@ -62,7 +62,8 @@ async function migrateRound(
   const continued = isBegun
     ? withPhase({ ...shared, identity: values.identity, content }, { change: values, nowMs })
     : fresh;
-  const record = { ...isGood ? succeeded(fresh) : continued, round };
+  const inheritedHold = isGood || isBegun ? continued.inheritedHold : shared?.hold?.id;
+  const record = defined({ ...isGood ? succeeded(fresh) : continued, round, inheritedHold });
   if (known?.identity !== record.identity && !await rollouts.values.records.write(resource, record)) return false;
   if (!isBegun) return true;
   const ended = succeeded(

@@ -16,9 +16,9 @@ import { place } from "../../contracts/placement.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
 import { assignEntry, type Assignment } from "../../fleet/deployments/assignment.ts";
-import { surveyOf } from "../../fleet/deployments/figures.ts";
+import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
 import { recover } from "../../fleet/deployments/recovery.ts";
-import { rememberedGeneration } from "../../fleet/deployments/migration.ts";
+import { areValuesHeld, rememberedGeneration } from "../../fleet/deployments/migration.ts";
 import {
   deploymentChange,
   type Part,
@@ -133,7 +133,9 @@ export class Staging {
     // It has not run, so the standings are not up to date.
     if ([undefined, before].includes(version.stepOf(resource))) return versionMs;
     const valuesMs = await this.#stageEdits(resource) ? await values.step(resource) : LOST_RACE_PAUSE_MS;
-    this.#cache.surveys.set(name, surveyOf(this.standings.of(name)));
+    const standings = this.standings.of(name);
+    const shown = showsValues(this.staged(resource), [...standings.values()]) ? "values" : "version";
+    this.#cache.surveys.set(name, { ...surveyOf(standings), shown });
     return soonest(versionMs, valuesMs);
   }
 
@@ -165,19 +167,23 @@ export class Staging {
     const { name } = resource.metadata;
     const deployment = this.staged(resource);
     const before = deployment.records.values;
-    const [id, standing] = this.standings.of(name).entries().find(([, { edit }]) => edit !== undefined) ?? [];
-    const isRetried = !isStable(before) && before?.round?.revision !== (resource.spec.revision ?? 1);
-    if (id === undefined && (before === undefined || !isRetried)) return true;
-    // The standings may be older than the round.
+    const standings = this.standings.of(name);
+    const id = standings.entries().find(([, { edit }]) => edit !== undefined)?.[0];
+    const isRetried = before !== undefined && !isStable(before) &&
+      before.round?.revision !== (resource.spec.revision ?? 1);
+    if (id === undefined && !isRetried) return true;
+    // Another operator may have begun a round for that edit already, so the device is read again.
     const edit = id === undefined ? before?.round?.change : (await this.#readStanding(resource, id))?.edit;
-    if (edit === undefined) return standing === undefined;
+    if (edit === undefined) return id === undefined;
     if (id !== undefined) {
       const recipient = { id, groups: fleet.device(id)?.groups ?? [] };
       const isCurrent = isSameSpec(fleet.device(id)?.device ?? null, await store.get("Device", id)) &&
         (edit.type === "label" || await secrets.matchBucket(refsFor("secret", edit.name, recipient), true));
       if (!isCurrent) return false;
     }
-    const round = nextRound(deployment, edit, secrets.catalog, time.nowMs());
+    const present = standings.entries().filter(([, { version }]) => version?.isOnline && !version.isOnHold);
+    const groups = new Set(present.flatMap(([id]) => fleet.device(id)?.groups ?? []));
+    const round = nextRound(deployment, edit, secrets.catalog, groups, time.nowMs());
     const targets = await this.#targets(resource, "values", []);
     const fresh = newRollout(before, { change: valuesChange(deployment, round), targets, nowMs: time.nowMs() });
     if (!await this.rollouts.values.records.write(resource, { ...fresh, round })) return false;
@@ -191,10 +197,10 @@ export class Staging {
     const { fleet, time } = this.#context;
     const deployment = this.staged(resource);
     const { values } = deployment.records;
+    const digests = deployment.stable.map(({ digest }) => digest);
     for (const id of polled) this.standings.touch(name, id);
     const standings = await this.standings.refresh(name, {
-      basis: [uid, generation, ...deployment.stable.map(({ digest }) => digest), values?.identity, isStable(values)]
-        .join(),
+      basis: [uid, generation, digests, values?.identity, isStable(values), areValuesHeld(deployment)].join(),
       reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
       standingOf: (id) => {
         const { device, groups } = fleet.device(id) ?? {};

@@ -133,7 +133,7 @@ export class Rollouts<R extends StagedResource> {
     this.#hasSeenFleet ||= this.#kind.hasSeenAll();
     if (!this.#hasSeenFleet) return ROLLOUT_STEP_MS;
     const waitMs = (this.#steps.get(name)?.nextMs ?? 0) - clock.monotonicMs();
-    if (waitMs > 0 && this.stepOf(resource) !== undefined) return waitMs;
+    if (waitMs > 0 && this.#steps.get(name)?.generation === generation) return waitMs;
 
     const present = versions?.present(resource);
     const isKnown = this.stableOf(resource)?.some(({ digest }) => digest === present?.digest) ?? false;
@@ -156,7 +156,9 @@ export class Rollouts<R extends StagedResource> {
     // Slots change hands all the time, and each time rewrites the record.
     const pollMs = Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS);
     const shortestMs = record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS;
-    const nextMs = clock.monotonicMs() + Math.max(shortestMs, targets.size / TARGETS_PER_PAUSE_MS);
+    // However many have succeeded, together they cost no more than one.
+    const sharers = record.phase === "Succeeded" ? this.#steps.size : 1;
+    const nextMs = clock.monotonicMs() + Math.max(shortestMs, sharers * targets.size / TARGETS_PER_PAUSE_MS);
     this.#steps.set(name, { generation: isDone ? generation : 0, nextMs, record, gateState });
     return isDone ? nextStepMs(record, facts, pollMs) : LOST_RACE_PAUSE_MS;
   }
@@ -203,11 +205,13 @@ export class Rollouts<R extends StagedResource> {
     const freedSlots = before.inFlight.filter((id) => !listedIn(guess).inFlight.has(id));
     const isChoosing = before.phase === "Starting" &&
       (guess.phase !== "Starting" || before.hold?.id !== guess.hold?.id);
+    const judgesStarted = before.hold?.id !== guess.hold?.id || holdRule(before.hold)?.source === "waves";
     const ids = new Set([
       ...witnesses,
       ...soakingIn(before),
       ...soakingIn(guess),
       ...freedSlots,
+      ...judgesStarted ? before.cohorts?.flatMap(({ started }) => started) ?? [] : [],
       ...before.cohorts?.filter(({ name }) => limited.has(name)).flatMap(placesOf).filter((id) => !kept.has(id)) ?? [],
       ...isChoosing ? await this.#possibleCanaries(resource) : [],
     ]);
@@ -286,8 +290,9 @@ function soakingIn({ cohorts = [], members }: RolloutRecord): string[] {
 
 /** The devices that soak, and the first of each wave, whose heartbeats must not be overdue when it widens. */
 function polledIn(record: RolloutRecord | undefined): string[] {
+  const soaking = record?.cohorts?.flatMap(({ started, wave }) => wave === 1 ? started : []) ?? [];
   const first = record?.cohorts?.flatMap(({ succeeded }) => succeeded.slice(0, FIRST_WAVE_SIZE)) ?? [];
-  return record === undefined ? [] : [...soakingIn(record), ...first];
+  return [...record?.members.map(({ id }) => id) ?? [], ...soaking, ...first];
 }
 
 /** When time alone can change the record. */

@@ -9,6 +9,7 @@ import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { type ContainerFleet, containerTest } from "./container_fleet.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
 
 const NEW_AGENT = { workloads: { schema: 4, enabled: true } };
 
@@ -372,5 +373,79 @@ containerTest(
       assertEquals(reached().length, 10);
     }
     await world.untilCondition("Held DevicesSilent");
+  },
+);
+
+containerTest("the secret of a group that is offline gets its own waves when the group returns", async (world) => {
+  await world.addMany(27, NEW_AGENT);
+  const west = world.devices.slice(12);
+  for (const { id } of west) await world.edit(id, {}, ["west"]);
+  for (const group of ["edge", "west"]) await set(world, "one", `--group ${group}`);
+  await world.deploy({ ...workload("a"), allowedGroups: ["edge", "west"] });
+  await world.operator();
+  await settled(world);
+  for (const device of west) device.isOnline = false;
+  await world.run(12);
+  await set(world, "typo", "--group west");
+  await set(world, "two");
+  await world.run(20);
+  for (const device of west) device.isOnline = true;
+  await world.untilCondition("Held DevicesRestarting");
+  assertEquals(world.pasts, { "a+one a+two": 12, "a+one a+typo": 10, "a+one": 5 });
+  assertEquals((await world.deployment()).status?.valueChange?.group, "west");
+});
+
+containerTest("a secret that an earlier operator held together with a workload waits for that hold", async (world) => {
+  const operator = await running(world, 15);
+  await world.deploy(workload("flaky"));
+  await world.untilCondition("Held BrakeApplied");
+  await operator.stop();
+  await set(world, "two");
+
+  // Such an operator had one record without a phase, and kept the round with the good workloads.
+  const bucket = world.bucket(BUCKETS.releaseRollout);
+  const stored = await snapshotMap(bucket, ">");
+  const read = (key: string) => JSON.parse(new TextDecoder().decode(stored.get(key)?.value));
+  const { round: { change, id, versions } } = read("_values.web");
+  const { phase: _, ...record } = read("_deployment.web");
+  const secrets = [...(await snapshotMap(world.bucket(BUCKETS.secrets), ">")).values()];
+  const latest = secrets.map(({ value }) => JSON.parse(new TextDecoder().decode(value)).versions[0].version);
+  const round = {
+    deploymentId: record.releaseUid,
+    id,
+    since: id,
+    change,
+    versions: latest,
+    earlier: versions,
+    isGood: false,
+  };
+  await bucket.put("_deployment.web", bytesOf(record));
+  await bucket.put("_good.web", bytesOf({ schema: 1, entries: [], round }));
+  await bucket.delete("_values.web", stored.get("_values.web")?.revision ?? 0);
+
+  await world.operator();
+  await world.run(20);
+  assertEquals(world.pasts, { "a+one flaky+one": 10, "a+one": 5 });
+  await fleetctl(world, "deployment undo web");
+  await settled(world);
+  assert(world.devices.every(({ id }) => world.pastOf(id).endsWith("a+two")));
+});
+
+containerTest(
+  "a typo for a small group stops in the first wave, although a large group's secret is right",
+  async (world) => {
+    await world.addMany(54, NEW_AGENT);
+    for (const { id } of world.devices.slice(42)) await world.edit(id, {}, ["west"]);
+    for (const group of ["edge", "west"]) await set(world, "one", `--group ${group}`);
+    await world.deploy({ ...workload("a"), allowedGroups: ["edge", "west"] });
+    await world.operator();
+    await settled(world);
+    await world.deploy({ paused: true });
+    await set(world, "two");
+    await set(world, "typo", "--group west");
+    await world.run(3);
+    await world.deploy({ paused: false });
+    await world.untilCondition("Held DevicesRestarting");
+    assertEquals(world.pasts, { "a+one a+two": 5, "a+one a+typo": 5, "a+one": 44 });
   },
 );

@@ -42,7 +42,9 @@ async function heal(world: World, kind: Kind): Promise<void> {
   await world.command("apply -f -", await world.edited(kind, { ...specOf(kind, 0), soakSeconds: 0 }));
   const wait = `wait ${kind} ${RESOURCES[kind].name} --for condition=Ready --timeout 0`;
   await runUntil(world, async () => {
-    for (const machine of world.machines.values()) if (machine.isSilenced && !machine.isRebooting) machine.reboot();
+    for (const machine of world.machines.values()) {
+      if (machine.isSilenced && !machine.isRebooting && !machine.isBusyWith(kind)) machine.reboot();
+    }
     return (await world.fleetctl(wait)).code === 0;
   });
 }
