@@ -21,13 +21,13 @@ const SHARED_BY_MIN = 3;
 
 const help = new Command().createHelp();
 
-function leaves(command: Command): Command[] {
+export function leaves(command: Command): Command[] {
   // The list also has the implicit `help`, which is not among the command's own.
   const children = help.visibleCommands(command).filter((child) => command.commands.includes(child));
   return children.length === 0 ? [command] : children.flatMap(leaves);
 }
 
-function pathOf(command: Command): string[] {
+export function pathOf(command: Command): string[] {
   return command.parent === null ? [] : [...pathOf(command.parent), command.name()];
 }
 

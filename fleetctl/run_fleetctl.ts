@@ -38,6 +38,7 @@ import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
 import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
 import { indentedLines } from "./render/description.ts";
 import { CommandRunner, type FleetctlWorld } from "./runner.ts";
+import { withoutDestructiveSuggestions } from "./suggestions.ts";
 
 /** Under the headings of the help, and in its order. */
 const COMMANDS = {
@@ -114,7 +115,7 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
   root.exitOverride().configureOutput({
     writeOut: (text) => output += text,
     writeErr: (text) => output += text,
-    outputError: (text, write) => write(`fleetctl: ${text.replace(/^error: /, "")}`),
+    outputError: (text, write) => write(`fleetctl: ${withoutDestructiveSuggestions(text).replace(/^error: /, "")}`),
     ...(width === null ? {} : { getOutHelpWidth: () => width, getErrHelpWidth: () => width }),
     getOutHasColors: () => false,
     getErrHasColors: () => false,

@@ -1,10 +1,8 @@
 /**
- * `--dry-run`, `--yes`, and the questions asked before running devices are changed.
+ * Predicts what a command does to running devices, and asks before it does.
  *
  * @module
  */
-import type { Command } from "commander";
-import { FleetError } from "../../contracts/errors.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { counted, partialList } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
@@ -12,26 +10,16 @@ import type { MalformedChange, ResourceOf, StagedResource } from "../../fleet/re
 import { inputError } from "../../lib/program.ts";
 import type { OutputOptions, Target } from "../arguments.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
-import { indentedLines } from "../render/description.ts";
 import { type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { type FleetImpact, fleetImpact } from "./impact.ts";
-import { type FleetState, ofKind, withGeneration } from "./plan.ts";
+import { type FleetState, withChanged, withGeneration } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
+import { type ChangeOptions, confirmChange, reviewConsequence, willAsk } from "./question.ts";
+import { countRemovals, noteRemovals } from "./removals.ts";
 import { type RolloutStart, startLines } from "./rollout_preview.ts";
 import { readRolloutSources } from "./rollout_targets.ts";
 import { earlyFailure, renderTaskPreview, type TaskImpact } from "./task_preview.ts";
-
-export interface ChangeOptions {
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-}
-
-export function addChangeOptions(command: Command): Command {
-  return command
-    .option("--dry-run", "show the effect on devices, but change nothing")
-    .option("--yes", "do not ask for confirmation");
-}
 
 export function readFleet(
   kinds: readonly ResourceKind[],
@@ -47,7 +35,7 @@ export function readFleet(
 
 /**
  * Prints a change's effect for a dry run. Otherwise asks for confirmation if it affects running devices, but only on a
- * terminal, so that scripts keep working.
+ * terminal, so that scripts keep working. They are told how many devices lose containers.
  *
  * @param change Returns a named resource as it would be afterwards, or null if it would be gone
  * @returns the effect, if it had to be predicted
@@ -55,23 +43,24 @@ export function readFleet(
  */
 export async function reviewChange<K extends ResourceKind>(
   verb: string,
-  { kind, names, dryRun, yes }: Target<K> & ChangeOptions,
+  options: Target<K> & ChangeOptions & { readonly neverRemoves?: true },
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
   context: CommandContext,
 ): Promise<FleetImpact | undefined> {
   const { terminal } = context;
-  if (!dryRun && (yes || !terminal.canAsk)) return undefined;
+  const { dryRun, kind, names, neverRemoves } = options;
+  if (!dryRun && !willAsk(options, terminal)) {
+    if (!neverRemoves) await noteRemovals(await countRemovals(options, change, context), terminal);
+    return undefined;
+  }
   const impact = await predictChange({ kind, names }, change, context);
   const named = new Set(names);
   const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
   const action = `${verb} ${partialList(shown, named.size)}`;
   const lines = startLines(effectiveStarts(impact), terminal.paint, named.size === 1 ? shown[0] : undefined);
-  if (dryRun) {
-    await terminal.out(
-      `${action} (dry run): this would ${impactText(impact)} ${GROUPS_CAVEAT}\n${indentedLines(lines)}`,
-    );
-  } else if (hasEffect(impact)) {
-    await confirmChange(`${action}? This would ${impactText(impact)}.`, lines, terminal);
+  if (dryRun || hasEffect(impact)) {
+    const effect = dryRun ? `${impactText(impact)} ${GROUPS_CAVEAT}` : impactText(impact);
+    await reviewConsequence({ action, effect, details: lines }, options, terminal);
   }
   return impact;
 }
@@ -93,18 +82,8 @@ export async function predictChange<K extends ResourceKind>(
 ): Promise<FleetImpact> {
   const { fleet } = context;
   const before = await readFleet(["Device", "AgentRelease", "FleetDeployment"], context);
-  const named = new Set(names);
-  const changed = ofKind(before, kind).map((one) => named.has(one.metadata.name) ? change(one) : one);
-  const after = [...before.filter((one) => one.kind !== kind), ...changed.filter((one) => one !== null)];
+  const after = withChanged(before, { kind, names }, change);
   return fleetImpact(before, after, [], fleet.nowMs(), await readRolloutSources(fleet, { before, after }));
-}
-
-/** @throws {FleetError} `E_NOT_CONFIRMED` if the user declines */
-export async function confirmChange(question: string, details: readonly string[], terminal: Terminal): Promise<void> {
-  if (details.length > 0) await terminal.err(indentedLines(details));
-  if (await terminal.confirm(question) === false) {
-    throw new FleetError("Nothing was changed", { code: "E_NOT_CONFIRMED" });
-  }
 }
 
 /** A resource as the store would hold it after these fields were set. */
@@ -134,9 +113,7 @@ export async function confirmTasks(
   const question = devices === 0
     ? `The task is expected to fail with ${failure}. Start it anyway?`
     : `Upgrade and reboot ${counted(devices, "device")}?`;
-  const answer = await terminal.confirm(question);
-  if (answer === true) return;
-  if (answer === false) throw new FleetError("Nothing was started", { code: "E_NOT_CONFIRMED" });
+  if (terminal.canAsk) return await confirmChange(question, [], terminal, "Nothing was started");
   const task = devices === 0 ? "this task" : `a task on ${counted(devices, "device")}`;
   throw inputError(`Cannot start ${task} without confirmation: use a terminal, or pass --yes`);
 }

@@ -62,8 +62,8 @@ Deno.test("a dry run says what a deletion would do, and deletes nothing", async 
   assertEquals(
     [await said("FleetDeployment", "web"), await said("Device", "d1"), await said("AgentRelease", "newest")],
     [
-      `Delete fleetdeployment/web (dry run): this would change containers on 1 device ${groups}\n`,
-      `Delete device/d1 (dry run): this would change containers on 1 device ${groups}\n`,
+      `Delete fleetdeployment/web (dry run): this would remove containers from 1 device ${groups}\n`,
+      `Delete device/d1 (dry run): this would remove containers from 1 device ${groups}\n`,
       `Delete agentrelease/newest (dry run): this would downgrade the agent on 2 devices ${groups}\n` +
       "  agentrelease/earlier: no canaries, so the first wave soaks: 2 devices\n",
     ],

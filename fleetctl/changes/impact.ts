@@ -36,6 +36,8 @@ export interface FleetImpact {
   readonly downgrades?: number;
   /** Devices in the whole fleet that would create, replace or remove containers. */
   readonly workloadsChanged: number;
+  /** Those among them that would remove the containers of a deployment. Absent if there are none. */
+  readonly removals?: number;
 }
 
 /** Numbers of devices. `gained` become targets, and `lost` stop being targets. */
@@ -113,6 +115,7 @@ export function fleetImpact(
   let newAttempts = 0;
   let downgrades = 0;
   let workloadsChanged = 0;
+  let removals = 0;
   const changes = [...deviceChanges(before, after, nowMs)];
   const courses = predictCourses({ before, after, changes, itemized, sources, nowMs });
   for (const change of changes) {
@@ -121,7 +124,9 @@ export function fleetImpact(
       newAttempts++;
       if (will.downgradeTo !== undefined) downgrades++;
     }
-    if (changesContainers(change, courses)) workloadsChanged++;
+    const isRemoval = change.deployments.lost.some((name) => obstacle(change, name) === undefined);
+    if (isRemoval) removals++;
+    if (isRemoval || changesContainers(change, courses)) workloadsChanged++;
     for (const impact of releases) countForRelease(impact, changedReleases.get(impact.release), change);
     for (const impact of deployments) countForDeployment(impact, change);
     if (!deviceNames.has(device.metadata.name)) continue;
@@ -134,7 +139,12 @@ export function fleetImpact(
     });
   }
   const rollouts = [...courses.values()].filter(({ isShown }) => isShown).map(({ start }) => start);
-  const totals = { newAttempts, workloadsChanged, ...downgrades > 0 && { downgrades } };
+  const totals = {
+    newAttempts,
+    workloadsChanged,
+    ...downgrades > 0 && { downgrades },
+    ...removals > 0 && { removals },
+  };
   return { groupsFrom: GROUPS_FROM, releases, deployments, devices, rollouts, ...totals };
 }
 
@@ -147,7 +157,7 @@ function startsUpgrade({ was, will }: DeviceChange, courses: ReadonlyMap<string,
 }
 
 function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {
-  const { device, will, deployments: { changed, gained, lost } } = change;
+  const { device, will, deployments: { changed, gained } } = change;
   const affected = [...will.deployments].filter(([name, { status }]) => {
     const course = courses.get(qualifiedName("FleetDeployment", name));
     // A device that joins gets the last good workload meanwhile.
@@ -155,7 +165,7 @@ function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Co
     if (course === undefined || change.relabeled.includes(name)) return changed.includes(name);
     return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.isRenewed);
   });
-  return [...affected.map(([name]) => name), ...lost].some((name) => obstacle(change, name) === undefined);
+  return affected.some(([name]) => obstacle(change, name) === undefined);
 }
 
 function outlookText({ desired, release, reason, upgradeTo }: Outlook): string {

@@ -110,6 +110,17 @@ export function ofKind<K extends ResourceKind>(fleet: FleetState, kind: K): Reso
   return fleet.filter((resource): resource is ResourceOf[K] => resource.kind === kind);
 }
 
+/** @param change Returns a named resource as it would be afterwards, or null if it would be gone */
+export function withChanged<K extends ResourceKind>(
+  fleet: FleetState,
+  { kind, names }: { readonly kind: K; readonly names: readonly string[] },
+  change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
+): FleetState {
+  const named = new Set(names);
+  const changed = ofKind(fleet, kind).map((one) => named.has(one.metadata.name) ? change(one) : one);
+  return [...fleet.filter((one) => one.kind !== kind), ...changed.filter((one) => one !== null)];
+}
+
 export function keyOf({ kind, metadata }: FleetState[number]): string {
   return qualifiedName(kind, metadata.name);
 }

@@ -163,9 +163,9 @@ function reasonCounts(others: ReleaseImpact["others"]): string | undefined {
 
 /** Completes the sentence "This would …". */
 export function impactText(
-  { downgrades = 0, newAttempts, workloadsChanged }: Pick<
+  { downgrades = 0, newAttempts, removals = 0, workloadsChanged }: Pick<
     FleetImpact,
-    "downgrades" | "newAttempts" | "workloadsChanged"
+    "downgrades" | "newAttempts" | "removals" | "workloadsChanged"
   >,
   systemUpgrades = 0,
 ): string {
@@ -173,10 +173,15 @@ export function impactText(
   const effects = [
     on(downgrades, "downgrade the agent"),
     on(newAttempts - downgrades, "start an upgrade"),
-    on(workloadsChanged, "change containers"),
+    removals > 0 ? removalText(removals) : undefined,
+    on(workloadsChanged - removals, "change containers"),
     on(systemUpgrades, "upgrade the operating system"),
   ];
   return joined(effects, " and ") ?? "start no upgrades and change no containers";
+}
+
+export function removalText(devices: number): string {
+  return `remove containers from ${counted(devices, "device")}`;
 }
 
 export function changeLine(change: FieldChange, paint: Paint): string {

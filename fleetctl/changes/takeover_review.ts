@@ -15,10 +15,10 @@ import { printable } from "../../lib/printable.ts";
 import { indentedLines } from "../render/description.ts";
 import { note, plainPaint, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
-import type { ChangeOptions } from "./confirm.ts";
 import { fleetImpact } from "./impact.ts";
 import { type FleetState, ofKind } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
+import { type ChangeOptions, confirmChange } from "./question.ts";
 import { startLines } from "./rollout_preview.ts";
 import { readRolloutSources } from "./rollout_targets.ts";
 import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.ts";
@@ -51,9 +51,7 @@ export async function reviewTakeover(
     if (!isFleetError(error)) throw error;
     await note(terminal, `warning: the effect on devices is unknown: ${errorText(error)}`);
   }
-  if (!dryRun && !yes && await terminal.confirm(question) === false) {
-    throw new FleetError("Nothing was changed", { code: "E_NOT_CONFIRMED" });
-  }
+  if (!dryRun && !yes) await confirmChange(question, [], terminal);
 }
 
 /** The names whose deletion the store still remembers. */
@@ -116,7 +114,8 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
     affected.filter(({ effects }) => effects.some(({ verb }) => verbs.includes(verb))).length;
   const impact = { newAttempts: count("upgrade", "downgrade"), workloadsChanged: count("remove", "replace", "start") };
   const systemUpgrades = new Set(runs.flatMap(({ targets }) => targets)).size;
-  return { lines, total: impactText({ ...impact, downgrades: count("downgrade") }, systemUpgrades) };
+  const losses = { downgrades: count("downgrade"), removals: count("remove") };
+  return { lines, total: impactText({ ...impact, ...losses }, systemUpgrades) };
 }
 
 /** Who would go first. After a restore the rollouts' records are too old to tell. */

@@ -15,8 +15,9 @@ import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
+import { reviewRemovals } from "../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../changes/batch.ts";
-import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "../changes/confirm.ts";
+import { confirmTasks, readFleet } from "../changes/confirm.ts";
 import {
   type ApplyResult,
   type FleetState,
@@ -27,6 +28,7 @@ import {
   whyOutdated,
 } from "../changes/plan.ts";
 import { planAll, previewApply, renderPreview, whyNothingStarts } from "../changes/preview.ts";
+import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
 import { readRolloutSources } from "../changes/rollout_targets.ts";
 import { unsetSecretWarnings } from "../changes/unset_secrets.ts";
 import { applyInput } from "../changes/write.ts";
@@ -49,7 +51,8 @@ Examples:
 
 All documents are validated before any is applied, and devices are applied first. A document replaces the whole
 spec, except that fields set by commands (such as paused or suspend) and metadata.labels keep their stored values if
-omitted. Only new tasks need confirmation; everything else takes effect immediately, so preview it with --dry-run.
+omitted. New tasks need confirmation, and on a terminal so does taking containers off devices. Everything else takes
+effect immediately, so preview it with --dry-run.
 
 Example manifests:
 ${indented(EXAMPLES.join("\n---\n"))}`;
@@ -104,6 +107,7 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
   if (request.dryRun) await printPreview(request, context);
   else {
     const stopped = await checkRollouts(request, context);
+    await reviewRemovals(request.inputs, request, context);
     await confirmNewTasks(request, context);
     await applyAll(request, context);
     for (const [name, why] of stopped) await note(context.terminal, `${name}: nothing will start: ${why}`);

@@ -52,6 +52,7 @@ Deno.test("apply lists the fleet only for a large file, and reads by name if it 
   const fleet = await MemoryFleet.open();
   assertEquals((await applyLogged(fleet, devices(199))).log.includes("list Device"), false);
   assertEquals((await applyLogged(fleet, devices(200))).log.filter((call) => !call.startsWith("end")), [
+    "list FleetDeployment",
     "list Device",
     "create d199",
   ]);

@@ -46,7 +46,7 @@ Deno.test("a local hold shows until its end, hides no failure, and cannot be end
 Deno.test("retire previews its effect, keeps the groups, and is undone by reinstate", async () => {
   const { fleet, run, spec } = await open();
   await fleet.deployment("web");
-  assertMatch((await run("device retire d1 --dry-run")).out, /would change containers on 1 device/);
+  assertMatch((await run("device retire d1 --dry-run")).out, /would remove containers from 1 device/);
   assertEquals(await spec(), { groups: ["edge"] });
   assertMatch((await run("device retire d1 --reason sold")).err, /login still works/);
   assertEquals((await run("device retire d1")).out, "device/d1 unchanged\n");

@@ -11,7 +11,7 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
 import { heldSecrets } from "../../fleet/deployments/held_secrets.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
-import { ageOf, someNames } from "../../fleet/display/format.ts";
+import { ageOf, counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import {
@@ -33,7 +33,9 @@ import { systemClock } from "../../lib/deadline.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { checked, checkedName, outputOption, type OutputOptions } from "../arguments.ts";
-import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/confirm.ts";
+import { removalText } from "../changes/preview.ts";
+import { addChangeOptions, agrees, type ChangeOptions, reviewConsequence } from "../changes/question.ts";
+import { countRemovals } from "../changes/removals.ts";
 import { changeFields } from "../changes/write.ts";
 import type { ConnectionSettings } from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -123,7 +125,7 @@ function inContext(runner: CommandRunner, command: (context: Context) => Promise
 
 async function revokeCommand(given: readonly string[], options: RevokeOptions, context: Context): Promise<ExitCode> {
   const { bus, fleet, keysOf, logins, terminal } = context;
-  const { dryRun, reason, yes } = options;
+  const { dryRun, reason } = options;
   const folder = ownFolder(options, context.settings);
   const withPassword = new Set(folder && passwordDevices(folder));
   const names: string[] = [];
@@ -136,12 +138,19 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   let exitCode: ExitCode = names.length < given.length ? EXIT.notFound : EXIT.ok;
   if (names.length === 0) return exitCode;
   const action = `Revoke ${someNames(names.map((name) => qualifiedName("Device", name)))}`;
+  const retired = (device: Device) => ({ ...device, spec: { groups: [] } });
+  // A store that is down must not keep a stolen device in.
+  const removals = await countRemovals({ kind: "Device", names }, retired, context).catch(() => 0);
+  const details = removals === 0 ? [] : [`it would ${removalText(removals)}, but only if they connect again`];
+  await reviewConsequence(
+    { action, effect: `lock out ${counted(names.length, "device")}`, details },
+    options,
+    terminal,
+  );
   if (dryRun) {
-    await terminal.out(`${action} (dry run): nothing was changed\n`);
     for (const name of names) await nameSecrets(name, await heldSecrets(bus, fleet, name), terminal);
     return exitCode;
   }
-  if (!yes) await confirmChange(`${action}?`, [], terminal);
 
   // Every revocation is saved first, so that it holds even if the store or the folder fails afterwards.
   const revocation = defined({ reason, revokedAt: new Date(fleet.nowMs()).toISOString() });
@@ -215,7 +224,7 @@ async function offerTokenRevocation(
   const token = (await TOKENS.get(logins, id))?.record;
   if (token === undefined || tokenRefusal(token, Date.now()) !== null) return;
   const risk = `token/${id} let it join, and may still be on its disk or image`;
-  if (!yes && await terminal.confirm(`${risk}. Revoke that too? Devices that have joined stay in.`)) {
+  if (!yes && await agrees(`${risk}. Revoke that too? Devices that have joined stay in.`, terminal)) {
     await revokeToken(logins, id, new Date().toISOString());
     await terminal.out(`token/${id} revoked\n`);
   } else await note(terminal, `${risk}; to stop further joins: ${shell`fleetctl token revoke ${id}`}`);

@@ -20,11 +20,12 @@ import { endRestoreHold, restoreHoldSince } from "../../lib/bus/restore_hold.ts"
 import { certificateExpiryMs } from "../../lib/bus/server_certificate.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import { printable } from "../../lib/printable.ts";
-import { addChangeOptions, type ChangeOptions, readFleet } from "../changes/confirm.ts";
+import { readFleet } from "../changes/confirm.ts";
+import { addChangeOptions, type ChangeOptions, reviewConsequence, willAsk } from "../changes/question.ts";
 import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
 import { parseServers } from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { backUp, requireWholeData, restore, type RestoreOptions } from "../nats/backup.ts";
+import { backUp, requireWholeData, restore, restoreEffect, type RestoreOptions } from "../nats/backup.ts";
 import { expiryWarnings } from "../nats/certificates.ts";
 import { checkLogin, checkServer, type Login } from "../nats/check_server.ts";
 import { CA_FILE, readPlan, savedSecrets, seedFile } from "../nats/control_files.ts";
@@ -55,7 +56,7 @@ export function addNats(root: Command, runner: CommandRunner): void {
   nats.command("backup").description("save all buckets while the fleet keeps running")
     .argument("<folder>", "a new or empty folder").addHelpText("after", BACKUP_HELP)
     .action((folder) => runner.onServer((core) => backupCommand(core, new Folder(folder), terminal)));
-  nats.command("restore").description("restore a backup, and put the operators in observe mode")
+  addChangeOptions(nats.command("restore")).description("restore a backup, and put the operators in observe mode")
     .argument("<folder>", "a backup")
     .option("--replace", "delete the server's current data")
     .option("--with-intents", "also restore intents and desired state, which devices act on at once")
@@ -81,9 +82,15 @@ async function backupCommand(core: BusCore, folder: Folder, terminal: Terminal):
 async function restoreCommand(
   core: BusCore,
   folder: Folder,
-  options: RestoreOptions,
+  options: RestoreOptions & ChangeOptions,
   terminal: Terminal,
 ): Promise<void> {
+  if (options.dryRun || willAsk(options, terminal)) {
+    const effect = await restoreEffect(core, folder, options);
+    const consequence = { action: `Restore ${folder.path}`, effect: effect ?? "delete nothing" };
+    if (options.dryRun || effect !== undefined) await reviewConsequence(consequence, options, terminal);
+    if (options.dryRun) return;
+  }
   const warn = (text: string) => note(terminal, `warning: ${text}`);
   const createdAt = await restore(core, folder, options, bucketPrinter(terminal), warn);
   await terminal.out(`Restored the backup of ${createdAt}. Next:

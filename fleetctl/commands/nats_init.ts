@@ -11,6 +11,7 @@ import { writtenText } from "../../lib/config/written_text.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { inputError } from "../../lib/program.ts";
 import { collect } from "../arguments.ts";
+import { addYesOption, type ChangeOptions, reviewConsequence, willAsk } from "../changes/question.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import {
   certificateProblem,
@@ -37,7 +38,7 @@ Examples:
 Options are remembered and existing secrets are kept, so it is safe to run again. A change that would
 lock out enrolled devices is refused.`;
 
-interface InitOptions extends Partial<Omit<Plan, "websocketPort" | "websocketUrl">> {
+interface InitOptions extends ChangeOptions, Partial<Omit<Plan, "websocketPort" | "websocketUrl">> {
   readonly websocketPort?: number | false;
   readonly websocketUrl?: string | false;
   readonly dir: string;
@@ -45,7 +46,6 @@ interface InitOptions extends Partial<Omit<Plan, "websocketPort" | "websocketUrl
   readonly tlsKey?: string;
   readonly tlsCa?: string;
   readonly allowLockout?: boolean;
-  readonly dryRun?: boolean;
 }
 
 export function folderOption(): Option {
@@ -63,7 +63,7 @@ function orNone<T>(parse: (value: string) => T): (value: string) => T | false {
 }
 
 export function addInit(nats: Command, runner: CommandRunner): void {
-  nats.command("init").description("write the configuration and keys of servers, operator and callout")
+  addYesOption(nats.command("init")).description("write the configuration and keys of servers, operator and callout")
     .addOption(folderOption())
     .option("--host <name>", "where devices reach the server; three times for a cluster", collect)
     .option("--join-tokens", "let devices join with a token; this needs the callout, and comes with any issuer")
@@ -107,18 +107,27 @@ async function initCommand(options: InitOptions, world: FleetctlWorld): Promise<
   const change = (folder: Folder) => initialize(folder, options, site, Date.now());
   // Bad input must not leave a new folder behind.
   if (!options.dryRun && new Folder(options.dir).list("").length === 0) await previewChange(options.dir, change, world);
-  const { folder, result: notes } = await (options.dryRun ? previewChange : commitChange)(options.dir, change, world);
+  if (willAsk(options, world.terminal)) {
+    const { result: { lockedOut: details } } = await previewChange(options.dir, change, world);
+    const consequence = { action: `Change ${options.dir}`, effect: "lock out devices or people", details };
+    if (details.length > 0) await reviewConsequence(consequence, options, world.terminal);
+  }
+  const { folder, result: { lockedOut, notes } } = await (options.dryRun ? previewChange : commitChange)(
+    options.dir,
+    change,
+    world,
+  );
   for (const [name, text] of folder.changes) {
     const line = `${text === null ? "remove" : "write"} ${join(folder.path, name)}`;
     await world.terminal.out(`${options.dryRun ? "would" : "+"} ${line}\n`);
   }
-  for (const text of notes) await note(world.terminal, text);
+  for (const text of [...lockedOut, ...notes]) await note(world.terminal, text);
   if (folder.changes.size === 0) await note(world.terminal, `${folder.path} is up to date`);
   return EXIT.ok;
 }
 
-/** @returns what the person should know */
-async function initialize(folder: Folder, options: InitOptions, site: SiteFiles, nowMs: number): Promise<string[]> {
+/** @returns who would lose access, and what else the person should know */
+async function initialize(folder: Folder, options: InitOptions, site: SiteFiles, nowMs: number) {
   const isNew = folder.read(PLAN_FILE) === null;
   const before = servedBy(folder);
   const plan = await planOf(folder, options, before);
@@ -141,16 +150,19 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
   }
   const removed = before.admins.filter((name) => !plan.admin.includes(name));
   const isRestartDue = !options.dryRun && !isNew && [...folder.changes.keys()].some((name) => name !== PLAN_FILE);
-  return [
+  const lockedOut = [
     ...problems.map((problem) => `warning: ${problem}`),
-    ...kept.map((host) => `enrolled devices still connect to ${host}, so it must keep leading to this control plane`),
     ...removed.map((name) => `${name} is no longer an administrator; --admin must list all who stay`),
     ...before.viewers.filter((name) => !plan.viewer?.includes(name))
       .map((name) => `${name} is no longer a viewer; --viewer must list all who stay`),
+  ];
+  const notes = [
+    ...kept.map((host) => `enrolled devices still connect to ${host}, so it must keep leading to this control plane`),
     ...expiryWarnings((await validity(after.chain))?.endMs, nowMs),
     ...isRestartDue ? ["restart the services that use these files, nats-server first"] : [],
     ...!options.dryRun && isBackupDue(folder, before, after) ? [backupDue(folder)] : [],
   ];
+  return { lockedOut, notes };
 }
 
 /** Files that `init` can derive again, such as the permissions of a new release, need no backup. */

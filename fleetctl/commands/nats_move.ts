@@ -23,6 +23,7 @@ import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../lib/http/trusted_auth
 import { printable } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
 import { checked, collect } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../changes/question.ts";
 import { parseServers } from "../connection/settings.ts";
 import { EXIT } from "../errors.ts";
 import { note, type Terminal } from "../render/terminal.ts";
@@ -41,7 +42,7 @@ It adopts them only if they work, and keeps the old ones to fall back on.`;
 /** Reasons shown for devices that have not moved. Each may name another address or errno. */
 const REASONS_SHOWN_MAX = 10;
 
-interface MoveOptions {
+interface MoveOptions extends ChangeOptions {
   readonly to?: readonly string[];
   readonly trust?: string;
   readonly withdraw?: true;
@@ -52,7 +53,9 @@ interface MoveOptions {
 type Change = Pick<ServerMove, "servers" | "authorities" | "withdraw">;
 
 export function addMove(nats: Command, runner: CommandRunner): void {
-  const move = nats.command("move").description("give the devices new server addresses or a further CA")
+  const move = addChangeOptions(nats.command("move")).description(
+    "give the devices new server addresses or a further CA",
+  )
     .option("--to <url>", "a new address, tls:// or wss://; repeat it for each", collect)
     .option("--trust <file>", "a further CA, as PEM")
     .addOption(new Option("--withdraw", "let devices drop what the move replaces").conflicts(["to", "trust"]))
@@ -105,12 +108,14 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
   };
   if (Object.keys(change).length > 0) {
     await warnOfUnreachable({ ...carried, ...change }, core, terminal);
+    if (options.dryRun) return await terminal.out("Devices would try it, and keep the old settings too (dry run)\n");
     await store({ ...carried, ...change });
     return await terminal.out(
       "Devices try it within 30 minutes, metered ones within 6 hours. 'fleetctl nats move' counts them\n",
     );
   }
   if (options.cancel && entry !== null) {
+    if (options.dryRun) return await terminal.out("The move would be canceled (dry run)\n");
     await bucket.delete(SERVER_MOVE_KEY);
     return await terminal.out("The move is canceled. Devices that have moved keep what they have adopted\n");
   }
@@ -127,10 +132,19 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
   if (progress.behind.size > 0 && !options.force) {
     throw stateError("Cannot withdraw: some devices have not moved; wait for them, retire them, or add --force");
   }
+  await reviewConsequence({ action: "Withdraw", effect: withdrawalEffect(progress) }, options, terminal);
+  if (options.dryRun) return;
   await store({ ...carried, withdraw: true });
   await terminal.out(
     "Devices drop the old settings within 30 minutes (metered: 6 hours), if the new ones work alone\n",
   );
+}
+
+function withdrawalEffect({ behind }: Progress): string {
+  const effect = "let devices drop the old addresses and CAs for good";
+  const left = [...behind.values()].flat().length;
+  if (left === 0) return effect;
+  return `${effect}, and lock out ${counted(left, "device")} that did not move, once the old ones stop working`;
 }
 
 function stateError(message: string): FleetError {

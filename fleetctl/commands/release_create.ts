@@ -18,8 +18,8 @@ import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../
 import { checkPublished, pushAgents, type RegistryOptions } from "../artifacts/publish.ts";
 import { pinnedUrl, plannedArtifacts, type PushPlan } from "../artifacts/push_plan.ts";
 import { readReleaseFolder, type ReleaseFolder } from "../artifacts/release_folder.ts";
-import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/confirm.ts";
 import { impactText, releasePreviewLines } from "../changes/preview.ts";
+import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { decodeManifest, type ManifestInput } from "../manifest/decode_manifest.ts";
 import { indentedLines } from "../render/description.ts";

@@ -11,16 +11,9 @@ import type { ResourceStore, StagedKind, StagedResource } from "../../fleet/reso
 import { printable, printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../arguments.ts";
-import {
-  addChangeOptions,
-  type ChangeOptions,
-  confirmChange,
-  effectiveStarts,
-  predictChange,
-  reviewChange,
-  withSpec,
-} from "../changes/confirm.ts";
+import { effectiveStarts, predictChange, reviewChange, withSpec } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
+import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
 import { type RolloutStart, startLines, whyStopped } from "../changes/rollout_preview.ts";
 import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -100,7 +93,7 @@ export async function changeRolloutCommand(
   const { change, kind, names, dryRun } = options;
   const { verb, fields } = CHANGES[change];
   const edit = (resource: StagedResource) => withSpec(resource, fields(resource));
-  let impact = await reviewChange(verb, options, edit, context);
+  let impact = await reviewChange(verb, { ...options, neverRemoves: true }, edit, context);
   // A retry reports what its preview says, also to a script that has not asked for one.
   if (change === "retry") impact ??= await predictChange(options, edit, context);
   const starts = impact === undefined ? [] : effectiveStarts(impact);

@@ -17,7 +17,7 @@ import { undone, withValue } from "../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
 import { checked, outputOption, type OutputOptions } from "../arguments.ts";
-import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/confirm.ts";
+import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indentedLines } from "../render/description.ts";
 import { renderTable } from "../render/table.ts";

@@ -39,8 +39,9 @@ import {
   type Target,
   targetOf,
 } from "../arguments.ts";
-import { addChangeOptions, type ChangeOptions, confirmTasks } from "../changes/confirm.ts";
+import { confirmTasks } from "../changes/confirm.ts";
 import { byName, conflictError } from "../changes/plan.ts";
+import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
 import { offlineCanariesText, previewRun, renderTaskPreview } from "../changes/task_preview.ts";
 import { writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";

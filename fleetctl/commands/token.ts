@@ -16,9 +16,9 @@ import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
-import { ageOf, counted } from "../../fleet/display/format.ts";
+import { ageOf, counted, someNames } from "../../fleet/display/format.ts";
 import { labelPairs, type Labels } from "../../fleet/kind.ts";
-import { idPrefix, REVOCATIONS, type TokenRecord, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
+import { idPrefix, KEYS, REVOCATIONS, type TokenRecord, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
 import { confirmToken, createToken, revokeToken } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
@@ -30,6 +30,7 @@ import { printableJson } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { checked, collect, outputOption, type OutputOptions, parseSelector, parseSpanSeconds } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../changes/question.ts";
 import { EXIT } from "../errors.ts";
 import { ownFolder, readPlan } from "../nats/control_files.ts";
 import { Folder } from "../nats/folder.ts";
@@ -126,13 +127,11 @@ export function addToken(root: Command, runner: CommandRunner): void {
       }
       return id;
     });
-  add("revoke", "let no further device join with a token").argument("<ids...>", "token ids").action(
-    (given: string[]) => {
+  addChangeOptions(add("revoke", "let no further device join with a token")).argument("<ids...>", "token ids")
+    .action((given: string[], options: ChangeOptions) => {
       const ids = checkedIds(given);
-      const revoke = (bucket: KvBucket, id: string) => revokeToken(bucket, id, new Date().toISOString());
-      return runner.onServer(async (core) => changeTokens(await loginsBucket(core), ids, revoke, "revoked", runner));
-    },
-  );
+      return runner.onServer(async (core) => revokeCommand(await loginsBucket(core), ids, options, runner));
+    });
   add("confirm", "trust tokens again after a restore").argument("[ids...]", "token ids")
     .option("--all", "every unconfirmed token")
     .action((given: string[], { all = false }) => {
@@ -245,6 +244,25 @@ async function listCommand(
     { title: "AGE", cell: ({ createdAt }) => ageOf(createdAt, nowMs) },
   ];
   await terminal.out(renderTable(columns, items, terminal));
+}
+
+async function revokeCommand(
+  bucket: KvBucket,
+  ids: readonly string[],
+  options: ChangeOptions,
+  runner: CommandRunner,
+): Promise<void> {
+  const read = async (bucket: KvBucket, id: string) => (await TOKENS.get(bucket, id))?.record ?? null;
+  const found = await Promise.all(Array.from(new Set(ids), (id) => read(bucket, id)));
+  const tokens = found.filter((token) => token !== null);
+  const usesLeft = tokens.reduce((sum, { revokedAt, used, uses }) => sum + (revokedAt ? 0 : uses - used), 0);
+  const waiting = (await KEYS.list(bucket))
+    .filter(({ record }) => record.state === "waiting" && ids.includes(record.tokenId));
+  const action = `Revoke ${someNames(ids.map((id) => `token/${id}`))}`;
+  const effect = `lock out up to ${counted(usesLeft + waiting.length, "device")} that could still join`;
+  if (tokens.length > 0) await reviewConsequence({ action, effect }, options, runner.world.terminal);
+  if (options.dryRun) return await changeTokens(bucket, ids, read, "would be revoked", runner);
+  await changeTokens(bucket, ids, (_, id) => revokeToken(bucket, id, new Date().toISOString()), "revoked", runner);
 }
 
 async function changeTokens(

@@ -13,6 +13,7 @@ import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
+import { counted, joined } from "../../fleet/display/format.ts";
 import { type RevocationRecord, REVOCATIONS, type Stored } from "../../fleet/logins/records.ts";
 import { keepRevocations } from "../../fleet/logins/revocations.ts";
 import { distrustTokens } from "../../fleet/logins/tokens.ts";
@@ -103,6 +104,18 @@ export interface RestoreOptions {
   readonly replace?: boolean;
   /** Whether to fill the buckets that devices act on without any operator. */
   readonly withIntents?: boolean;
+}
+
+/** What a restore would destroy. Completes "This would …"; undefined on an empty server, unless devices act on it. */
+export async function restoreEffect(core: BusCore, folder: Folder, options: RestoreOptions) {
+  const { createdAt } = await verifiedManifest(folder);
+  const existing = await bucketsToDelete(core, options);
+  const reporting = Number(existing.get(BUCKETS.deviceInfo)?.state.messages ?? 0);
+  const devices = reporting > 0 ? `up to ${counted(reporting, "device")}` : "every device";
+  const deletion = `delete the server's data and lock out the devices that have joined since ${createdAt}`;
+  const removal = `remove the containers that are newer than the backup from ${devices}`;
+  const isDeleting = options.replace && existing.size > 0;
+  return joined([isDeleting ? deletion : undefined, options.withIntents ? removal : undefined], ", and ");
 }
 
 /** Rehearses the whole restore before it deletes anything, and leaves operators on hold. @returns the backup's time */

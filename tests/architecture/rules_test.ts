@@ -211,6 +211,11 @@ const CASES: readonly Case[] = [
     ],
   },
   {
+    rule: texts.oneWayToAsk,
+    bad: [file("fleetctl/commands/a.ts", [], 'await terminal.confirm("Sure?")')],
+    good: [file("fleetctl/changes/question.ts", [], "await terminal.confirm(question)")],
+  },
+  {
     rule: texts.quotedCommands,
     bad: [
       file("fleet/a.ts", [], "`journalctl -u ${unit}`"),

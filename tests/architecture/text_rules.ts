@@ -54,6 +54,18 @@ export const noConsole: ArchitectureRule = {
     ),
 };
 
+/** One mechanism for all questions, so that `--yes` and a missing terminal mean the same to every command. */
+export const oneWayToAsk: ArchitectureRule = {
+  name: "fleetctl asks only through changes/question.ts",
+  check: (graph) =>
+    forEachLine(
+      graph,
+      (path) => isProduct(path) && path !== "fleetctl/changes/question.ts",
+      /\bterminal\.confirm\(/,
+      "a question outside changes/question.ts",
+    ),
+};
+
 /** Contracts are values and pure functions. */
 export const pureContracts: ArchitectureRule = {
   name: "contracts use no clock, randomness, network or runtime",
@@ -93,6 +105,7 @@ export const quotedCommands: ArchitectureRule = {
 export const TEXT_RULES: readonly ArchitectureRule[] = [
   tellingNames,
   noConsole,
+  oneWayToAsk,
   pureContracts,
   quotedCommands,
 ];

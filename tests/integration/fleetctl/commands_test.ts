@@ -133,7 +133,8 @@ fleetctlTest("applies a deployment, and says where containers would change", asy
     '  ~ metadata.labels.site: "hall" -> "lab"',
     "  release: none (NoRelease)",
     "  deployments: ~web",
-    "nothing was changed; applying this would change containers on 3 devices (based on Device.spec.groups)",
+    "nothing was changed; applying this would remove containers from 1 device and change containers on 2 devices " +
+    "(based on Device.spec.groups)",
     "",
   ]]);
   const wrong = await world.command(["apply", "-f", "-"], { stdin: DEPLOYMENT.replace("image:", "imgae:") });

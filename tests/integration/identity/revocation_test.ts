@@ -78,7 +78,7 @@ Deno.test("device revoke", async (t) => {
     entry.logins = { "registry.example": "0123456789abcdef" };
     await (await admin.bucket(BUCKETS.desiredState)).put(`${id}.${entry.deploymentId}`, bytes(JSON.stringify(entry)));
     const logins = [await device.logIn(), await device.logIn()].map((bus) => bus.withoutReconnect());
-    await fails(`${ctl} device revoke ${id} --dry-run`, 0, "nothing was changed", "secret db-password");
+    await fails(`${ctl} device revoke ${id} --dry-run`, 0, "would lock out 1 device", "secret db-password");
     assertEquals(await retirement(id), undefined);
     const { code, err, out } = await fleetctl(`${ctl} device revoke ${id} --reason stolen`);
     assertEquals([code, out], [0, `device/${id} revoked and disconnected\n`], err);

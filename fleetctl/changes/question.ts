@@ -1,0 +1,68 @@
+/**
+ * `--dry-run`, `--yes`, and the one way in which commands ask. Without a terminal nobody is asked and the command goes
+ * ahead, so that scripts keep working.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { FleetError } from "../../contracts/errors.ts";
+import { indentedLines } from "../render/description.ts";
+import type { Terminal } from "../render/terminal.ts";
+
+export interface ChangeOptions {
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+export function addChangeOptions(command: Command): Command {
+  return addYesOption(command.option("--dry-run", "show the effect on devices, but change nothing"));
+}
+
+export function addYesOption(command: Command): Command {
+  return command.option("--yes", "do not ask for confirmation");
+}
+
+export function willAsk({ dryRun, yes }: ChangeOptions, terminal: Terminal): boolean {
+  return !dryRun && !yes && terminal.canAsk;
+}
+
+/** For an offer that the user may turn down without ending the command. */
+export async function agrees(question: string, terminal: Terminal): Promise<boolean> {
+  return await terminal.confirm(question) === true;
+}
+
+/**
+ * @param declined The message if the user declines
+ * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
+ */
+export async function confirmChange(
+  question: string,
+  details: readonly string[],
+  terminal: Terminal,
+  declined = "Nothing was changed",
+): Promise<void> {
+  if (details.length > 0) await terminal.err(indentedLines(details));
+  if (await terminal.confirm(question) === false) throw new FleetError(declined, { code: "E_NOT_CONFIRMED" });
+}
+
+export interface Consequence {
+  /** Such as `Revoke token/3fa85f64`. */
+  readonly action: string;
+  /** Completes "This would …". */
+  readonly effect: string;
+  readonly details?: readonly string[];
+}
+
+/**
+ * Prints a consequence for a dry run, and otherwise asks about it, so that the preview and the question say the same.
+ *
+ * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
+ */
+export async function reviewConsequence(
+  { action, details = [], effect }: Consequence,
+  options: ChangeOptions,
+  terminal: Terminal,
+): Promise<void> {
+  if (options.dryRun) await terminal.out(`${action} (dry run): this would ${effect}\n${indentedLines(details)}`);
+  if (willAsk(options, terminal)) await confirmChange(`${action}? This would ${effect}.`, details, terminal);
+}

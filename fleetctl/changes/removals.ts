@@ -1,0 +1,58 @@
+/**
+ * Counts the devices that a change takes containers off. It reads no more of the fleet than that needs, because scripts
+ * are told the number too.
+ *
+ * @module
+ */
+import { isFleetError } from "../../contracts/errors.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { isUnreadable } from "../../fleet/stores/unreadable.ts";
+import type { Target } from "../arguments.ts";
+import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import type { CommandContext } from "../runner.ts";
+import { readNamed } from "./batch.ts";
+import { fleetImpact } from "./impact.ts";
+import { type FleetState, withChanged } from "./plan.ts";
+import { removalText } from "./preview.ts";
+
+/**
+ * Reads the deployments and the devices. A pipeline's role may cover only one of the two, and then gets nothing.
+ *
+ * @param deviceNames Names the devices that the change concerns, or returns undefined for all
+ */
+export async function readPlacement(
+  deviceNames: (deployments: FleetState) => readonly string[] | undefined,
+  context: CommandContext,
+): Promise<FleetState> {
+  const { fleet: { store }, terminal } = context;
+  const list = (kind: ResourceKind) => withProgress(terminal, "reading the fleet", () => store.list(kind, () => {}));
+  try {
+    const deployments = await list("FleetDeployment");
+    if (deployments.length === 0) return [];
+    const names = deviceNames(deployments);
+    if (names === undefined) return [...deployments, ...await list("Device")];
+    const named = await readNamed("Device", names, context);
+    return [...deployments, ...named.values().flatMap((one) => one === null || isUnreadable(one) ? [] : [one])];
+  } catch (error) {
+    if (isFleetError(error, "E_STORE_AUTH")) return [];
+    throw error;
+  }
+}
+
+/** @param change See {@link withChanged} */
+export async function countRemovals<K extends ResourceKind>(
+  { kind, names }: Target<K>,
+  change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
+  context: CommandContext,
+): Promise<number> {
+  if (kind !== "Device" && kind !== "FleetDeployment") return 0;
+  const before = await readPlacement(() => kind === "Device" ? names : undefined, context);
+  const after = withChanged(before, { kind, names }, change);
+  return fleetImpact(before, after, [], context.fleet.nowMs()).removals ?? 0;
+}
+
+/** Tells whoever was not asked. */
+export async function noteRemovals(devices: number, terminal: Terminal): Promise<void> {
+  if (devices > 0) await note(terminal, `this will ${removalText(devices)}`);
+}

@@ -1,0 +1,257 @@
+/**
+ * Every command of fleetctl has a row here, which says whether it can remove or lock out anything. If it can, its
+ * preview must say so, and on a terminal it must ask before it writes.
+ */
+import { assert, assertEquals, assertMatch } from "@std/assert";
+import { Command } from "commander";
+import { leaves, pathOf } from "../../../build/command_reference.ts";
+import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../../contracts/buckets.ts";
+import { API_VERSION } from "../../../contracts/resource.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { EXIT } from "../../../fleetctl/errors.ts";
+import { addCommands } from "../../../fleetctl/run_fleetctl.ts";
+import { CommandRunner, type FleetctlWorld } from "../../../fleetctl/runner.ts";
+import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { deployment } from "../../../testing/samples/operator_samples.ts";
+import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+
+/** A way to remove or lock out something in a {@link Shop}. */
+interface Harm {
+  /** The command's arguments, or a function that prepares the fleet and returns them. */
+  readonly args: string | ((shop: Shop) => Promise<string>);
+  /** What both the preview and the question must say. */
+  readonly says: RegExp;
+}
+
+/** `reads` leaves the fleet as it is. `harmless` writes, but removes nothing and locks nobody out. */
+type Row = "reads" | "harmless" | readonly [Harm, ...Harm[]];
+
+const FROM_ONE = /remove containers from 1 device\b/;
+const FROM_BOTH = /remove containers from 2 devices/;
+
+const COMMANDS: Readonly<Record<string, Row>> = {
+  "status": "reads",
+  // Its buttons run the commands below, and show their previews first.
+  "dashboard": "reads",
+  "get": "reads",
+  "describe": "reads",
+  "logs": "reads",
+  "watch": "reads",
+  "wait": "reads",
+  "apply": [
+    { args: (shop) => shop.manifest("FleetDeployment", "web", web({ allowedGroups: ["Edge"] })), says: FROM_BOTH },
+    { args: (shop) => shop.manifest("FleetDeployment", "web", web(only("d1"))), says: FROM_ONE },
+    { args: (shop) => shop.manifest("Device", "d1", { groups: ["other"] }), says: FROM_ONE },
+  ],
+  "label": [{ args: "devices --all site-", says: FROM_BOTH }],
+  "delete": [{ args: "deployment web", says: FROM_BOTH }, { args: "device d1", says: FROM_ONE }],
+
+  "device enroll": "harmless",
+  "device approve": "harmless",
+  "device hold": "harmless",
+  "device unhold": "harmless",
+  "device retire": [{ args: "d1", says: FROM_ONE }],
+  "device reinstate": "harmless",
+  "device replace": [{ args: "d1 d9", says: FROM_ONE }],
+  "device meter": "harmless",
+  "device unmeter": "harmless",
+  "device revoke": [{ args: "d1", says: /lock out 1 device/ }, { args: "d1 d2", says: FROM_BOTH }],
+  "device unrevoke": "harmless",
+  "device confirm": "harmless",
+
+  "release create": "harmless",
+  "release pause": "harmless",
+  "release resume": "harmless",
+  "release retry": "harmless",
+  "release status": "reads",
+  "release proceed": "harmless",
+  "release undo": "harmless",
+  "release history": "reads",
+  "release devices": "reads",
+
+  "deployment pause": "harmless",
+  "deployment resume": "harmless",
+  "deployment retry": "harmless",
+  "deployment status": "reads",
+  "deployment proceed": "harmless",
+  "deployment undo": "harmless",
+  "deployment history": "reads",
+  "deployment devices": "reads",
+  "deployment from-compose": "reads",
+
+  "secret set": "harmless",
+  "secret list": "reads",
+  "secret undo": "harmless",
+  "secret delete": [{ args: (shop) => shop.loginInUse(), says: /can no longer log in to pull on 1 device/ }],
+
+  "task run": "harmless",
+  "task get": "reads",
+  "task watch": "reads",
+  "task history": "reads",
+  "task devices": "reads",
+  "schedule run-now": "harmless",
+  "schedule suspend": "harmless",
+  "schedule resume": "harmless",
+  "schedule history": "reads",
+  "artifact push": "harmless",
+  "artifact inspect": "reads",
+
+  "nats init": [
+    { args: async ({ dir }) => `--dir ${dir} --port 1 --allow-lockout`, says: /\bport\b/ },
+    { args: async ({ dir }) => `--dir ${dir} --admin other`, says: /admin is no longer an administrator/ },
+  ],
+  "nats check": "reads",
+  "nats move": [{
+    args: async (shop) => {
+      await shop.run(`nats move --to ${shop.url}`);
+      return "--withdraw --force";
+    },
+    says: /lock out 2 devices/,
+  }],
+  "nats backup": "reads",
+  "nats restore": [
+    { args: async (shop) => `${await shop.backup()} --replace`, says: /delete the server's data and lock out/ },
+    { args: async (shop) => `${await shop.backup()} --replace --with-intents`, says: /remove the containers/ },
+  ],
+  "nats resume": [{
+    args: async (shop) => {
+      await shop.run("device retire d1");
+      await shop.run(`nats restore ${await shop.backup()} --replace`);
+      await shop.reportRunning("d1");
+      return "";
+    },
+    says: FROM_ONE,
+  }],
+
+  "token create": "harmless",
+  "token list": "reads",
+  "token revoke": [{
+    args: async (shop) => {
+      const created = await shop.run(`token create --uses 5 --out ${shop.dir}/join.json`);
+      return created.split(" ")[0] ?? "";
+    },
+    says: /lock out up to 5 devices/,
+  }],
+  "token confirm": "harmless",
+
+  "export": "reads",
+  "import": [{
+    args: async (shop) => {
+      const exported = JSON.parse(await shop.run("export"));
+      const items = exported.items.filter(({ kind }: { kind: string }) => kind === "Device");
+      return `--prune ${await shop.file({ ...exported, items })}`;
+    },
+    says: FROM_BOTH,
+  }],
+  // Its fleet is its own.
+  "demo": "reads",
+  "explain": "reads",
+  "completion": "reads",
+  "version": "reads",
+};
+
+function web(changes: object = {}) {
+  return { ...deployment({ name: "web", targetSelector: { matchLabels: { site: "lab" } } }).spec, ...changes };
+}
+
+function only(id: string) {
+  return { targetSelector: { matchLabels: { "device-id": id } } };
+}
+
+type Shop = Awaited<ReturnType<typeof openShop>>;
+
+/** A secured control plane without an operator. The deployment `web` targets `d1` and `d2` by their label `site`. */
+async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
+  const { dir, url } = plane;
+  const bus = await plane.connect("admin");
+  await bus.ensureBuckets(BUCKET_SPECS, 100, 1);
+  const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
+  const status = sampleDeviceStatus({ workloads: { enabled: true, schema: 4 } });
+  for (const name of ["d1", "d2"]) {
+    const created = await store.create("Device", { name, labels: { site: "lab" }, spec: { groups: ["edge"] } });
+    assert(created.ok);
+    await store.replaceStatus("Device", name, status, created.resource.metadata.resourceVersion);
+  }
+  const created = await store.create("FleetDeployment", { name: "web", labels: {}, spec: web() });
+  assert(created.ok);
+  const header = { schema: 1, deploymentId: created.resource.metadata.uid, name: "web", generation: 1 };
+  const run = (line: string) => succeeds(`${asAdmin(plane)} ${line}`);
+  async function file(document: object): Promise<string> {
+    await Deno.writeTextFile(`${dir}/input.json`, JSON.stringify(document));
+    return `-f ${dir}/input.json`;
+  }
+  return {
+    dir,
+    url,
+    run,
+    file,
+    manifest: (kind: string, name: string, spec: object) =>
+      file({ apiVersion: API_VERSION, kind, metadata: { name }, spec }),
+    async backup() {
+      await run(`nats backup ${dir}/backup`);
+      return `${dir}/backup`;
+    },
+    async reportRunning(deviceId: string) {
+      const at = new Date().toISOString();
+      const report = { ...header, deviceId, phase: "ready", containers: [], since: at, updatedAt: at };
+      const { agentVersion, arch, form, os } = status;
+      const info = { schema: 1, deviceId, agentVersion, arch, form, os, bootId: "b", step: "ready" };
+      await (await bus.bucket(BUCKETS.deviceInfo)).put(deviceId, bytesOf({ ...info, startedAt: at, updatedAt: at }));
+      const reports = await bus.bucket(BUCKETS.deploymentStatus);
+      await reports.put(`${deviceId}.${header.deploymentId}`, bytesOf(report));
+    },
+    async loginInUse() {
+      const login = "--registry registry.example --group edge";
+      await run(`secret set ${login} --username u --from-file ${dir}/devices/d1/password`);
+      const entry = { ...header, podmanV0: web().podmanV0, logins: { "registry.example": "0a" } };
+      await (await bus.bucket(BUCKETS.desiredState)).put(desiredEntryKey("d1", header.deploymentId), bytesOf(entry));
+      return login;
+    },
+    /** Changes with any write to a bucket or to the server's configuration. */
+    async fingerprint() {
+      const revisions = [await Deno.readTextFile(`${dir}/nats-1/nats.conf`)];
+      for (const { name } of BUCKET_SPECS) {
+        const entries = await snapshotMap(await bus.bucket(name), ">");
+        revisions.push(...entries.values().map(({ key, revision }) => `${name} ${key} ${revision}`));
+      }
+      return revisions;
+    },
+  };
+}
+
+Deno.test("every command has a row that says whether it can remove or lock out anything", () => {
+  const root = new Command("fleetctl");
+  addCommands(root, new CommandRunner({ version: "0.0.0" } as FleetctlWorld, () => ({ servers: [] })));
+  const commands = new Map(leaves(root).map((command) => [pathOf(command).join(" "), command]));
+  assertEquals(Object.keys(COMMANDS).sort(), [...commands.keys()].sort());
+  for (const [name, { options }] of commands) {
+    const flags = options.map(({ long }) => long);
+    if (COMMANDS[name] === "reads") assert(!flags.includes("--dry-run"), `${name} has --dry-run, so it writes`);
+    if (Array.isArray(COMMANDS[name])) assert(flags.includes("--yes"), `${name} asks, so it needs --yes`);
+  }
+});
+
+for (const [command, row] of Object.entries(COMMANDS)) {
+  for (const { args, says } of typeof row === "string" ? [] : row) {
+    Deno.test(`${command} says ${says} in its preview, and asks on a terminal before it writes`, async () => {
+      await using plane = await startControlPlane({ deviceIds: ["d1"] });
+      const shop = await openShop(plane);
+      const line = `${asAdmin(plane)} ${command} ${typeof args === "string" ? args : await args(shop)}`;
+      const before = await shop.fingerprint();
+
+      const preview = await fleetctl(`${line} --dry-run`);
+      assertMatch(preview.out + preview.err, says);
+      assertEquals(preview.code, EXIT.ok);
+
+      const terminal = Object.assign(new MemoryTerminal(), { answer: false });
+      const declined = await fleetctl(line, { terminal });
+      assertMatch(terminal.stderr + terminal.questions.join(), says);
+      assertEquals([terminal.questions.length, declined.code], [1, EXIT.error]);
+      assertEquals(await shop.fingerprint(), before);
+    });
+  }
+}
