@@ -108,9 +108,9 @@ function sharedId({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): A
   const { name } = device.metadata;
   return advise(
     "SharedId",
-    `Two machines have been reporting as ${name} since ${sharedIdSince}; upgrades are on hold`,
+    `Several machines have been reporting as ${name} since ${sharedIdSince}; upgrades are on hold`,
     [
-      "find the duplicate (often a cloned SD card) and give it a new id: install.sh --device-id NAME",
+      "find each duplicate (often a cloned SD card) and give it a new id: install.sh --device-id NAME",
       "if it joined with a token, delete /var/lib/harmony-fleet/agent/device-key there, and run install.sh --join",
       `confirm that only one machine is left: ${shell`fleetctl device confirm ${name}`}`,
     ],

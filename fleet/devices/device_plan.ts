@@ -68,7 +68,7 @@ export interface DeviceFacts {
   readonly entryAtMs?: number | undefined;
   /** When a system upgrade succeeded on it, if this operator has seen that. */
   readonly systemUpgradedAtMs?: number | undefined;
-  /** Whether its newest heartbeats come from two machines. */
+  /** Whether its newest heartbeats come from several machines. */
   readonly idIsShared: boolean;
   /** See {@link nextVitals}. */
   readonly restarts?: number | undefined;
@@ -267,7 +267,7 @@ function deviceConditions(
   const { heartbeat, malformed } = facts;
   const conditions: ConditionInput[] = [];
   if (sharedIdSince !== undefined) {
-    const message = `two machines are reporting as ${facts.device.metadata.name}: no attempt is written for it`;
+    const message = `several machines are reporting as ${facts.device.metadata.name}: no attempt is written for it`;
     conditions.push({ type: "UniqueId", status: "False", reason: "SharedId", message });
   }
   if (malformed.length > 0) {

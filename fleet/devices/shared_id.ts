@@ -1,11 +1,13 @@
 /**
- * Detects two machines with one device id, such as an SD card and its clone. Their heartbeats alternate: each continues
- * the sequence of the one before last. A machine that merely restarts begins a new sequence and keeps to it.
+ * Detects machines that share one device id, such as an SD card and its clones. Their heartbeats take turns: a sequence
+ * goes on after others have come in between. A machine that merely restarts begins a new sequence and keeps to it.
+ *
+ * One interrupted sequence is watched at a time, so a thousand clones take no more memory than two.
  *
  * @module
  */
 
-/** Heartbeats in a row that alternate between two machines before a device's id is called shared. */
+/** How often an interrupted sequence must go on before a device's id is called shared. */
 export const SHARED_ID_ALTERNATIONS = 3;
 
 /** A heartbeat's position in the sequence of one agent process. */
@@ -15,22 +17,39 @@ export interface Beat {
   readonly sequence: number;
 }
 
-/** A device's last two heartbeats. */
+/** What is remembered of a device's heartbeats. */
 export interface BeatHistory {
   readonly last: Beat;
-  /** Null if `last` continues it. */
-  readonly lastButOne: Beat | null;
-  /** How many heartbeats in a row have continued the last but one. */
+  /** Null if `last` continues the heartbeat before it. */
+  readonly watch: Watch | null;
+}
+
+/** The wait for an interrupted sequence to go on. */
+interface Watch {
+  readonly interrupted: Beat;
+  /** How many heartbeats have come since. */
+  readonly waited: number;
+  /** After this many, its machine counts as gone. It doubles each time, until it spans a turn of every machine. */
+  readonly patience: number;
+  /** How many watched sequences in a row have gone on. */
   readonly alternations: number;
 }
 
 /** Adds a heartbeat. `history` is undefined before the first. */
 export function nextBeatHistory(history: BeatHistory | undefined, beat: Beat): BeatHistory {
-  if (history === undefined) return { last: beat, lastButOne: null, alternations: 0 };
-  const { last, lastButOne, alternations } = history;
-  if (continues(last, beat)) return { last: beat, lastButOne: null, alternations: 0 };
-  const alternates = lastButOne !== null && continues(lastButOne, beat);
-  return { last: beat, lastButOne: last, alternations: alternates ? alternations + 1 : 0 };
+  if (history === undefined || continues(history.last, beat)) return { last: beat, watch: null };
+  return { last: beat, watch: nextWatch(history, beat) };
+}
+
+function nextWatch({ last, watch }: BeatHistory, beat: Beat): Watch {
+  const anew = { interrupted: last, waited: 1 };
+  if (watch === null) return { ...anew, patience: 2, alternations: 0 };
+  const { alternations, interrupted, patience, waited } = watch;
+  // No machine returns to an earlier boot, so that counts even if heartbeats were lost in between.
+  const isBootBack = beat.boot === interrupted.boot && beat.boot !== last.boot;
+  if (isBootBack || continues(interrupted, beat)) return { ...anew, patience, alternations: alternations + 1 };
+  if (waited < patience) return { ...watch, waited: waited + 1 };
+  return { ...anew, patience: 2 * patience, alternations: 0 };
 }
 
 function continues(before: Beat, after: Beat): boolean {
@@ -44,9 +63,9 @@ export function bootNumber(bootId: string): number {
   return hash;
 }
 
-/** Whether the newest heartbeats come from two machines. */
+/** Whether the newest heartbeats come from several machines. */
 export function isShared(history: BeatHistory | undefined): boolean {
-  return history !== undefined && history.alternations >= SHARED_ID_ALTERNATIONS;
+  return (history?.watch?.alternations ?? 0) >= SHARED_ID_ALTERNATIONS;
 }
 
 /** When the id was first seen to be shared. It stays set until a person confirms the device (`confirmedAt`). */
