@@ -68,9 +68,10 @@ export class KeyLogins {
     if (fleetId !== undefined && !isSignedBy(key, signedText(purpose, fleetId, nonce), signature)) {
       return refuse("BadSignature", key);
     }
+    const standing = purpose === "join" && this.#yieldsTo(known, token?.tokenId) ? undefined : known;
     const record = receipt !== null && isForgotten(receipt, known)
       ? await this.#takeBack(request, receipt)
-      : known ?? (token && await this.#queueJoin(request, token.tokenId));
+      : standing ?? (token && await this.#queueJoin(request, token.tokenId));
     if (record === null) return refuse(purpose === "join" ? "UnknownJoinToken" : "UnknownDevice", key);
     // A new receipt must name the fleet id that the device signs with. After the loss of the bucket, a new token has
     // another id than the key's record.
@@ -92,6 +93,11 @@ export class KeyLogins {
     }
     if (needsApproval(record)) return { state: "waiting", deviceId };
     return { state: "admitted", deviceId, receipt: this.#receipts.issue(key, record) };
+  }
+
+  /** Whether a key that waits with one token starts over with another. A revocation outlasts any token. */
+  #yieldsTo(record: KeyRecord | undefined, tokenId: string | undefined): boolean {
+    return record?.state === "waiting" && record.tokenId !== tokenId && !this.#registry.isRevoked(record.deviceId);
   }
 
   async #read(key: string): Promise<KeyRecord | undefined> {
@@ -134,9 +140,10 @@ export class KeyLogins {
       const stored = await TOKENS.get(bucket, tokenId);
       // Read after the token, so that a use spent on this key shows in one of the two records, and so that we use no
       // token that a restore has yet to mark as unconfirmed.
-      const [known, isRestoring] = await Promise.all([this.#read(key), this.#registry.isRestoring()]);
+      const [known, isRestoring] = await Promise.all([KEYS.get(bucket, key), this.#registry.isRestoring()]);
       if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
-      if (known !== undefined || stored === null) return known ?? null;
+      if (known !== null && !this.#yieldsTo(known.record, tokenId)) return known.record;
+      if (stored === null) return null;
       const { record: token, revision } = stored;
       if (token.revokedAt !== undefined) return "TokenRevoked";
       if (token.lastKey !== key) {
@@ -148,12 +155,19 @@ export class KeyLogins {
         }
         if (!await TOKENS.write(bucket, tokenId, { ...token, used: token.used + 1, lastKey: key }, revision)) continue;
       }
-      return await this.#register(key, tokenId, token, client.address) ?? await this.#read(key) ?? null;
+      const registered = await this.#register(key, tokenId, token, client.address, known?.revision);
+      return registered ?? await this.#read(key) ?? null;
     }
   }
 
-  /** Undefined if the key has a record already. */
-  async #register(key: string, tokenId: string, token: TokenRecord, address?: string): Promise<KeyRecord | undefined> {
+  /** Undefined if the key has a record already, other than the one at `replacedRevision`. */
+  async #register(
+    key: string,
+    tokenId: string,
+    token: TokenRecord,
+    address?: string,
+    replacedRevision?: number,
+  ): Promise<KeyRecord | undefined> {
     const record: KeyRecord = {
       fleetId: token.fleetId,
       deviceId: this.#receipts.deviceId(token.prefix, key),
@@ -162,7 +176,7 @@ export class KeyLogins {
       since: this.#now(),
       ...defined({ address }),
     };
-    if (!await KEYS.write(this.#registry.bucket, key, record)) return undefined;
+    if (!await KEYS.write(this.#registry.bucket, key, record, replacedRevision)) return undefined;
     this.#log.info(mustWait(token) ? "a new device asks for approval" : "device joined", logFields(key, record));
     return record;
   }

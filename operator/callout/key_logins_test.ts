@@ -136,6 +136,42 @@ Deno.test("a token's waiting devices fill only its own share of the list, and le
   assertEquals((await KEYS.list(world.bucket)).map(({ name }) => name), [B.publicKey]);
 });
 
+Deno.test("a waiting device starts over with a corrected token, and its approval uses that one", async () => {
+  await using world = await openWorld();
+  const { join } = await world.callout();
+  const wrong = await world.token({ requiresApproval: true });
+  const right = await world.token({ requiresApproval: true, prefix: "kiosk", groups: ["kiosks"], uses: 5 });
+  await join(A, wrong);
+  const waiting = await join(A, right);
+  assert(waiting.state === "waiting");
+  assertMatch(waiting.deviceId, /^kiosk-/);
+  assertEquals([await join(A, right), (await TOKENS.get(world.bucket, right.id))?.record.used], [waiting, 1]);
+  await revokeToken(world.bucket, wrong.id, NOW);
+  const [stored] = await KEYS.list(world.bucket);
+  assert(stored !== undefined);
+  await approve(world, stored, {}, new Set());
+  assertEquals((await world.store.get("Device", waiting.deviceId))?.spec.groups, ["kiosks"]);
+  // Once it is approved, no token changes it.
+  const joined = await join(A, await world.token());
+  assertEquals(joined.state === "admitted" && joined.deviceId, waiting.deviceId);
+});
+
+Deno.test("a waiting device gets in with a token that needs no approval, unless either is revoked", async () => {
+  await using world = await openWorld();
+  const { join, registry } = await world.callout();
+  const first = await world.token({ requiresApproval: true, uses: 2 });
+  const [free, revoked] = [await world.token({ prefix: "free", uses: 2 }), await world.token()];
+  await revokeToken(world.bucket, revoked.id, NOW);
+  await join(A, first);
+  assertEquals(await join(A, revoked), { state: "refused", reason: "TokenRevoked" });
+  assertEquals((await join(A, free)).state, "admitted");
+  const turnedAway = await join(B, first);
+  assert(turnedAway.state === "waiting");
+  await REVOCATIONS.write(world.bucket, turnedAway.deviceId, { revokedAt: NOW });
+  await waitUntil("the cache", () => registry.isRevoked(turnedAway.deviceId));
+  assertEquals(await join(B, free), { state: "refused", reason: "Revoked" });
+});
+
 Deno.test("a device gets back the id that a person gave it, if the backup is older than its approval", async () => {
   await using world = await openWorld();
   const { join } = await world.callout();
