@@ -79,8 +79,10 @@ export class JoiningFiles {
     await syncDirectory(this.#fs, this.#directory);
   }
 
-  writeMembership({ fleetId, deviceId, receipt }: Membership): Promise<void> {
-    return this.#write(this.#membership, JSON.stringify({ fleetId, deviceId, receipt }));
+  async writeMembership({ fleetId, deviceId, receipt }: Membership): Promise<void> {
+    // The pause of a revoked id must not keep out the device that has joined again.
+    await this.#fs.remove(this.#pause);
+    await this.#write(this.#membership, JSON.stringify({ fleetId, deviceId, receipt }));
   }
 
   readPause(): Promise<LoginPause | null> {

@@ -194,6 +194,20 @@ Deno.test("a revoked device logs in about once an hour, although its agent keeps
   await rebooted.beforeLogin();
 });
 
+Deno.test("a revoked device that joins again with a new key logs in at once", async () => {
+  const [fs, callout] = [await installed(), new Callout()];
+  const revoked = agent(fs, callout);
+  await joinAtOnce(revoked);
+  callout.answer = { state: "refused", reason: "Revoked" };
+  for (const _refusal of [1, 2]) revoked.onRefusal();
+  await assertRejects(() => revoked.beforeLogin(), Error, "revoked");
+  await fs.remove(`${STATE}/device-key`);
+  await write(fs, "join-token", "token\n");
+  const again = agent(fs, new Callout());
+  await joinAtOnce(again);
+  await again.beforeLogin();
+});
+
 Deno.test("a device asks nothing after one refusal, and starts again if it is approved under another id", async () => {
   const [fs, callout] = [await installed(), new Callout()];
   const joining = agent(fs, callout);
