@@ -41,6 +41,7 @@ import { podmanUserFiles } from "./podman/podman_user_files.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
+import { FormerIds } from "./workloads/former_ids.ts";
 
 /** The configuration, and the server addresses that the device has adopted since root wrote it. */
 interface Settings extends AgentConfig {
@@ -130,6 +131,13 @@ function engineOf(config: AgentConfig, log: Logger, lastWords?: LastWords): Cont
   const userFiles = podmanUserFiles(config.root, Deno.env.get("HOME"), Deno.uid());
   const downloads = { folder, userFiles, clock: systemClock, log, onPullEnded: trimMemory };
   return new PodmanEngine(socket, { ...config.podman, lastWords, downloads });
+}
+
+function formerIdsOf({ deviceId, paths, podman, root }: AgentConfig, log: Logger): Promise<FormerIds> {
+  // Simulated devices may share a Podman, and so may agents that are given a socket.
+  const isOnlyAgent = root === "" && podman?.socket === undefined;
+  const path = `${paths.agentStateDirectory}/device-ids.json`;
+  return FormerIds.open({ deviceId, isOnlyAgent, fileSystem: osFileSystem, path, log });
 }
 
 function startsFrom(text: string | undefined): number | undefined {
@@ -223,7 +231,8 @@ async function runWithId(
   signal: AbortSignal,
 ): Promise<void> {
   const { config } = options;
-  const { log, ...logs } = deviceLogs(config, podmanSocket(config), host);
+  const formerIds = await formerIdsOf(config, host.log);
+  const { log, ...logs } = deviceLogs(config, podmanSocket(config), host, formerIds);
   using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
   const login = joining && memberAuth(joining.member);
   const auth = login ? { ...login, source: joining } : configuredAuth(config, tokens);
@@ -239,6 +248,7 @@ async function runWithId(
     },
     tokens,
     engine: engineOf(config, log, logs.lastWords),
+    formerIds,
     logs: logs.service,
     random: Math.random,
     restarts: startsFrom(Deno.env.get("FLEET_AGENT_STARTS")),

@@ -17,6 +17,7 @@ import type { ContainerEngine } from "../podman/port.ts";
 import { Blockers } from "../reporting/heartbeat.ts";
 import { isCandidate, type UpdaterClient } from "../upgrade/updater_client.ts";
 import { NOTHING_HELD } from "../workloads/desired_state.ts";
+import type { FormerIds } from "../workloads/former_ids.ts";
 import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
 import { WorkloadLoop } from "../workloads/workload_loop.ts";
@@ -26,15 +27,18 @@ interface Ports {
   readonly client: Pick<UpdaterClient, "status">;
   readonly clock: Clock;
   readonly fileSystem: FileSystem;
+  readonly formerIds?: FormerIds;
   readonly log: Logger;
   readonly random: () => number;
 }
 
 /** The options of the workload loop that do not depend on NATS. */
-export function deviceOptions(config: AgentConfig, { clock, fileSystem, log, random }: Ports, engine: ContainerEngine) {
+export function deviceOptions(config: AgentConfig, ports: Ports, engine: ContainerEngine) {
+  const { clock, fileSystem, formerIds, log, random } = ports;
   const { bounds, deviceId, paths, podman } = config;
   return {
     deviceId,
+    formerIds,
     engine,
     exposedBinds: exposedBinds(config),
     clock,

@@ -35,6 +35,7 @@ import { type UpdaterClient, UpdaterMonitor } from "../upgrade/updater_client.ts
 import { viewsWithoutEngine } from "../workloads/deployment_view.ts";
 import { NOTHING_HELD } from "../workloads/desired_state.ts";
 import { DesiredStateFollower } from "../workloads/desired_state_follower.ts";
+import type { FormerIds } from "../workloads/former_ids.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
 import { plainState } from "../workloads/plain_workload.ts";
 import { StatusPublisher } from "../workloads/status_publisher.ts";
@@ -61,6 +62,8 @@ export interface AgentPorts {
   readonly client: UpdaterClient;
   /** Null when the agent manages no workloads. */
   readonly engine: ContainerEngine | null;
+  /** Without it, the agent takes over nothing from an earlier ID. */
+  readonly formerIds?: FormerIds;
   /** Absent if the device serves no logs. */
   readonly logs?: Pick<LogService, "serve"> | undefined;
   /** Takes the single-agent lock without waiting; null if another process holds it. */

@@ -13,6 +13,7 @@ import { anyString } from "../podman/podman_answers.ts";
 import { containerPath, decoded, PodmanApi } from "../podman/podman_api.ts";
 import { PODMAN_ANSWER_MAX_BYTES } from "../podman/podman_http.ts";
 import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
+import type { FormerIds } from "../workloads/former_ids.ts";
 import type { Cursor } from "./cursor.ts";
 import { type LogEnd, readLogFile } from "./log_file.ts";
 
@@ -53,6 +54,7 @@ export interface ContainerOutput {
 interface PodmanOutputOptions {
   readonly socket: string;
   readonly deviceId: string;
+  readonly formerIds?: FormerIds | undefined;
   readonly fileSystem: Pick<FileSystem, "readFile">;
 }
 
@@ -71,7 +73,9 @@ export class PodmanOutput implements ContainerOutput {
     const answer = await this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
     if (answer.status === 404) return null;
     const found = decoded(what, inspected, answer);
-    const owner = ownershipOf(this.#options.deviceId, { name: found.Name, labels: found.Config.Labels ?? {} });
+    const { deviceId, formerIds } = this.#options;
+    const labelled = { name: found.Name, labels: found.Config.Labels ?? {} };
+    const owner = ownershipOf(deviceId, formerIds?.relabelled(labelled) ?? labelled);
     return owner && {
       id: found.Id,
       owner,

@@ -7,6 +7,7 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { AgentConfig } from "../config.ts";
+import type { FormerIds } from "../workloads/former_ids.ts";
 import { AgentLines } from "./agent_lines.ts";
 import { PodmanOutput } from "./container_output.ts";
 import { LastWords } from "./last_words.ts";
@@ -25,6 +26,7 @@ export function deviceLogs(
   { deviceId, logLevel, logs, paths }: AgentConfig,
   socket: string | null,
   ports: { readonly clock: Clock; readonly fileSystem: FileSystem; readonly log: Logger },
+  formerIds?: FormerIds,
 ): DeviceLogs {
   if (!logs.enabled) return { log: ports.log };
   const { clock, fileSystem } = ports;
@@ -32,7 +34,7 @@ export function deviceLogs(
   const log = agent.recording(ports.log, logLevel);
   const common = { deviceId, agent, clock, log };
   if (socket === null) return { log, service: new LogService({ ...common, containers: null }) };
-  const output = new PodmanOutput({ socket, deviceId, fileSystem });
+  const output = new PodmanOutput({ socket, deviceId, formerIds, fileSystem });
   const directory = `${paths.agentStateDirectory}/last-words`;
   const lastWords = new LastWords({ directory, output, fileSystem, clock, log });
   return { log, lastWords, service: new LogService({ ...common, containers: { output, lastWords } }) };

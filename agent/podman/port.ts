@@ -53,6 +53,8 @@ export interface EngineContainer {
   readonly health: ContainerHealth | null;
   /** Restarts by its policy since the last `start`, which a `stop` may also reset. Absent if none is known. */
   readonly restarts?: number;
+  /** Set by the agent, not the engine, if it made the container under a former device ID. */
+  readonly isInherited?: true;
 }
 
 /** A volume that the engine created for a `VOLUME` of an image. */

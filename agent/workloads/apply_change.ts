@@ -21,7 +21,8 @@ import {
   StepFailure,
   WORKLOAD_SETTLE_MS,
 } from "./apply_steps.ts";
-import { LABELS, rehearsalOf, successorName } from "./container_labels.ts";
+import { rehearsalOf, successorName } from "./container_labels.ts";
+import { type FormerIds, listOwn } from "./former_ids.ts";
 import type { ChangePlan, Incoming, Outgoing } from "./plan_change.ts";
 import type { Problem } from "./plan_containers.ts";
 import { hasEnded, onlyRemoves, type SlotPlan } from "./plan_slots.ts";
@@ -40,6 +41,7 @@ const ADMITTED: ApplyOptions["gate"] = { run: async (mutation) => ({ admitted: t
 
 export interface ChangeOptions extends ApplyOptions {
   readonly deviceId: string;
+  readonly formerIds?: FormerIds | undefined;
   readonly clock: Clock;
   /** How long the new containers must run. */
   readonly provenMs: number;
@@ -151,7 +153,7 @@ async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<bo
   const keys = new Set(slots.map(({ key }) => key));
   const results: boolean[] = [];
   for (let plans = 0; plans < SETTLE_PLANS_MAX + slots.length; plans++) {
-    const open = options.replan(await list(options)).filter(({ key }) => keys.has(key));
+    const open = options.replan(await listOwn(options)).filter(({ key }) => keys.has(key));
     const due = open.filter(({ steps }) => steps.length > 0);
     const resultsBefore = results.length;
     for (const slot of due) {
@@ -165,10 +167,6 @@ async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<bo
     if (!mayStartMore && !(due.some(onlyRemoves) && plans + 1 < SETTLE_PLANS_MAX)) break;
   }
   return results.length === 0 || results.includes(true);
-}
-
-function list({ deviceId, engine }: ChangeOptions): Promise<EngineContainer[]> {
-  return engine.list({ [LABELS.device]: deviceId, [LABELS.deploymentId]: null });
 }
 
 /**
@@ -251,7 +249,7 @@ async function areProven(
     }
     options.onStarted();
     onProgress();
-    const containers = await list(options);
+    const containers = await listOwn(options);
     const nowMs = clock.monotonicMs();
     const listed = (slot: Incoming) => containers.find(({ id }) => id === created.get(slot));
     for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: listed(slot) });

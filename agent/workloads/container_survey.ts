@@ -23,6 +23,8 @@ export class ContainerSurvey {
   readonly #inspections = new Map<string, Inspection>();
   /** Volume names by slot and by path in the container. */
   readonly #volumes = new Map<string, Map<string, string>>();
+  /** The slots whose volumes are remembered although their deployment has left. */
+  readonly #spared = new Set<string>();
   /** By slot. */
   readonly #endedJobs = new Map<string, EndedJob>();
   /** Why a container of a slot could not be inspected. */
@@ -38,6 +40,7 @@ export class ContainerSurvey {
   /** Restores what the previous agent process saved. */
   restore(volumes: readonly KeptVolume[], jobs: readonly EndedJob[]): void {
     for (const volume of volumes) this.#remember(volume.slot, [volume]);
+    for (const { isSpared, slot } of volumes) if (isSpared) this.#spared.add(slot);
     for (const job of jobs) this.#rememberJob(job);
   }
 
@@ -63,6 +66,7 @@ export class ContainerSurvey {
   /** The volumes to save for the next agent process. */
   get volumes(): KeptVolume[] {
     return [...this.#volumes].flatMap(([slot, names]) => [...names].map(([target, name]) => ({ slot, target, name })))
+      .map((volume) => this.#spared.has(volume.slot) ? { ...volume, isSpared: true } : volume)
       .filter((volume) => accepts(keptVolume, volume)).slice(0, KEPT_VOLUMES_MAX);
   }
 
@@ -149,13 +153,22 @@ export class ContainerSurvey {
     return [...this.#volumes.get(key) ?? []].map(([target, name]) => ({ name, target }));
   }
 
+  /** Notes which volumes are to wait for their deployment, and which have stopped waiting. */
+  spare(slots: readonly SlotPlan[]): void {
+    for (const { key, sparesVolumes, wanted } of slots) {
+      if (sparesVolumes) this.#spared.add(key);
+      else if (wanted !== undefined) this.#spared.delete(key);
+    }
+  }
+
   /** Forgets the jobs of all other slots, and the volumes of all other deployments: an undo may bring back any slot. */
   keep(slots: readonly SlotPlan[]): void {
     const keys = new Set(slots.map(({ key }) => key));
     const prefixes = [...new Set(slots.map(({ owner }) => slotKey(owner.deploymentId, "")))];
     // Those in use must always fit in the file.
     const hasRoom = this.volumes.length < KEPT_VOLUMES_MAX / 2;
-    const mayReturn = (key: string) => hasRoom && prefixes.some((prefix) => key.startsWith(prefix));
+    const mayReturn = (key: string) =>
+      hasRoom && (this.#spared.has(key) || prefixes.some((prefix) => key.startsWith(prefix)));
     for (const key of this.#volumes.keys()) if (!keys.has(key) && !mayReturn(key)) this.#volumes.delete(key);
     for (const key of this.#endedJobs.keys()) if (!keys.has(key)) this.#endedJobs.delete(key);
   }

@@ -24,6 +24,7 @@ export type ReadDelivered = (version: string) => Promise<Uint8Array | null>;
 
 interface DeliveredSecretsOptions {
   readonly deviceId: string;
+  readonly formerIds?: { readonly ids: readonly string[] } | undefined;
   readonly engine: { readonly secretStore: SecretStore };
   /** Absent without NATS. */
   readonly readDelivered?: ReadDelivered;
@@ -140,9 +141,10 @@ export class DeliveredSecrets {
   }
 
   async #list(): Promise<Set<string>> {
-    const { deviceId, engine } = this.#options;
+    const { deviceId, engine, formerIds } = this.#options;
+    const ids = [deviceId, ...formerIds?.ids ?? []];
     const names = await engine.secretStore.names();
-    return this.#stored = new Set(names.filter((name) => deliveredVersion(name, deviceId) !== undefined));
+    return this.#stored = new Set(names.filter((name) => ids.some((id) => deliveredVersion(name, id) !== undefined)));
   }
 }
 

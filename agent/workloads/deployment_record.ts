@@ -15,6 +15,7 @@ import type { EngineContainer } from "../podman/port.ts";
 import { isRehearsal, matchesSpec, type Ownership, podmanName, specDigests } from "./container_labels.ts";
 import type { HeldEntry } from "./desired_state.ts";
 import { type DeploymentRecord, STOPPED_MAX, type Workload } from "./kept_workloads.ts";
+import { hasFormerSecret } from "./plain_workload.ts";
 
 /** How long after a change a workload that keeps crashing is taken back, in ms. */
 export const WATCH_MS = 10 * 60_000;
@@ -125,6 +126,19 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
     current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
   if (!isFirst || switching !== undefined) return record;
   return defined({ ...record, current: desired, watch: undefined });
+}
+
+/** Notes that today's ID was given a deployment, and forgets a way back that needs the secrets of a former ID. */
+export function adopted(
+  kept: DeploymentRecord,
+  deviceId: string,
+  isDesired: boolean,
+  own: readonly Owned[],
+): DeploymentRecord {
+  const isAdopted = isDesired && own.some(({ container }) => container.isInherited);
+  const record = isAdopted ? { ...kept, adoptedBy: deviceId } : kept;
+  if (!record.previous?.containers.some((container) => hasFormerSecret(container, deviceId))) return record;
+  return defined({ ...record, previous: undefined, watch: undefined, takenBack: undefined });
 }
 
 /** Identifies one run of a container. */

@@ -23,7 +23,7 @@ import {
 } from "../../contracts/codec.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DEPLOYMENT_REASONS, DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
-import { detail, resourceName, uuid } from "../../contracts/formats.ts";
+import { detail, deviceId, resourceName, uuid } from "../../contracts/formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX, IMAGE_MAX_CHARS } from "../../contracts/limits.ts";
 import { containerName, workloadContainer } from "../../contracts/podman_workload.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
@@ -70,6 +70,8 @@ export const keptVolume = object({
   slot: text({ what: "text", maxChars: 128 }),
   name: text({ what: "the name of a volume", maxChars: 128 }),
   target: text({ what: "a path", maxChars: 512 }),
+  /** Set while it waits for a deployment that the device had under a former ID, and has not been given since. */
+  isSpared: optional(flag),
 });
 export type KeptVolume = Decoded<typeof keptVolume>;
 
@@ -117,6 +119,8 @@ export const STOPPED_MAX = 4 * DEPLOYMENT_CONTAINERS_MAX;
 const deploymentRecord = object({
   deploymentId: uuid,
   name: resourceName,
+  /** The device ID for which it was last desired, as long as it has containers from a former one. */
+  adoptedBy: optional(deviceId),
   /** The workload in service. Unknown if its containers were made without a record and are no longer desired. */
   current: optional(keptWorkload),
   /** The last healthy workload before it. */

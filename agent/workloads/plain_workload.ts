@@ -18,6 +18,8 @@ import type { HeldEntry, HeldState } from "./desired_state.ts";
 
 /** How much of a secret's own name fits: Podman 4 allows 64 characters. The version alone makes a name unique. */
 const NAME_KEPT_CHARS = 32;
+/** The end of a delivered secret's name: the device's mark, and the version. */
+const DELIVERED = /(\.fleet-[0-9a-f]{6}-)([0-9a-f]+)$/;
 
 /** @param support Undefined while it is unknown */
 export function plainState(held: HeldState, deviceId: string, support?: WorkloadSupport): HeldState {
@@ -66,11 +68,16 @@ function plainSecret(secret: UsedSecret, deviceId: string, { secrets }: DeviceVa
 
 /** The version in the name of a Podman secret; undefined unless the secret was delivered to this device. */
 export function deliveredVersion(name: string, deviceId: string): string | undefined {
-  const [, mark, version] = /(\.fleet-[0-9a-f]{6}-)([0-9a-f]+)$/.exec(name) ?? [];
+  const [, mark, version] = DELIVERED.exec(name) ?? [];
   return mark === markOf(deviceId) ? version : undefined;
 }
 
-/** As with containers, an agent leaves alone what was made under another device ID. */
+/** Whether a container of this device names a secret that was delivered under an ID other than today's. */
+export function hasFormerSecret({ secrets = [] }: WorkloadContainer, deviceId: string): boolean {
+  return secrets.some(({ name }) => DELIVERED.test(name) && deliveredVersion(name, deviceId) === undefined);
+}
+
+/** As with containers, an agent leaves alone what was made for another device. */
 function markOf(deviceId: string): string {
   return `.fleet-${sha256Hex(new TextEncoder().encode(deviceId)).slice(0, 6)}-`;
 }

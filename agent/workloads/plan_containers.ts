@@ -12,7 +12,7 @@ import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { ownershipOf } from "./container_labels.ts";
-import { aimOf, reviewed, revisionOf, workloadOf } from "./deployment_record.ts";
+import { adopted, aimOf, reviewed, revisionOf, workloadOf } from "./deployment_record.ts";
 import type { HeldState } from "./desired_state.ts";
 import type { DeploymentRecord, Workload } from "./kept_workloads.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
@@ -69,7 +69,7 @@ export function planContainers(
   for (const deploymentId of new Set([...held.entries.keys(), ...records.keys(), ...own.keys()])) {
     const found = own.get(deploymentId) ?? [];
     if (isRemoved(held, deploymentId)) {
-      slots.push(...planRemoval(found));
+      slots.push(...planRemoval(found, records.get(deploymentId)?.adoptedBy === deviceId));
       continue;
     }
     const entry = leftAlone.has(deploymentId) ? undefined : held.entries.get(deploymentId);
@@ -93,7 +93,7 @@ function planDeployment(
   own: readonly Own[],
   facts: DamageFacts,
 ): { deployment: DeploymentPlan; slots: SlotPlan[] } {
-  const record = reviewed(kept, desired, own);
+  const record = reviewed(adopted(kept, deviceId, desired !== undefined, own), desired, own);
   const aim = aimOf(record, desired);
   const planned = planUpkeep(deviceId, record, aim, own, facts);
   const ordering = record.switching?.next ?? record.current;

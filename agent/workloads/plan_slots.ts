@@ -47,6 +47,8 @@ export interface SlotPlan {
   readonly steps: readonly Step[];
   /** Set if the container is to start once its dependencies allow it. */
   readonly awaitsOthers?: true;
+  /** Set if its deployment leaves the device, but its anonymous volumes are to wait for its return. */
+  readonly sparesVolumes?: true;
 }
 
 /** What inspecting a container has shown. */
@@ -111,8 +113,14 @@ export function leavingSlots(own: readonly Own[]): SlotPlan[] {
   );
 }
 
-/** The slots of a deployment that leaves the device. */
-export function planRemoval(own: readonly Own[]): SlotPlan[] {
+/**
+ * The slots of a deployment that leaves the device. One that only a former ID had keeps its volumes: nobody has taken it
+ * away, and today's ID may just be waiting for its groups or its turn.
+ */
+export function planRemoval(own: readonly Own[], isAdopted: boolean): SlotPlan[] {
+  if (!isAdopted && own.every(({ container }) => container.isInherited)) {
+    return leavingSlots(own).map((slot) => ({ ...slot, sparesVolumes: true }));
+  }
   return leavingSlots(own).map((slot) => ({
     ...slot,
     steps: slot.steps.map((step) => step.kind === "remove" ? { ...step, withVolumes: true } : step),

@@ -30,6 +30,7 @@ import { changesOf, DeploymentChanges, type Trial } from "./deployment_changes.t
 import { keptImages } from "./deployment_record.ts";
 import { awaitsHealth } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
+import { type FormerIds, listOwn } from "./former_ids.ts";
 import { FetchedImages, ImagePuller } from "./images.ts";
 import { KEPT_WORKLOADS_SCHEMA, type KeptRestarts, type KeptWorkloadsStore } from "./kept_workloads.ts";
 import { LateDns } from "./late_dns.ts";
@@ -44,6 +45,7 @@ import type { StatusPublisher } from "./status_publisher.ts";
 
 interface WorkloadLoopOptions {
   readonly deviceId: string;
+  readonly formerIds?: FormerIds | undefined;
   readonly engine: ContainerEngine;
   readonly exposedBinds: ExposedBinds;
   readonly gate: MutationGate;
@@ -207,6 +209,7 @@ export class WorkloadLoop {
       ),
       kept: keptImages([...this.#changes.records.values()]),
     });
+    this.#survey.spare(slots);
     if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
     this.#show(desired, plan, trials);
     if (await this.#restarts.tend(slots) || await this.#lateDns.tend(containers, this.#changes.records)) return true;
@@ -309,12 +312,13 @@ export class WorkloadLoop {
   }
 
   async #prune(containers: readonly EngineContainer[]): Promise<void> {
+    const { deviceId, engine, formerIds } = this.#options;
     try {
       if (this.#mustPrune) {
         this.#mustPrune = false;
         await this.#images.prune(containers);
         // A workload that comes back gets its network anew.
-        await this.#options.engine.networking.prune({ [LABELS.device]: this.#options.deviceId });
+        for (const id of [deviceId, ...formerIds?.ids ?? []]) await engine.networking.prune({ [LABELS.device]: id });
       }
       // This comes last, so that a folder of downloads that cannot be cleaned does not keep the unused images too.
       if (this.#puller.isIdle) await this.#images.discardDownloads();
@@ -332,9 +336,9 @@ export class WorkloadLoop {
   }
 
   async #gather(signal: AbortSignal): Promise<EngineContainer[] | null> {
-    const { blockers, deviceId, engine, log, onProgress } = this.#options;
+    const { blockers, log, onProgress } = this.#options;
     try {
-      const containers = await engine.list({ [LABELS.device]: deviceId, [LABELS.deploymentId]: null }, signal);
+      const containers = await listOwn(this.#options, signal);
       await this.#survey.update(containers, onProgress, signal);
       this.#failedLists = 0;
       blockers.set("podman", null);

@@ -26,6 +26,8 @@ import { SHORT_BOUNDS } from "./in_process_device.ts";
 
 /** Login of the operator. */
 export const OPERATOR = { user: "operator", password: "operator-password" };
+/** Another id that the device can take, with the same password. */
+export const SECOND_ID = "device-reborn";
 /** Password of the device, which nothing may show. */
 export const DEVICE_PASSWORD = "device-password-never-shown";
 
@@ -34,7 +36,8 @@ export const SHORT_WINDOW = { natsRetryWindowMs: 5_000, natsReconnectMinMs: 500,
 
 /** The broker's configuration for a device's password. */
 export function brokerConfig(password = DEVICE_PASSWORD): string {
-  return fleetAccountsConfig({ programs: [OPERATOR], devices: [{ deviceId: DEVICE_ID, password }] });
+  const devices = [DEVICE_ID, SECOND_ID].map((deviceId) => ({ deviceId, password }));
+  return fleetAccountsConfig({ programs: [OPERATOR], devices });
 }
 
 /** One process of the agent. */
@@ -124,20 +127,22 @@ export class ProcessDevice {
   /** Writes `agent.json`. */
   async configure(
     changes: {
+      deviceId?: string;
       nats?: Record<string, unknown>;
       bounds?: Record<string, number>;
       podman?: Record<string, unknown>;
       identity?: object;
     } = {},
   ): Promise<void> {
+    const { deviceId = DEVICE_ID } = changes;
     const document = {
-      deviceId: DEVICE_ID,
+      deviceId,
       root: this.root,
       ...(changes.podman === undefined ? {} : { podman: changes.podman }),
       identity: changes.identity,
       nats: {
         servers: [this.nats.url],
-        user: DEVICE_ID,
+        user: deviceId,
         passwordFile: `${this.root}/etc/harmony-fleet/password`,
         ...changes.nats,
       },

@@ -8,6 +8,7 @@ import type { ExposedBinds } from "../../agent/podman/exposed_binds.ts";
 import { Blockers } from "../../agent/reporting/heartbeat.ts";
 import type { DeploymentView } from "../../agent/workloads/deployment_view.ts";
 import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
+import type { FormerIds } from "../../agent/workloads/former_ids.ts";
 import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
 import { plainState } from "../../agent/workloads/plain_workload.ts";
@@ -32,7 +33,8 @@ class WorkloadLife {
   constructor(world: WorkloadWorld, isOpen: boolean) {
     if (isOpen) this.gate.open();
     this.loop = new WorkloadLoop({
-      deviceId: DEVICE_ID,
+      deviceId: world.deviceId,
+      formerIds: world.formerIds,
       engine: world.engine,
       exposedBinds: world.exposedBinds,
       gate: this.gate,
@@ -84,6 +86,8 @@ class WorkloadLife {
 export class WorkloadWorld {
   readonly clock = new FakeClock();
   readonly engine = new FakeEngine();
+  deviceId = DEVICE_ID;
+  formerIds: FormerIds | undefined;
   held: HeldState = NOTHING_HELD;
   /** State that survives an agent restart. */
   kept: KeptWorkloads = NOTHING_KEPT;
@@ -137,7 +141,7 @@ export class WorkloadWorld {
 
   /** Desires entries, as a whole snapshot does. */
   desire(entries: readonly HeldEntry[], changes: Partial<HeldState> = {}): void {
-    this.held = plainState(heldOf(entries, changes), DEVICE_ID);
+    this.held = plainState(heldOf(entries, changes), this.deviceId);
     this.#life?.loop.wake();
   }
 

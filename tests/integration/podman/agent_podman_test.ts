@@ -8,7 +8,7 @@ import { deviceSecretKey, registryOf, valuesDigest } from "../../../contracts/se
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
-import { OPERATOR, ProcessDevice } from "../../../testing/agent/agent_process.ts";
+import { OPERATOR, ProcessDevice, SECOND_ID } from "../../../testing/agent/agent_process.ts";
 import { succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
@@ -25,6 +25,22 @@ interface Setting {
   readonly list: () => Promise<EngineContainer[]>;
 }
 
+function settingsFor({ socket }: PodmanService) {
+  return {
+    podman: { enabled: true, socket },
+    bounds: {
+      workloadResyncMs: 1_000,
+      workloadRetryMinMs: 200,
+      workloadRetryMaxMs: 1_000,
+      containerProvenMs: 500,
+      // Nothing here waits for an upgrade or a lost broker.
+      heartbeatIntervalMs: 1_000,
+      natsWatchHeartbeatMs: 5_000,
+      updaterPollIdleMs: 5_000,
+    },
+  };
+}
+
 function podmanTest(name: string, test: (setting: Setting) => Promise<void>): void {
   Deno.test({
     name: `agent process with Podman: ${name}${skipped}`,
@@ -33,19 +49,7 @@ function podmanTest(name: string, test: (setting: Setting) => Promise<void>): vo
       ProcessDevice.use(async (fixture) => {
         const podman = await PodmanService.start();
         try {
-          await fixture.configure({
-            podman: { enabled: true, socket: podman.socket },
-            bounds: {
-              workloadResyncMs: 1_000,
-              workloadRetryMinMs: 200,
-              workloadRetryMaxMs: 1_000,
-              containerProvenMs: 500,
-              // Nothing here waits for an upgrade or a lost broker.
-              heartbeatIntervalMs: 1_000,
-              natsWatchHeartbeatMs: 5_000,
-              updaterPollIdleMs: 5_000,
-            },
-          });
+          await fixture.configure(settingsFor(podman));
           const engine = new PodmanEngine(podman.socket);
           const list = async () => (await engine.list({})).sort((a, b) => a.name < b.name ? -1 : 1);
           await test({ fixture, podman, desired: new DesiredStateWriter(fixture.operator), list });
@@ -344,5 +348,47 @@ podmanTest("secrets and a registry login are delivered, rotated and removed", as
   assertNotMatch(JSON.stringify([refused, ready, await list(), kept, agent.output]), /hunter|aHVudGVy/);
   await desired.write([]);
   await waitUntil("only the device's own secret", async () => `${await secretStore.names()}` === "local", 60_000);
+  assertEquals(await agent.stop(), 0);
+});
+
+podmanTest("a new id takes over containers and volumes, and removes the old id's secrets", async (setting) => {
+  const { desired, fixture, list, podman } = setting;
+  const image = podman.registry.add("shop/app", podman.layer);
+  const plain = entryDocument(1, [app({ image, command: ["/bin/sh", "-c", `echo hello; ${LONG[2]}`] })]);
+  const volumes = [{ type: "named" as const, source: "data", target: "/data" }];
+  const late = entryDocument(3, [app({ image })]);
+  async function withSecret(deviceId: string, key: string) {
+    await fixture.put(BUCKETS.deviceSecrets, deviceSecretKey(deviceId, key), { schema: 1, base64: btoa(key) });
+    const entry = entryDocument(2, [app({ image, volumes, secrets: [{ name: "key", env: "KEY" }] })]);
+    return { ...entry, schema: 4, values: { secrets: { key } } };
+  }
+  const shell = async (name: string, script: string) =>
+    (await podman.podman("exec", name, "/bin/sh", "-c", script)).stdout.trim();
+  await desired.write([plain, await withSecret(DEVICE_ID, "a1"), late]);
+  let agent = await fixture.startReady();
+  await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready", "web-3 1 ready"]);
+  await shell("web-2.app", "echo one >/anonymous/file; echo two >/data/file");
+  await shell("web-3.app", "echo three >/anonymous/file");
+  const [untouched] = brief(await list());
+  assertEquals(await agent.stop(), 0);
+
+  await fixture.configure({ ...settingsFor(podman), deviceId: SECOND_ID });
+  const anew = new DesiredStateWriter(fixture.operator, SECOND_ID);
+  const entries = [plain, await withSecret(SECOND_ID, "b1")];
+  await anew.write(entries);
+  agent = await fixture.startReady();
+  await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready"], SECOND_ID);
+  const { secretStore } = new PodmanEngine(podman.socket);
+  await waitUntil("only the new secret", async () => /^key[^,]*-b1$/.test(`${await secretStore.names()}`), 60_000);
+  assertEquals((await list()).map(({ name }) => name), ["web-1.app", "web-2.app"]);
+  assertEquals(brief(await list())[0], untouched);
+  assertEquals(await shell("web-2.app", "read a </anonymous/file; read b </data/file; echo $a $b $KEY"), "one two b1");
+  await Deno.writeTextFile(`${fixture.root}/login`, OPERATOR.password, { mode: 0o600 });
+  const login = `--server ${fixture.nats.url} --user operator --password-file ${fixture.root}/login`;
+  assertEquals(await succeeds(`${login} logs ${SECOND_ID} web-1/app`), "hello\n");
+
+  await anew.write([...entries, late]);
+  await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready", "web-3 1 ready"], SECOND_ID);
+  assertEquals(await shell("web-3.app", "read line </anonymous/file; echo $line"), "three");
   assertEquals(await agent.stop(), 0);
 });

@@ -1,0 +1,103 @@
+/**
+ * The IDs that this device had before, such as before it joined again. What the agent made under them is still its own.
+ * Podman cannot change a container's labels, so the agent reads a former ID in them as today's.
+ *
+ * @module
+ */
+import { accepts, decodeBytes, list, object } from "../../contracts/codec.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { deviceId } from "../../contracts/formats.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
+import { LABELS, ownershipOf } from "./container_labels.ts";
+
+/** How many IDs are remembered. Few devices ever have a third. */
+const IDS_MAX = 16;
+const FILE_MAX_BYTES = 4_096;
+
+/** Oldest first. It includes today's ID, which the next one must find there. */
+const storedIds = object({ ids: list(deviceId, IDS_MAX) });
+
+interface FormerIdsOptions {
+  readonly deviceId: string;
+  /**
+   * Whether no other agent can use this Podman. Every ID in it is then a former one, even if an earlier release, which
+   * recorded none, has left it there.
+   */
+  readonly isOnlyAgent: boolean;
+  readonly fileSystem: FileSystem;
+  readonly path: string;
+  readonly log: Logger;
+}
+
+type Labelled = Pick<EngineContainer, "labels" | "name">;
+
+export class FormerIds {
+  readonly #options: FormerIdsOptions;
+  readonly #ids: Set<string>;
+  #stored: readonly string[];
+
+  private constructor(options: FormerIdsOptions, stored: readonly string[]) {
+    this.#options = options;
+    this.#stored = stored;
+    this.#ids = new Set(stored.filter((id) => id !== options.deviceId));
+  }
+
+  /** Writes nothing. A file that cannot be read counts as empty. */
+  static async open(options: FormerIdsOptions): Promise<FormerIds> {
+    const { fileSystem, log, path } = options;
+    try {
+      const bytes = await fileSystem.readFile(path, FILE_MAX_BYTES);
+      return new FormerIds(options, bytes === null ? [] : decodeBytes(storedIds, bytes, FILE_MAX_BYTES).ids);
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      log.warn("cannot read the device's former ids", { path, error: errorText(error) });
+      return new FormerIds(options, []);
+    }
+  }
+
+  get ids(): string[] {
+    return [...this.#ids];
+  }
+
+  /** The container with today's ID in place of a former one. Any other is returned as it is. */
+  relabelled<T extends Labelled>(found: T): T {
+    if (!this.#ids.has(found.labels[LABELS.device] ?? "")) return found;
+    return { ...found, labels: { ...found.labels, [LABELS.device]: this.#options.deviceId }, isInherited: true };
+  }
+
+  /** Learns from a listing of all agents' containers, and saves what is new. A failed write waits for the next call. */
+  async notice(containers: readonly Labelled[]): Promise<void> {
+    const { deviceId: today, fileSystem, isOnlyAgent, log, path } = this.#options;
+    for (const found of isOnlyAgent ? containers : []) {
+      const id = found.labels[LABELS.device] ?? "";
+      if (id !== today && accepts(deviceId, id) && ownershipOf(id, found) !== null) this.#ids.add(id);
+    }
+    const ids = [...this.#ids, today].slice(-IDS_MAX);
+    if (ids.join() === this.#stored.join()) return;
+    try {
+      await replaceFile(fileSystem, path, new TextEncoder().encode(`${JSON.stringify({ ids })}\n`), { mode: 0o640 });
+      this.#stored = ids;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      log.state("former-ids", "cannot save the device's ids", { path, error: errorText(error) }, "warn");
+    }
+  }
+}
+
+interface ListingOptions {
+  readonly deviceId: string;
+  readonly engine: Pick<ContainerEngine, "list">;
+  readonly formerIds?: FormerIds | undefined;
+}
+
+/** Every container that may be the agent's, under today's ID. @throws `E_ENGINE_*` */
+export async function listOwn(options: ListingOptions, signal?: AbortSignal): Promise<EngineContainer[]> {
+  const { deviceId, engine, formerIds } = options;
+  const containers = await engine.list({ [LABELS.deploymentId]: null }, signal);
+  await formerIds?.notice(containers);
+  return containers.map((found) => formerIds?.relabelled(found) ?? found)
+    .filter(({ labels }) => labels[LABELS.device] === deviceId);
+}
