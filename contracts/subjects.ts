@@ -129,6 +129,15 @@ export interface SubjectPermissions {
   readonly subscribe: { readonly allow: readonly string[] };
 }
 
+/**
+ * Where a reader of a bucket replies to the server's flow control. The longer form has the JetStream domain and a hash of
+ * the account before the stream. nats-server 2.14 added it behind the flag `js_ack_fc_v2`, and will make it the default.
+ */
+export function flowControlSubjects(bucket: BucketName): string[] {
+  const stream = streamName(bucket);
+  return [`$JS.FC.${stream}.*.*`, `$JS.FC.*.*.${stream}.*.*`];
+}
+
 /** What a device may do with its own keys of one bucket. */
 interface BucketGrant {
   readonly bucket: BucketName;
@@ -163,8 +172,9 @@ function deviceServices(device: string): string[] {
     const stream = streamName(bucket);
     const subject = keySubject(bucket, keys);
     subjects.push(`${DEVICE_API_PREFIX}.DIRECT.GET.${stream}.${subject}`);
-    // The second is for replies to the server's flow control.
-    if (watch) subjects.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`, `$JS.FC.${stream}.*.*`);
+    if (watch) {
+      subjects.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`, ...flowControlSubjects(bucket));
+    }
     if (write) subjects.push(subject);
   }
   return subjects;

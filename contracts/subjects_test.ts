@@ -60,6 +60,7 @@ Deno.test({
       "$JS.fleet.API.CONSUMER.CREATE.KV_deployment-status.device-1_x1.$KV.deployment-status.device-1.*",
       "$SYS.REQ.USER.INFO",
       "$JS.FC.KV_desired-state.device-1_x1.a1",
+      "$JS.FC._.ACCHASH.KV_desired-state.device-1_x1.a1",
     ];
     for (const subject of allowed) assert(maySend(subject), subject);
     assert(mayHear("_INBOX_device-1.abc"));

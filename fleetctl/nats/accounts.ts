@@ -9,6 +9,7 @@ import {
   API_PREFIX,
   deviceAccount,
   devicePermissions,
+  flowControlSubjects,
   keySubject,
   READ_ONLY_DELIVERY_PREFIX,
   READ_ONLY_USER,
@@ -92,7 +93,7 @@ function readSubjects(api: string, bucket: BucketName): string[] {
     `${api}.STREAM.INFO.${stream}`,
     `${api}.CONSUMER.CREATE.${stream}.>`,
     `${api}.CONSUMER.DELETE.${stream}.*`,
-    `$JS.FC.${stream}.*.*`,
+    ...flowControlSubjects(bucket),
   ];
 }
 
