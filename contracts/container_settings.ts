@@ -214,7 +214,10 @@ export const CONTAINER_SETTINGS = {
     "Environment variables whose values differ by device.",
     optional(map(environmentName, deviceValue, SETTINGS_MAX)),
   ),
-  capabilities: described("Capabilities, which count only inside the container.", optional(capabilities)),
+  capabilities: described(
+    "Capabilities. With SYS_PTRACE and a bind of /proc, a container can read the device's key.",
+    optional(capabilities),
+  ),
   sysctls: described("Settings of the container's own network.", optional(map(sysctlName, shortText, SETTINGS_MAX))),
   tmpfs: described(
     "Folders in memory, each at its own target.",

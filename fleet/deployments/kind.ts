@@ -49,6 +49,7 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
+import { procBindWarnings } from "../proc_bind.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText } from "../secrets/catalog.ts";
 import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";
@@ -72,7 +73,8 @@ spec:
     defined({ revision: stored?.revision, paused: stored?.paused, acknowledgedHold: stored?.acknowledgedHold }),
   specProblems: ({ podmanV0 }, path) =>
     [workloadProblems, packedFileProblems].flatMap((find) => find(podmanV0, `${path}.podmanV0`)),
-  applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings("deployment", spec, stored)],
+  applyWarnings: (spec, stored) =>
+    [placementWarnings(spec), revisionWarnings("deployment", spec, stored), procBindWarnings(spec.podmanV0)].flat(),
 
   singular: "deployment",
   plural: "deployments",

@@ -24,6 +24,8 @@ Examples:
   fleetctl deployment from-compose compose.yaml --name shop --group edge --env TAG=1.4 --waive web.privileged
   fleetctl deployment from-compose compose.yaml --name shop --group edge --secret DB_PASSWORD=shop-db`;
 
+const LEVELS = { note: "note", warning: "warning", loss: "error", error: "error" } as const;
+
 export function addFromCompose(deployment: Command, runner: CommandRunner): void {
   const command = deployment.command("from-compose");
   command.description("print a deployment's manifest, converted from a Compose file")
@@ -58,7 +60,7 @@ async function fromComposeCommand(options: ConvertOptions, { terminal }: Fleetct
   const { waive = [] } = options;
   const isWaived = (finding: Finding) =>
     finding.kind === "loss" && waiversOf(finding).some((key) => waive.includes(key));
-  const isFatal = (finding: Finding) => finding.kind !== "note" && !isWaived(finding);
+  const isFatal = (finding: Finding) => LEVELS[finding.kind] === "error" && !isWaived(finding);
   const linesOf = (some: Finding[]) => [...new Set(some.map((finding) => findingLine(finding, isWaived(finding))))];
   // The errors come last, where they are seen.
   const errors = linesOf(findings.filter(isFatal));
@@ -77,7 +79,7 @@ async function fromComposeCommand(options: ConvertOptions, { terminal }: Fleetct
 
 function findingLine(finding: Finding, isWaived: boolean): string {
   const { kind, message, path, place } = finding;
-  const level = isWaived ? "waived" : kind === "note" ? "note" : "error";
+  const level = isWaived ? "waived" : LEVELS[kind];
   const way = kind === "loss" && !isWaived ? ` (or pass --waive ${waiversOf(finding)[0]})` : "";
   return `${printable([place, level, pathText(path), message + way].filter(Boolean).join(": "))}\n`;
 }

@@ -9,6 +9,7 @@ import { accepts } from "../../contracts/codec.ts";
 import { labels } from "../../contracts/formats.ts";
 import { WORKLOAD_MAX_BYTES } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
+import { procBindWarning } from "../../fleet/proc_bind.ts";
 import { type ContainerFile, packFiles } from "../../lib/packed_files.ts";
 import { decodeManifest } from "../manifest/decode_manifest.ts";
 import { environmentOf, type SecretOptions } from "./environment.ts";
@@ -53,6 +54,10 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
       labels: labelsOf(service),
       ...await mountedBy(service, mounts[index] ?? [], context),
     });
+  }
+  for (const [index, container] of containers.entries()) {
+    const warning = procBindWarning(container);
+    if (warning !== undefined) services[index]?.get("cap_add").warning(warning);
   }
   for (const key of options.secret?.keys() ?? []) {
     const isUsed = containers.some(({ secrets }, index) =>

@@ -151,6 +151,10 @@ export class Field {
     return this.#report("note", message);
   }
 
+  warning(message: string): undefined {
+    return this.#report("warning", message);
+  }
+
   loss(message: string): undefined {
     return this.#report("loss", message);
   }

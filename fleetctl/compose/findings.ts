@@ -5,8 +5,11 @@
  */
 
 export interface Finding {
-  /** A `loss` changes what the stack does, and fails the command unless it is waived. An `error` always fails it. */
-  readonly kind: "note" | "loss" | "error";
+  /**
+   * A `warning` names a risk in what was carried over. A `loss` changes what the stack does, and fails the command unless
+   * it is waived. An `error` always fails it.
+   */
+  readonly kind: "note" | "warning" | "loss" | "error";
   /** `FILE:LINE` */
   readonly place: string;
   /** For example `["services", "web", "ports", 0]`. */

@@ -624,7 +624,7 @@ spec:
                                   maxLength: 128
                                   pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
                           capabilities:
-                            description: Capabilities, which count only inside the container.
+                            description: Capabilities. With SYS_PTRACE and a bind of /proc, a container can read the device's key.
                             type: object
                             properties:
                               add:
