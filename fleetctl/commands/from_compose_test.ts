@@ -310,3 +310,45 @@ Deno.test("from-compose reports a folder that it may not read, such as a databas
   const { first } = await converted(compose, files, "--waive volumes");
   assertEquals(first.volumes, [{ type: "named", source: "shop_folder_db", target: "/db" }]);
 });
+
+Deno.test("from-compose stops a project that multiplies its files, keys or variables", async (t) => {
+  const lines = (count: number, line: (index: number) => string) =>
+    Array.from({ length: count }, (_, index) => line(index)).join("\n");
+  const services = (keys: string) => `services:\n${lines(60, (index) => `  s${index}: {image: nginx, ${keys}}`)}\n`;
+  const large = `LARGE=${"x".repeat(500_000)}\n`;
+  const projects: Record<string, [string, Files?]> = {
+    "a base that every service extends": [
+      services("extends: {file: base.yaml, service: base}"),
+      { "base.yaml": `services: {base: {environment: {A: ${"x".repeat(500_000)}}}}` },
+    ],
+    "a chain of bases, each with a long list": [services("extends: {file: base.yaml, service: b0}"), {
+      "base.yaml": `x-list: &list [${"A,".repeat(5_000)}]\nservices:\n  b10: {image: nginx}\n` +
+        lines(10, (index) => `  b${index}: {environment: *list, extends: b${index + 1}}`),
+    }],
+    "a variable in every service": [services("environment: {A: $LARGE}"), { ".env": large }],
+    "a variable that is passed on": [services("environment: [LARGE]"), { ".env": large }],
+    "a variable in every line of .env": [web(""), { ".env": large + lines(60, (index) => `A${index}=$LARGE`) }],
+    "an env_file in every service": [services("env_file: large.env"), { "large.env": large }],
+    "a folder in every service": [
+      services("volumes: [./files:/files:ro]"),
+      Object.fromEntries(Array.from({ length: 10 }, (_, index) => [`files/${index}`, "x".repeat(50_000)])),
+    ],
+  };
+  for (const [name, [compose, files]] of Object.entries(projects)) {
+    await t.step(name, async () => {
+      const { code, err } = await convert(compose, files);
+      assertStringIncludes(err, "it expands to more than 16777216 bytes");
+      assertEquals(code, EXIT.badDocument);
+    });
+  }
+});
+
+Deno.test("from-compose reads a file once, however many services extend it", async () => {
+  const base = `# ${"x".repeat(500_000)}\nservices: {base: {image: nginx}}`;
+  const services = Array.from(
+    { length: 64 },
+    (_, index) => `  s${index}: {extends: {file: base.yaml, service: base}}\n`,
+  );
+  const { others } = await converted(`services:\n${services.join("")}`, { "base.yaml": base });
+  assertEquals(others.length, 63);
+});

@@ -65,7 +65,8 @@ export async function environmentOf(service: Field, root: Field, { group, secret
 
 /** A name without a value takes the project's. */
 function passedOn(field: Field): string | undefined {
-  return field.file.variables.get(field.key) ??
+  const { budget, variables } = field.file;
+  return budget.counted(variables.get(field.key)) ??
     field.note(`has no value, so it is not set; pass --env ${field.key}=VALUE`);
 }
 

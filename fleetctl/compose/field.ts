@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { Budget } from "./budget.ts";
 import { type Finding, pathText } from "./findings.ts";
 import { interpolate } from "./variables.ts";
 
@@ -14,6 +15,8 @@ export interface ComposeFile {
   /** Where its relative paths start. */
   readonly folder: string;
   readonly variables: ReadonlyMap<string, string>;
+  /** That of the whole project. */
+  readonly budget: Budget;
   readonly lineOf: (path: string) => number;
 }
 
@@ -85,7 +88,11 @@ export class Field {
   /** The members of a mapping that may also be written as a list of `NAME` or `NAME=VALUE`. */
   pairs(separator = /=/): Field[] {
     const pairs = new Map<string, Layer[]>();
-    const add = (key: string, layers: Layer[]) => pairs.set(key, [...pairs.get(key) ?? [], ...layers]);
+    const add = (key: string, layers: Layer[]) => {
+      const all = pairs.get(key) ?? [];
+      all.push(...layers);
+      pairs.set(key, all);
+    };
     for (const item of this.layers.flatMap(itemsOf)) {
       if (isMapping(item.value)) {
         for (const key of Object.keys(item.value)) add(key, below(item, key));
@@ -142,6 +149,7 @@ export class Field {
     // An empty variable turns `${DATA}/db` into another path, which would go unnoticed.
     const kind = this.path[2] === "volumes" ? "loss" : "note";
     return {
+      budget: this.file.budget,
       get: (name: string) => this.file.variables.get(name),
       onUnset: (name: string) => this.#report(kind, `${name} is not set, so it is empty; pass --env ${name}=VALUE`),
     };
@@ -185,7 +193,7 @@ export class Field {
   }
 
   #keys(): string[] {
-    return [...new Set(this.layers.flatMap(({ value }) => isMapping(value) ? Object.keys(value) : []))];
+    return [...new Set(this.layers.flatMap(keysOf))];
   }
 
   #child(step: string | number, layers: readonly Layer[]): Field {
@@ -203,11 +211,19 @@ function isMapping(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
+function keysOf({ file, value }: Layer): string[] {
+  const keys = isMapping(value) ? Object.keys(value) : [];
+  file.budget.spend({ uses: keys.length });
+  return keys;
+}
+
 function below({ value, file, path }: Layer, key: string): Layer[] {
+  file.budget.counted(key);
   return isMapping(value) && Object.hasOwn(value, key) ? [{ value: value[key], file, path: [...path, key] }] : [];
 }
 
 function itemsOf(layer: Layer): Layer[] {
   if (!Array.isArray(layer.value)) return layer.value === null ? [] : [layer];
+  layer.file.budget.spend({ uses: layer.value.length });
   return layer.value.map((value, index) => ({ ...layer, value, path: [...layer.path, index] }));
 }

@@ -41,6 +41,7 @@ async function readFiles(path: string, target: string, field: Field): Promise<Co
   const files: ContainerFile[] = [];
   for await (const found of walk(path, await Deno.stat(path))) {
     const shown = relative(field.file.folder, found.path);
+    field.file.budget.counted(found.path);
     if (files.length === FILES_MAX) return field.loss(`has more than ${FILES_MAX} files; ${TOO_MUCH}`) ?? [];
     if (!found.info.isFile) {
       if (found.info.isDirectory) field.note(`${shown} is left out, since it holds no file`);
@@ -54,6 +55,7 @@ async function readFiles(path: string, target: string, field: Field): Promise<Co
       field.loss(`${shown} has ${found.info.size} bytes, at most ${maxBytes}; ${TOO_MUCH}`);
       continue;
     }
+    field.file.budget.spend({ sizeBytes: bytes.length });
     files.push({
       target: posix.join(target, relative(path, found.path)),
       // As in Git, so that the manifest does not depend on anybody's umask.

@@ -217,7 +217,8 @@ async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
   const declared = root.get("configs").get(source);
   declared.get("name");
   const [file, variable] = [declared.get("file"), declared.get("environment")];
-  const content = declared.get("content").text() ?? variable.read((name) => variable.file.variables.get(name));
+  const content = declared.get("content").text() ??
+    variable.read((name) => variable.file.budget.counted(variable.file.variables.get(name)));
   if (content !== undefined) return checked(item, [{ target, ...access, content }]);
   const path = file.read((name) => resolve(file.file.folder, name));
   if (path === undefined || await statIfPresent(path) === undefined) {

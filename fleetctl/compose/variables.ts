@@ -6,6 +6,7 @@
  * @module
  */
 import { INVISIBLE, invisibleName } from "../../lib/config/written_text.ts";
+import type { Budget } from "./budget.ts";
 
 /** Stops variables that double each other, in characters. No manifest could hold a longer value. */
 const EXPANDED_MAX_CHARS = 1_024 * 1_024;
@@ -16,6 +17,7 @@ export interface Variables {
   get(name: string): string | undefined;
   /** Called for a variable that has neither a value nor a default, and so becomes empty. */
   onUnset(name: string): void;
+  readonly budget: Budget;
 }
 
 const REFERENCE_REGEXP = /\$(?:\$|([A-Za-z_]\w*)|\{)/g;
@@ -24,6 +26,7 @@ const BRACED_REGEXP = /^([A-Za-z_]\w*)(?:(:?)([-+?])(.*))?$/s;
 /** @throws {SyntaxError} for a malformed reference, or a required variable without a value */
 export function interpolate(text: string, variables: Variables, depth = 0): string {
   if (depth > NESTING_MAX) throw new SyntaxError(`nests variables deeper than ${NESTING_MAX} levels`);
+  variables.budget.counted(text);
   let result = "";
   let end = 0;
   for (const { 0: start, 1: bareName, index } of text.matchAll(REFERENCE_REGEXP)) {
@@ -52,11 +55,12 @@ function substitute(reference: string, variables: Variables, depth: number): str
   const isSet = value !== undefined && (value !== "" || !colon);
   const other = () => interpolate(operand, variables, depth + 1);
   if (operator === "+") return isSet ? other() : "";
-  if (isSet) return value;
+  if (isSet) return variables.budget.counted(value);
   if (operator === "-") return other();
   if (operator === "?") {
     throw new SyntaxError(`needs a value for ${name}${operand && ` (${other()})`}; pass --env ${name}=VALUE`);
   }
+  variables.budget.counted(name);
   variables.onUnset(name);
   return "";
 }
@@ -87,7 +91,7 @@ export function parseEnvFile(source: string, outer: Variables): Map<string, stri
       const { name, quote, quoted = "", plain = "" } = found.groups ?? {};
       if (name !== undefined) {
         const value = !/[=:]/.test(found[0])
-          ? outer.get(name)
+          ? outer.budget.counted(outer.get(name))
           : quote === "'"
           ? quoted.replaceAll("\\'", "'")
           : interpolate(quote ? unescaped(quoted) : plain.split(" #", 1).join().trimEnd(), variables);

@@ -1,8 +1,9 @@
 import { assertEquals, assertThrows } from "@std/assert";
+import { Budget } from "./budget.ts";
 import { interpolate, parseEnvFile } from "./variables.ts";
 
 const known = new Map([["SET", "x"], ["EMPTY", ""], ["PRICE", "$SET"]]);
-const variables = { get: (name: string) => known.get(name), onUnset: () => {} };
+const variables = { get: (name: string) => known.get(name), onUnset: () => {}, budget: new Budget("compose.yaml") };
 
 Deno.test("interpolate() tells set, empty and unset variables apart with each operator", () => {
   const results = (operator: string) =>

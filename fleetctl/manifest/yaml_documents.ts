@@ -6,11 +6,15 @@
  *
  * @module
  */
-import { type Document, isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, visit } from "yaml";
+import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, visit } from "yaml";
 import { decodeError } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { AliasExpander } from "../../fleet/stores/kubernetes/yaml_aliases.ts";
 import { CODE_FENCE_PROBLEM, INVISIBLE, invisibleName, textEncoding } from "../../lib/config/written_text.ts";
+
+/** What the aliases of a file may add to it, as a multiple of its size limit. */
+const EXPANSION_FACTOR = 4;
 
 export interface YamlDocument {
   /** Position in the file, from 1, counting empty documents. */
@@ -32,8 +36,6 @@ export interface YamlDocument {
 export interface YamlBounds {
   readonly maxBytes: number;
   readonly maxDocuments: number;
-  /** How often an anchor may be expanded. Default 100. */
-  readonly maxAliases?: number;
   /** Reads a number as the text that it is written as, so that `1.10` and `0440` keep their zeros. */
   readonly numbersAsText?: boolean;
 }
@@ -75,13 +77,14 @@ export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDo
     throw decodeError("file", `has ${documents.length} documents, at most ${bounds.maxDocuments}`);
   }
   const lineOf = (offset: number) => lines.linePos(offset).line;
+  const aliases = new AliasExpander(EXPANSION_FACTOR * bounds.maxBytes);
   let texts: string[] | undefined;
   return documents.flatMap((document, index) => {
     if (document.errors.length === 0 && isEmpty(document)) return [];
     const [start = 0, , end = source.length] = document.range ?? [];
     const invisible = () => invisibleCharacter(texts ??= source.split("\n"), lineOf(start), lineOf(end));
     if (bounds.numbersAsText) keepNumbersAsText(document);
-    return [{ ...readDocument(document, index + 1, source, lineOf, bounds.maxAliases), invisible }];
+    return [{ ...readDocument(document, index + 1, source, lineOf, aliases), invisible }];
   });
 }
 
@@ -104,7 +107,7 @@ function readDocument(
   number: number,
   source: string,
   lineOfOffset: LineOf,
-  maxAliasCount = 100,
+  aliases: AliasExpander,
 ): Omit<YamlDocument, "invisible"> {
   const contents = document.contents;
   const line = lineOfOffset(offsetOf(contents) ?? document.range?.[0] ?? 0);
@@ -120,13 +123,14 @@ function readDocument(
   };
   if (problem !== undefined) return { ...partial, value: undefined, problem };
   try {
-    const value: unknown = document.toJS({ maxAliasCount });
+    aliases.expand(document);
+    const value: unknown = document.toJS();
     const depthProblem = nestingProblem(value);
     return depthProblem === undefined
       ? { ...partial, value }
       : { ...partial, value: undefined, problem: { line, message: depthProblem } };
   } catch (error) {
-    // An alias without anchor, or one that expands without bound.
+    // An alias that cannot be expanded, or a merge of something that is no mapping.
     return { ...partial, value: undefined, problem: { line, message: errorText(error) } };
   }
 }
@@ -188,7 +192,6 @@ function locate(document: Document, path: string): { offset: number | undefined;
   let offset = offsetOf(node);
   let rest = path;
   while (rest !== "") {
-    if (isAlias(node)) node = node.resolve(document);
     const step = isMap(node) ? mapStep(node.items, rest) : isSeq(node) ? listStep(node.items, rest) : undefined;
     if (step === undefined) return { offset, plainSource: undefined };
     offset = step.offset ?? offset;

@@ -42,13 +42,48 @@ Deno.test("readYamlDocuments() names the line of a syntax error", () => {
   assert(problem("a: !!binary eA==\n")?.message.includes("Unresolved tag"));
   assert(problem("a: !evil x\n")?.message.includes("Unresolved tag"));
   assert(problem("a: *nowhere\n")?.message.includes("nowhere"));
-  assertEquals(problem("a: &x [*x]\n")?.message, "is nested deeper than 32 levels");
+  assertEquals(problem("a: &x [*x]\n")?.message, "the alias *x is inside its own anchor");
 });
 
 Deno.test("readYamlDocuments() stops aliases that expand without bound", () => {
   let text = "a0: &a0 [x,x,x,x,x,x,x,x,x]\n";
   for (let level = 1; level < 9; level++) text += `a${level}: &a${level} [${`*a${level - 1},`.repeat(9)}]\n`;
   assert(read(text)[0]?.problem?.message.includes("alias"));
+});
+
+Deno.test("readYamlDocuments() stops aliases that double an empty list, an empty mapping or a merge", () => {
+  for (const [first, next] of [["[]", "[@, @]"], ["{}", "{x: @, y: @}"], ["{}", "{<<: [@, @]}"]] as const) {
+    let text = `a0: &a0 ${first}\n`;
+    for (let level = 1; level < 30; level++) {
+      text += `a${level}: &a${level} ${next.replaceAll("@", `*a${level - 1}`)}\n`;
+    }
+    assertEquals(read(text)[0]?.problem?.message, "the file's aliases expand to more than 4000 bytes");
+  }
+});
+
+Deno.test("readYamlDocuments() lets aliases add four times the size limit, over all documents", () => {
+  // With the 8 bytes of any value, each alias adds 100.
+  const uses = (count: number) => `---\na: &a ${"x".repeat(92)}\nb: [${"*a,".repeat(count)}]\n`;
+  const refused = (text: string) => read(text).map(({ problem }) => problem !== undefined);
+  assertEquals([39, 40, 41].flatMap((count) => refused(uses(count))), [false, false, true]);
+  assertEquals(refused(uses(21) + uses(20)), [false, true]);
+});
+
+Deno.test("readYamlDocuments() expands an anchor for each of many devices, but no endless chain of merges", () => {
+  const bounds = { maxBytes: 1_000_000, maxDocuments: 1 };
+  const [many] = read(`- &a {site: x}\n${"- {<<: *a}\n".repeat(5_000)}`, bounds);
+  assertEquals(many?.value, Array.from({ length: 5_001 }, () => ({ site: "x" })));
+  const chain = Array.from({ length: 200 }, (_, level) => `- &a${level + 1} {<<: *a${level}}\n`).join("");
+  assertEquals(
+    read(`- &a0 {}\n${chain}`, bounds)[0]?.problem?.message,
+    "the alias *a129 is nested deeper than 128 levels",
+  );
+});
+
+Deno.test("readYamlDocuments() gives an alias the latest anchor of its name in the same document", () => {
+  const [first, second] = read("a: &x [&x 1, *x]\nb: *x\nc: &x 2\nd: *x\n---\ne: *x\n");
+  assertEquals(first?.value, { a: [1, 1], b: 1, c: 2, d: 2 });
+  assertEquals(second?.problem?.message, "the alias *x has no anchor before it");
 });
 
 Deno.test("lineOf() finds a member, or the nearest one above it", () => {

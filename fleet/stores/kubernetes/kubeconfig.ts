@@ -20,6 +20,7 @@ import { readToEnd } from "../../../lib/byte_io.ts";
 import { readGuardedFile } from "../../../lib/config/read_config.ts";
 import { writtenText } from "../../../lib/config/written_text.ts";
 import type { Environment } from "../../../lib/http/proxy.ts";
+import { AliasExpander } from "./yaml_aliases.ts";
 
 /** Maximum size of a kubeconfig or a file that it names, in bytes: hundreds of clusters with their certificates. */
 const KUBECONFIG_MAX_BYTES = 8 * 1_024 * 1_024;
@@ -219,6 +220,7 @@ async function parseKubeconfig(file: string): Promise<Kubeconfig> {
   const [error] = document?.errors ?? [];
   // The parser's message quotes the line, which may hold a key.
   if (error !== undefined) throw new Error(`line ${error.linePos?.[0].line} of ${file} is not valid YAML`);
+  if (document !== undefined) new AliasExpander(KUBECONFIG_MAX_BYTES).expand(document);
   // kubectl writes null for an empty list.
   return { file, ...kubeconfig(document?.toJS({ reviver: (_, value) => value ?? undefined }) ?? {}, "") };
 }

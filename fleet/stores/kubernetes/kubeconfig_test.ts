@@ -84,3 +84,11 @@ test("a pod's login comes from its environment and its service account", async (
   assertEquals([server, namespace], ["https://[::1]:443", "fleet"]);
   await assertRejects(() => inClusterAccess(() => undefined, folder), FleetError, "set kubernetes.kubeconfig");
 });
+
+test("a kubeconfig may have aliases, unless they expand without bound", async (write) => {
+  const aliased = `x: &token s3cret\n${CONFIG.replace("s3cret", "*token")}`;
+  assertEquals((await readKubeconfig([write("config", aliased)])).token, { value: "s3cret" });
+  const doubles = Array.from({ length: 30 }, (_, level) => `a${level + 1}: &a${level + 1} [*a${level}, *a${level}]\n`);
+  const file = write("config", `${CONFIG}a0: &a0 []\n${doubles.join("")}`);
+  await assertRejects(() => readKubeconfig([file]), FleetError, "aliases expand to more than");
+});

@@ -1,0 +1,82 @@
+/**
+ * Expands the aliases of a YAML file within a limit, for kubeconfigs and for `fleetctl`'s manifests.
+ *
+ * The library's own limit counts uses of scalars, so it misses anchors that double an empty list. The library also
+ * searches the whole document for each alias, which takes quadratic time.
+ *
+ * @module
+ */
+import { type Document, isAlias, isCollection, isNode, isPair, isScalar, type Node } from "yaml";
+
+/** What a value counts as besides its text, in bytes. Even an empty one takes time and memory. */
+const VALUE_BYTES = 8;
+/** Levels of an expanded value, in which each merge key counts too. A merge copies all the levels below it. */
+const LEVELS_MAX = 128;
+
+/** A node whose aliases have been replaced. */
+interface Expanded {
+  readonly node: unknown;
+  readonly sizeBytes: number;
+  readonly levels: number;
+}
+
+/** One for each file, because all its documents share the limit. */
+export class AliasExpander {
+  readonly #maxBytes: number;
+  #addedBytes = 0;
+  /** Null while the anchor's own node is being expanded. */
+  readonly #anchors = new Map<string, Expanded | null>();
+
+  /** @param maxBytes How much the aliases may add to the file */
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  /**
+   * Replaces each alias with the node of its anchor. Nodes are shared and not copied, so this takes one pass.
+   *
+   * @throws {SyntaxError} for an alias without an anchor, inside its own anchor, or beyond the limit
+   */
+  expand(document: Document): void {
+    this.#anchors.clear();
+    document.contents = this.#expanded(document.contents).node as Node | null;
+  }
+
+  #expanded(node: unknown): Expanded {
+    if (isAlias(node)) return this.#target(node.source);
+    const anchor = isNode(node) ? node.anchor : undefined;
+    if (anchor !== undefined) this.#anchors.set(anchor, null);
+    let sizeBytes = VALUE_BYTES + (isScalar(node) ? node.source?.length ?? 0 : 0);
+    let levels = 0;
+    const replaced = (child: unknown) => {
+      const inner = this.#expanded(child);
+      sizeBytes += inner.sizeBytes;
+      levels = Math.max(levels, inner.levels + 1);
+      return inner.node;
+    };
+    const items: unknown[] = isCollection(node) ? node.items : [];
+    for (const [index, item] of items.entries()) {
+      if (isPair(item)) {
+        item.key = replaced(item.key);
+        item.value = replaced(item.value);
+      } else items[index] = replaced(item);
+    }
+    const expanded = { node, sizeBytes, levels };
+    // An anchor of the same name inside the node is the later one, and stays in force.
+    if (anchor !== undefined && this.#anchors.get(anchor) === null) this.#anchors.set(anchor, expanded);
+    return expanded;
+  }
+
+  #target(anchor: string): Expanded {
+    const target = this.#anchors.get(anchor);
+    const alias = `the alias *${anchor.slice(0, 64)}`;
+    if (target === undefined) throw new SyntaxError(`${alias} has no anchor before it`);
+    if (target === null) throw new SyntaxError(`${alias} is inside its own anchor`);
+    if (target.levels > LEVELS_MAX) throw new SyntaxError(`${alias} is nested deeper than ${LEVELS_MAX} levels`);
+    this.#addedBytes += target.sizeBytes;
+    if (this.#addedBytes > this.#maxBytes) {
+      throw new SyntaxError(`the file's aliases expand to more than ${this.#maxBytes} bytes`);
+    }
+    return target;
+  }
+}

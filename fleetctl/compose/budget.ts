@@ -1,0 +1,40 @@
+/**
+ * Bounds the work of a conversion. Each file and each value has a limit of its own, but `extends`, `env_file`, mounts and
+ * variables can use one of them any number of times.
+ *
+ * @module
+ */
+import { FleetError } from "../../contracts/errors.ts";
+
+/** Over a hundred times the largest workload. */
+const PROJECT_MAX_BYTES = 16 * 1_024 * 1_024;
+/** What each use of a key, an item or a file counts as besides its text, in bytes. */
+const USE_BYTES = 32;
+
+export class Budget {
+  readonly #project: string;
+  #spentBytes = 0;
+
+  /** @param project Its name in the error */
+  constructor(project: string) {
+    this.#project = project;
+  }
+
+  /** @throws {FleetError} `E_MANIFEST` once the project has expanded too far */
+  spend({ uses = 1, sizeBytes = 0 }: { readonly uses?: number; readonly sizeBytes?: number }): void {
+    this.#spentBytes += uses * USE_BYTES + sizeBytes;
+    if (this.#spentBytes <= PROJECT_MAX_BYTES) return;
+    const problem = `with its extends, variables and files, it expands to more than ${PROJECT_MAX_BYTES} bytes`;
+    throw unreadable(`${this.#project}: ${problem}`);
+  }
+
+  /** Counts a text that is used once more, and returns it. */
+  counted<T extends string | undefined>(text: T): T {
+    this.spend({ sizeBytes: text?.length ?? 0 });
+    return text;
+  }
+}
+
+export function unreadable(problem: string): FleetError {
+  return new FleetError(`Cannot convert ${problem}`, { code: "E_MANIFEST", failureClass: "policy" });
+}
