@@ -42,6 +42,7 @@ import {
 } from "./limits.ts";
 import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { described } from "./schema.ts";
+import { serverTrust } from "./server_move.ts";
 
 /** Decodes the reason of a hold or a retirement. */
 export const reasonText: Decoder<string> = text({
@@ -106,6 +107,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   logs: optional(flag),
   hold: optional(deviceHold),
   serverMove: optional(integer(0)),
+  serverTrust: optional(serverTrust),
   metered: optional(flag),
   step: oneOf(READINESS_STEPS),
   blocked: optional(detail),
@@ -134,6 +136,8 @@ export type DeviceInfo = {
   readonly hold?: DeviceHold;
   /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */
   readonly serverMove?: number;
+  /** Whether it still trusts its `nats.caFile`, and digests of the CAs that it has adopted. Absent until it has moved. */
+  readonly serverTrust?: { readonly caFile: boolean; readonly authorities: string[] };
   /** Whether the agent treats its link as metered; absent for older agents, which cannot. */
   readonly metered?: boolean;
   /** The agent's current startup step; `ready` after READY. */

@@ -19,6 +19,7 @@ pure("a device info validates every field", () => {
     workloads,
     logs: true,
     serverMove: 1,
+    serverTrust: { caFile: false, authorities: ["0123456789abcdef"] },
     metered: true,
     updater,
     hold: { reason: "disk", until: info.updatedAt },

@@ -5,6 +5,7 @@
  * @module
  */
 import { type Decoded, decodeError, flag, integer, list, object, oneOf, optional, refined, text } from "./codec.ts";
+import { sha256Hex } from "./digest.ts";
 import { instant } from "./formats.ts";
 import { serverUrl } from "./server_url.ts";
 
@@ -12,6 +13,8 @@ import { serverUrl } from "./server_url.ts";
 const MOVE_SERVERS_MAX = 8;
 /** Enough for a root, its successor and their intermediates. */
 export const MOVE_AUTHORITIES_MAX = 4;
+/** Room for the CAs of four moves on a device, since only a withdrawal drops the earlier ones. */
+export const ADOPTED_AUTHORITIES_MAX = 4 * MOVE_AUTHORITIES_MAX;
 
 /** A move must not make a device send its login in clear. */
 const securedUrl = refined(serverUrl, (url, path) => {
@@ -36,3 +39,22 @@ export const serverMove = object({
   updatedAt: instant,
 });
 export type ServerMove = Decoded<typeof serverMove>;
+
+const DIGEST_CHARS = 16;
+
+/** Names a PEM certificate, whatever its line ends. */
+export function authorityDigest(pem: string): string {
+  return sha256Hex(pem.replace(/\s/g, "")).slice(0, DIGEST_CHARS);
+}
+
+/** The CAs that a device trusts for NATS after its moves, besides those of its system. */
+export const serverTrust = object({
+  /** Whether it still trusts the file that it was installed with. */
+  caFile: flag,
+  /** The {@link authorityDigest} of each CA that it has adopted. */
+  authorities: list(
+    text({ what: "a CA's digest", maxChars: DIGEST_CHARS, pattern: /^[0-9a-f]+$/ }),
+    ADOPTED_AUTHORITIES_MAX,
+  ),
+});
+export type ServerTrust = Decoded<typeof serverTrust>;

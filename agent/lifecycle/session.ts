@@ -222,6 +222,7 @@ export class Session {
       updater: this.updater.summary,
       hold: this.updater.hold,
       serverMove: this.#options.ports.moves?.book.adopted.generation,
+      serverTrust: this.#options.ports.moves?.book.trust,
     });
   }
 

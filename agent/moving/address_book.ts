@@ -9,7 +9,13 @@ import { decodeBytes, type Decoded, flag, integer, list, object, optional } from
 import { defined } from "../../contracts/defined.ts";
 import { sha256Hex } from "../../contracts/formats.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { certificate, MOVE_AUTHORITIES_MAX, type ServerMove } from "../../contracts/server_move.ts";
+import {
+  ADOPTED_AUTHORITIES_MAX,
+  authorityDigest,
+  certificate,
+  type ServerMove,
+  type ServerTrust,
+} from "../../contracts/server_move.ts";
 import { type Endpoints, NATS_SERVERS_MAX, type NatsSettings } from "../../lib/bus/nats_settings.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
@@ -18,15 +24,13 @@ import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import { CA_BUNDLE_MAX_BYTES } from "../../lib/http/trusted_authorities.ts";
 import type { Logger } from "../../lib/log.ts";
 
-/** Room for the CAs of four moves, since only a withdrawal drops the earlier ones. */
-const AUTHORITIES_MAX = 4 * MOVE_AUTHORITIES_MAX;
 const FILE_MAX_BYTES = 128 * 1_024;
 
 /** Both lists have the newest first. */
 const adoptedShape = object({
   generation: integer(0),
   servers: list(serverUrl, NATS_SERVERS_MAX),
-  authorities: list(certificate, AUTHORITIES_MAX),
+  authorities: list(certificate, ADOPTED_AUTHORITIES_MAX),
   /** Whether `nats.servers` of `agent.json` is still in use. */
   keepsServers: flag,
   /** Whether `nats.caFile` is still trusted. */
@@ -60,7 +64,7 @@ export function afterMove(
   return {
     generation,
     servers: merged(servers, before.servers, NATS_SERVERS_MAX),
-    authorities: merged(authorities, before.authorities, AUTHORITIES_MAX),
+    authorities: merged(authorities, before.authorities, ADOPTED_AUTHORITIES_MAX),
     keepsServers: before.keepsServers && !(withdraw && servers !== undefined),
     keepsCaFile: before.keepsCaFile && !(withdraw && authorities !== undefined),
   };
@@ -110,6 +114,12 @@ export class AddressBook {
 
   get adopted(): Adopted {
     return this.#adopted;
+  }
+
+  /** Undefined until the device has moved. */
+  get trust(): ServerTrust | undefined {
+    const { authorities, generation, keepsCaFile } = this.#adopted;
+    return generation === 0 ? undefined : { caFile: keepsCaFile, authorities: authorities.map(authorityDigest) };
   }
 
   get endpoints(): Endpoints {

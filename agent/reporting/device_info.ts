@@ -92,6 +92,7 @@ interface DeviceInfoState {
   readonly workloads?: DeviceInfo["workloads"];
   readonly hold?: DeviceInfo["hold"];
   readonly serverMove?: number | undefined;
+  readonly serverTrust?: DeviceInfo["serverTrust"];
   readonly binarySha256?: string | undefined;
 }
 

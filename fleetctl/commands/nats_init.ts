@@ -7,12 +7,14 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { join, resolve } from "node:path";
 import { isFleetError } from "../../contracts/errors.ts";
 import { kebab } from "../../fleet/display/format.ts";
+import { NatsBus } from "../../lib/bus/nats_bus.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { inputError } from "../../lib/program.ts";
 import { collect } from "../arguments.ts";
 import { addYesOption, type ChangeOptions, reviewConsequence, willAsk } from "../changes/question.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
+import { USERS } from "../nats/accounts.ts";
 import {
   certificateProblem,
   type CertifiedKey,
@@ -21,13 +23,21 @@ import {
   otherNames,
   validity,
 } from "../nats/certificates.ts";
-import { PLAN_FILE, RECEIPT_KEY, SITE_TLS, writeControlFiles } from "../nats/control_files.ts";
+import {
+  CA_FILE,
+  passwordDevices,
+  PLAN_FILE,
+  RECEIPT_KEY,
+  SITE_TLS,
+  writeControlFiles,
+} from "../nats/control_files.ts";
+import { type FleetTrust, NO_MOVES, readFleetTrust } from "../nats/device_trust.ts";
 import { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange, previewChange } from "../nats/folder_change.ts";
 import { lockouts, type Served, servedBy } from "../nats/lockouts.ts";
-import { DEFAULT_FOLDER, type Plan, plan as planDecoder, PLAN_DEFAULTS, serverName } from "../nats/plan.ts";
+import { address, DEFAULT_FOLDER, type Plan, plan as planDecoder, PLAN_DEFAULTS, serverName } from "../nats/plan.ts";
 import { note } from "../render/terminal.ts";
-import type { CommandRunner, FleetctlWorld } from "../runner.ts";
+import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../runner.ts";
 
 export const INIT_HELP = `
 Examples:
@@ -36,7 +46,7 @@ Examples:
   nats-server --config fleet/nats-1/nats.conf
 
 Options are remembered and existing secrets are kept, so it is safe to run again. A change that would
-lock out enrolled devices is refused.`;
+lock out enrolled devices is refused. Before a change to another CA, it asks the running server what devices trust.`;
 
 interface InitOptions extends ChangeOptions, Partial<Omit<Plan, "websocketPort" | "websocketUrl">> {
   readonly websocketPort?: number | false;
@@ -99,12 +109,13 @@ export function addInit(nats: Command, runner: CommandRunner): void {
     .option("--allow-lockout", "make a change even if it cuts off enrolled devices or their data")
     .option("--dry-run", "list the changes without making them")
     .addHelpText("after", INIT_HELP)
-    .action((options) => runner.standalone(initCommand, options));
+    .action((options) => runner.standalone(() => initCommand(options, runner), options));
 }
 
-async function initCommand(options: InitOptions, world: FleetctlWorld): Promise<ExitCode> {
+async function initCommand(options: InitOptions, runner: CommandRunner): Promise<ExitCode> {
+  const { world } = runner;
   const site = await siteFiles(options, world);
-  const change = (folder: Folder) => initialize(folder, options, site, Date.now());
+  const change = (folder: Folder) => initialize(folder, options, site, runner);
   // Bad input must not leave a new folder behind.
   if (!options.dryRun && new Folder(options.dir).list("").length === 0) await previewChange(options.dir, change, world);
   if (willAsk(options, world.terminal)) {
@@ -127,7 +138,8 @@ async function initCommand(options: InitOptions, world: FleetctlWorld): Promise<
 }
 
 /** @returns who would lose access, and what else the person should know */
-async function initialize(folder: Folder, options: InitOptions, site: SiteFiles, nowMs: number) {
+async function initialize(folder: Folder, options: InitOptions, site: SiteFiles, runner: CommandRunner) {
+  const nowMs = Date.now();
   const isNew = folder.read(PLAN_FILE) === null;
   const before = servedBy(folder);
   const plan = await planOf(folder, options, before);
@@ -140,7 +152,13 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
   if (site.ca !== undefined) folder.write(SITE_TLS.ca, site.ca);
   await writeControlFiles(folder, plan, nowMs);
   const after = servedBy(folder);
-  const problems = await lockouts(before, after);
+  let isOtherAuthority = false;
+  const problems = await lockouts(before, after, () => {
+    isOtherAuthority = true;
+    return askServers(folder, before, runner);
+  });
+  // An interrupt must not pass for a server that cannot be asked, which --allow-lockout would overrule.
+  runner.world.signal.throwIfAborted();
   if (problems.length > 0 && !options.allowLockout) {
     throw inputError(`Cannot change ${folder.path} without --allow-lockout: ${problems.join("; ")}`);
   }
@@ -158,11 +176,38 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
   ];
   const notes = [
     ...kept.map((host) => `enrolled devices still connect to ${host}, so it must keep leading to this control plane`),
+    ...isOtherAuthority && !after.isChainGenerated
+      ? ["unused join files and images that lack the new CA can no longer connect; make new ones"]
+      : [],
     ...expiryWarnings((await validity(after.chain))?.endMs, nowMs),
     ...isRestartDue ? ["restart the services that use these files, nats-server first"] : [],
     ...!options.dryRun && isBackupDue(folder, before, after) ? [backupDue(folder)] : [],
   ];
   return { lockedOut, notes };
+}
+
+/** Logs in as the operator, with the files that the folder has saved so far. */
+async function askServers(folder: Folder, { hosts, port }: Served, runner: CommandRunner): Promise<FleetTrust> {
+  const urls = hosts.map((host) => `tls://${address(host, Number(port))}`);
+  const login = {
+    user: USERS.operator,
+    passwordFile: join(folder.path, "operator/password"),
+    caFile: join(folder.path, CA_FILE),
+  };
+  // The options and variables that select a Kubernetes namespace still count.
+  const asOperator = runner.with({
+    resolveConnection: (flags) =>
+      runner.world.resolveConnection({ ...flags, ...login, servers: flags.servers.length > 0 ? flags.servers : urls }),
+  });
+  let trust = NO_MOVES;
+  await asOperator.onServer(async (core) => {
+    using fleet = await asOperator.fleetOn(core);
+    requireActiveStore(fleet, "list the devices");
+    trust = await readFleetTrust(new NatsBus(core), fleet, passwordDevices(folder));
+  }).catch((error) => {
+    if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+  });
+  return trust;
 }
 
 /** Files that `init` can derive again, such as the permissions of a new release, need no backup. */

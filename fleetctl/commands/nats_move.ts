@@ -7,13 +7,12 @@ import { X509Certificate } from "node:crypto";
 import { type Command, Option } from "commander";
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/defined.ts";
-import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
+import type { DeviceInfo } from "../../contracts/device.ts";
 import { BLOCKED_CAUSES } from "../../contracts/device_blockers.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { MOVE_AUTHORITIES_MAX, type ServerMove, serverMove } from "../../contracts/server_move.ts";
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
 import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
-import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import { NatsBus } from "../../lib/bus/nats_bus.ts";
@@ -26,6 +25,7 @@ import { checked, collect } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../changes/question.ts";
 import { parseServers } from "../connection/settings.ts";
 import { EXIT } from "../errors.ts";
+import { readMovingDevices } from "../nats/moving_devices.ts";
 import { note, type Terminal } from "../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../runner.ts";
 
@@ -57,7 +57,7 @@ export function addMove(nats: Command, runner: CommandRunner): void {
     "give the devices new server addresses or a further CA",
   )
     .option("--to <url>", "a new address, tls:// or wss://; repeat it for each", collect)
-    .option("--trust <file>", "a further CA, as PEM")
+    .option("--trust <file>", "a further CA, as PEM; not the server's own certificate")
     .addOption(new Option("--withdraw", "let devices drop what the move replaces").conflicts(["to", "trust"]))
     .option("--force", "withdraw although some devices have not moved")
     .addOption(new Option("--cancel", "stop offering the move").conflicts(["to", "trust", "withdraw"]))
@@ -79,11 +79,26 @@ async function readAuthorities(file: string, { world }: CommandRunner): Promise<
   if (found.length === 0 || found.length > MOVE_AUTHORITIES_MAX) {
     throw refusal(`it has ${counted(found.length, "PEM certificate")}, and needs 1 to ${MOVE_AUTHORITIES_MAX}`);
   }
+  let certificates: X509Certificate[];
   try {
-    return found.flatMap((one) => certificatesIn(new X509Certificate(one).toString()));
+    certificates = found.map((one) => new X509Certificate(one));
   } catch (error) {
     throw refusal(`it has a damaged certificate (${errorText(error)})`);
   }
+  // Devices would adopt it without complaint, because their trial still meets the server's present certificate.
+  const other = certificates.find(({ ca }) => !ca);
+  if (other !== undefined) {
+    const [subject, issuer] = [nameText(other.subject), nameText(other.issuer)];
+    throw refusal(
+      `the certificate ${subject} is not a CA; pass only the CA that signed the server's certificate (${issuer})`,
+    );
+  }
+  return certificates.flatMap((certificate) => certificatesIn(certificate.toString()));
+}
+
+/** A server's certificate may have no subject. */
+function nameText(name: string | undefined): string {
+  return name ? printable(name.replaceAll("\n", ", ")) : "without a name";
 }
 
 function documentOf(change: Change, before: ServerMove | undefined, nowMs: number): ServerMove {
@@ -182,29 +197,12 @@ interface Progress {
 
 async function readProgress(bus: Bus, fleet: FleetAccess, move: ServerMove): Promise<Progress> {
   requireActiveStore(fleet, "count");
-  const reasons = new Map<string, string | null>();
-  for (const { record } of await readKeys(bus)) {
-    if (needsApproval(record)) reasons.set(record.deviceId, "waits for approval");
-    else if (record.state === "joined") reasons.set(record.deviceId, "never reported");
-  }
-  for (const { metadata, spec } of await fleet.store.list("Device")) {
-    if (spec.retired === undefined) reasons.set(metadata.name, "never reported");
-    else reasons.delete(metadata.name);
-  }
-  await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
-    const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
-    if (info !== undefined && reasons.has(entry.key)) reasons.set(entry.key, whyBehind(info, move.generation));
-  });
-  const behind = Map.groupBy([...reasons.keys()].filter((id) => reasons.get(id)).sort(), (id) => reasons.get(id) ?? "");
-  return { total: reasons.size, behind };
-}
-
-/** None for a viewer, who cannot withdraw either. */
-function readKeys(bus: Bus): Promise<Stored<KeyRecord>[]> {
-  return bus.bucket(BUCKETS.logins).then(
-    (bucket) => KEYS.list(bucket),
-    (error) => isFleetError(error, "E_BUS_NO_BUCKET") ? [] : Promise.reject(error),
-  );
+  const devices = await readMovingDevices(bus, fleet);
+  const reasonOf = (id: string) => {
+    const device = devices.get(id) ?? "never reported";
+    return typeof device === "string" ? device : whyBehind(device, move.generation) ?? "";
+  };
+  return { total: devices.size, behind: Map.groupBy([...devices.keys()].filter(reasonOf).sort(), reasonOf) };
 }
 
 /** Devices report what blocks them only as one text. A message may have semicolons too, so it ends at the next cause. */
@@ -222,7 +220,7 @@ export function whyBehind(
 }
 
 function progressText({ authorities, servers, updatedAt, withdraw }: ServerMove, { behind, total }: Progress): string {
-  const names = authorities?.map((pem) => new X509Certificate(pem).subject.replaceAll("\n", ", "));
+  const names = authorities?.map((pem) => nameText(new X509Certificate(pem).subject));
   const target = joined([servers && `to ${servers.join(", ")}`, names && `trusting ${names.join("; ")}`]);
   const groups = [...behind].sort(([, a], [, b]) => b.length - a.length);
   const done = total - groups.reduce((sum, [, ids]) => sum + ids.length, 0);

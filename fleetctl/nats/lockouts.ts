@@ -3,11 +3,16 @@
  *
  * @module
  */
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { authorityDigest, type ServerTrust } from "../../contracts/server_move.ts";
+import { counted, someNames } from "../../fleet/display/format.ts";
 import { certificatesIn, trustedAuthorities } from "../../lib/http/trusted_authorities.ts";
+import { shell } from "../../lib/shell_command.ts";
 import { REGISTRY_USER } from "./accounts.ts";
 import { anchorsOf, coveredHosts, lastIssuer, rejection } from "./certificates.ts";
 import { AUTHORITY, CA_FILE, passwordDevices, PLAN_FILE, SERVER_CONFIG } from "./control_files.ts";
+import { type FleetTrust, INSTALLED_TRUST, NO_MOVES } from "./device_trust.ts";
 import type { Folder } from "./folder.ts";
 import { address, hasCallout, plan as planDecoder, serverName, tokenSettingsOf } from "./plan.ts";
 import { settingIn } from "./server_config.ts";
@@ -51,6 +56,7 @@ export function servedBy(folder: Folder) {
     issuer: usesTokens ? `${issuer} (audience ${audience})` : undefined,
     claims: `${requiredClaim?.name}=${requiredClaim?.value} and the id in ${deviceIdClaim ?? "device_id"}`,
     chain,
+    isChainGenerated: chain === folder.read(`${serverName(0)}/node-cert.pem`),
     key: folder.read(`${serverName(0)}/key.pem`) ?? "",
     trusted,
     /** The generated CA, as clients have it. */
@@ -62,8 +68,13 @@ export function servedBy(folder: Folder) {
   };
 }
 
+/** Called only if the server's certificate changes to another private CA. @throws {FleetError} if it cannot tell */
+type ReadTrust = () => Promise<FleetTrust>;
+
+const NOBODY_HAS_MOVED: ReadTrust = () => Promise.resolve(NO_MOVES);
+
 /** One line for each reason, with the way out. */
-export async function lockouts(before: Served, after: Served): Promise<string[]> {
+export async function lockouts(before: Served, after: Served, readTrust = NOBODY_HAS_MOVED): Promise<string[]> {
   if (before.authority !== "" && !before.hasAuthorityKey && after.hasAuthorityKey) {
     const others = await lockouts({ ...before, authority: "", chain: "" }, after);
     return [`${AUTHORITY.key} is missing, and a new CA would lock out every device (restore it)`, ...others];
@@ -74,7 +85,7 @@ export async function lockouts(before: Served, after: Served): Promise<string[]>
   }
   return [
     ...dataLoss(before, after),
-    ...before.hasDevices ? [...addressLoss(before, after), ...await trustLoss(before, after)] : [],
+    ...before.hasDevices ? [...addressLoss(before, after), ...await trustLoss(before, after, readTrust)] : [],
     ...tokenLoss(before, after),
     ...before.admitsKeys && !after.admitsKeys
       ? ["devices that have joined could no longer log in (add --join-tokens)"]
@@ -119,7 +130,7 @@ function addressLoss(before: Served, after: Served): string[] {
   ];
 }
 
-async function trustLoss(before: Served, after: Served): Promise<string[]> {
+async function trustLoss(before: Served, after: Served, readTrust: ReadTrust): Promise<string[]> {
   if (before.authority !== "" && (await anchorsOf(after.authority, before.authority)).length === 0) {
     return [`enrolled devices trust another CA than ${AUTHORITY.cert} (restore the folder ca)`];
   }
@@ -130,30 +141,77 @@ async function trustLoss(before: Served, after: Served): Promise<string[]> {
   const lost = names.filter((name) => !covered.includes(name));
   return [
     ...lost.length === 0 ? [] : [`the certificate is not valid for ${lost.join(", ")}, which enrolled devices use`],
-    ...await authorityLoss(before, after),
+    ...await authorityLoss(before, after, readTrust),
   ];
 }
 
-/**
- * Devices keep the `ca.pem` of the day of their enrollment. So they are only known to trust the generated CA, the public
- * ones, and the one behind the certificate that they accept today.
- */
-async function authorityLoss(before: Served, after: Served): Promise<string[]> {
+/** All devices trust the public CAs, and the one behind the certificate that they accept today. */
+async function authorityLoss(before: Served, after: Served, readTrust: ReadTrust): Promise<string[]> {
   if (before.chain === after.chain && before.trusted === after.trusted) return [];
-  const rejectionWith = (authorities: string) =>
-    rejection({ cert: after.chain, key: after.key }, after.hosts[0] ?? "", authorities);
-  if (await rejectionWith(before.authority) === null) return [];
   const system = trustedAuthorities(undefined).join("");
   const anchors = await anchorsOf(before.chain, before.trusted + system);
   if (anchors.length === 0 && await lastIssuer(before.chain) === await lastIssuer(after.chain)) return [];
-  const problem = await rejectionWith(anchors.join("\n"));
-  if (problem !== null) {
-    return [
-      `the certificate must be one for servers, with a chain to a CA that enrolled devices trust (${problem}; ` +
-      "'fleetctl nats move --trust' gives them another)",
-    ];
+  if (await rejectionOf(after, anchors.join("\n")) !== null) {
+    const problem = await distrust(before, after, mayHaveRun(before) ? readTrust : NOBODY_HAS_MOVED);
+    if (problem !== null) return [problem];
   }
-  return await rejectionWith(after.trusted + system) === null
+  return await rejectionOf(after, after.trusted + system) === null
     ? []
     : ["the operator and new devices would not trust the certificate (keep its CA in --tls-ca)"];
+}
+
+function rejectionOf({ chain, hosts, key }: Served, authorities: string): Promise<string | null> {
+  return rejection({ cert: chain, key }, hosts[0] ?? "", authorities);
+}
+
+/** Data that this user may not look at counts too. */
+function mayHaveRun({ isRemote, store }: Served): boolean {
+  try {
+    return isRemote || statSync(`${store}/jetstream`, { throwIfNoEntry: false }) !== undefined;
+  } catch {
+    return true;
+  }
+}
+
+/** Why some devices would reject a certificate from another CA than today's; null if all would accept it. */
+async function distrust(before: Served, after: Served, readTrust: ReadTrust): Promise<string | null> {
+  let fleet: FleetTrust;
+  try {
+    fleet = await readTrust();
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return `the certificate is from another CA, and only the running server knows whether devices trust that (${
+      errorText(error)
+    })`;
+  }
+  const known = [...fleet.offered, ...certificatesIn(before.trusted + after.trusted)];
+  const rejectionWith = ({ authorities, caFile }: ServerTrust) => {
+    const adopted = known.filter((pem) => authorities.includes(authorityDigest(pem)));
+    // A device's file may be from the fleet's first day, so it is only known to have the generated CA.
+    return rejectionOf(after, [...adopted, caFile ? before.authority : ""].join("\n"));
+  };
+  const refusal = (who: string, problem: string) => {
+    const command = shell`fleetctl nats move --trust ${after.isChainGenerated ? AUTHORITY.cert : "FILE"}`;
+    return `the certificate must be one for servers, with a chain to a CA that enrolled devices trust (${who}${problem}; ` +
+      `'${command}' gives them its CA, and 'fleetctl nats move' counts those that have it)`;
+  };
+  if (fleet.devices.size === 0) {
+    const problem = await rejectionWith({ ...INSTALLED_TRUST, authorities: fleet.offered.map(authorityDigest) });
+    return problem === null ? null : refusal("", problem);
+  }
+  // One handshake stands for all devices that trust the same CAs.
+  const alike = Map.groupBy(fleet.devices, ([, trust]) => JSON.stringify(trust));
+  const rejecting: string[][] = [];
+  let firstProblem: string | null = null;
+  for (const devices of alike.values()) {
+    const problem = await rejectionWith(devices[0]?.[1] ?? INSTALLED_TRUST);
+    if (problem !== null) rejecting.push(devices.map(([id]) => id));
+    firstProblem ??= problem;
+  }
+  if (firstProblem === null) return null;
+  const ids = rejecting.flat().sort();
+  return refusal(
+    `${ids.length} of ${counted(fleet.devices.size, "device")} would reject it, ${someNames(ids)}: `,
+    firstProblem,
+  );
 }

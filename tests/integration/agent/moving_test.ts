@@ -112,23 +112,67 @@ Deno.test("fleetctl nats move takes a real agent to a new address and a new CA",
     const settings = await admin.bucket(BUCKETS.settings);
     const backup = (await settings.get(SERVER_MOVE_KEY))?.value ?? new Uint8Array();
     const authority = await createTestAuthority();
-    await t.step("the old CA is dropped only once the server has stopped using it", async () => {
-      const ca = await write("new-ca.pem", `\ufeff${authority.caCert.replaceAll("\n", "\r\n")}`);
-      await succeeds(`${move} --trust ${ca}`);
-      await untilSaid("Moved: 1 of 1 device");
-      await succeeds(`${move} --withdraw`);
-      await untilSaid(`1 (${DEVICE_ID}): Cannot connect to NATS`);
-      const { cert, key } = await authority.issue({ names: ["127.0.0.1"] });
-      const site = `--tls-cert ${await write("cert.pem", cert)} --tls-key ${await write(
-        "key.pem",
-        key,
-      )} --tls-ca ${ca}`;
-      await fails(`nats init --dir ${plane.dir} ${site}`, 2, "fleetctl nats move --trust");
-      await succeeds(`nats init --dir ${plane.dir} ${site} --allow-lockout`);
+    const ca = await write("new-ca.pem", `\ufeff${authority.caCert.replaceAll("\n", "\r\n")}`);
+    const { cert, key } = await authority.issue({ names: ["127.0.0.1"] });
+    const [certFile, keyFile] = [await write("cert.pem", cert), await write("key.pem", key)];
+    const init = `nats init --dir ${plane.dir}`;
+    const toSite = `${init} --tls-cert ${certFile} --tls-key ${keyFile} --tls-ca ${ca}`;
+    const restart = async () => {
       await plane.server.restart();
       await waitUntil("the administrator's connection", () => admin.connected, 30_000);
       await untilHeard();
+    };
+    const rejected = `1 of 1 device would reject it, ${DEVICE_ID}`;
+
+    await t.step("a server's certificate is refused in place of its CA, also at the head of a chain", async () => {
+      for (const pem of [cert, cert + authority.caCert]) {
+        await fails(`${move} --trust ${await write("leaf.pem", pem)}`, 2, "is not a CA");
+      }
+    });
+
+    await t.step("nats init takes another CA only once every device has it", async () => {
+      await fails(toSite, 2, rejected, "fleetctl nats move --trust FILE");
+      await succeeds(`${move} --trust ${await write("wrong-ca.pem", (await createTestAuthority()).caCert)}`);
+      await untilSaid("Moved: 1 of 1 device");
+      await fails(toSite, 2, rejected);
+      await succeeds(`${move} --trust ${ca}`);
+      await untilSaid("Moved: 1 of 1 device");
+      await register("late");
+      await fails(`${toSite} --dry-run`, 2, "1 of 2 devices would reject it, late");
+      await register("late", { retired: { at: new Date().toISOString() } });
+      await succeeds(`${toSite} --dry-run`);
+    });
+
+    await t.step("nats init goes back to the generated CA while the devices still trust it", async () => {
+      assertStringIncludes((await fleetctl(toSite)).err, "unused join files and images");
+      await restart();
+      await Deno.remove(`${plane.dir}/tls`, { recursive: true });
+      await succeeds(init);
+      await restart();
+    });
+
+    await t.step("the old CA is dropped only once the server has stopped using it", async () => {
+      await succeeds(`${move} --withdraw`);
+      await untilSaid(`1 (${DEVICE_ID}): Cannot connect to NATS`);
+      await succeeds(toSite);
+      await restart();
       await untilSaid("Have dropped the old settings: 1 of 1 device");
+    });
+
+    await t.step("nats init refuses to go back to a withdrawn CA, until the devices have it again", async () => {
+      await Deno.rename(`${plane.dir}/tls`, `${plane.dir}/tls.away`);
+      await fails(init, 2, rejected, "fleetctl nats move --trust ca/cert.pem");
+      await succeeds(`${move} --cancel`);
+      await fails(init, 2, rejected);
+      await succeeds(`${move} --trust ${plane.dir}/ca/cert.pem`);
+      await untilSaid("Moved: 1 of 1 device");
+      await succeeds(`${init} --dry-run`);
+      await plane.server.kill9();
+      await fails(init, 2, "only the running server knows", "Cannot connect to NATS");
+      await succeeds(`${init} --dry-run --allow-lockout`);
+      await Deno.rename(`${plane.dir}/tls.away`, `${plane.dir}/tls`);
+      await succeeds(init);
+      await restart();
     });
 
     await t.step("a restart and a self-test use what was adopted, and an older move changes nothing", async () => {

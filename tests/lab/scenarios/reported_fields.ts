@@ -57,6 +57,7 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
         packageProblem: is(undefined),
       }),
     serverMove: is(0),
+    serverTrust: is(undefined),
     metered: is(false),
     workloads: (workloads) =>
       check(workloads, {

@@ -1,0 +1,50 @@
+/**
+ * Finds out which CAs the devices trust. The control plane's folder cannot tell, because `fleetctl nats move` changes
+ * that from any machine.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
+import { authorityDigest, type ServerMove, serverMove, type ServerTrust } from "../../contracts/server_move.ts";
+import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import type { Bus } from "../../lib/bus/port.ts";
+import { type MovingDevice, readMovingDevices } from "./moving_devices.ts";
+
+export interface FleetTrust {
+  /** By device id. */
+  readonly devices: ReadonlyMap<string, ServerTrust>;
+  /** The CAs of the present move, as PEM. */
+  readonly offered: readonly string[];
+}
+
+/** That of a fleet whose server has never had the buckets for a move. */
+export const NO_MOVES: FleetTrust = { devices: new Map(), offered: [] };
+
+/** That of a device that has never moved. */
+export const INSTALLED_TRUST: ServerTrust = { caFile: true, authorities: [] };
+
+/** What a device is sure to trust, also after it has followed the present move. */
+export function trustOf(device: MovingDevice, move: ServerMove | undefined): ServerTrust {
+  const offered = move?.authorities?.map(authorityDigest) ?? [];
+  const present = presentTrust(device, move?.generation, offered);
+  if (!move?.withdraw || offered.length === 0) return present;
+  // The device may follow the withdrawal before the server restarts with another certificate.
+  return { caFile: false, authorities: present.authorities.filter((digest) => offered.includes(digest)) };
+}
+
+function presentTrust(device: MovingDevice, generation: number | undefined, offered: string[]): ServerTrust {
+  if (typeof device === "string" || !device.serverMove) return INSTALLED_TRUST;
+  // An agent that reports only its move may have dropped its file in an earlier one.
+  return device.serverTrust ?? { caFile: false, authorities: device.serverMove === generation ? offered : [] };
+}
+
+/** @param enrolled See {@link readMovingDevices} */
+export async function readFleetTrust(bus: Bus, fleet: FleetAccess, enrolled: readonly string[]): Promise<FleetTrust> {
+  const entry = await (await bus.bucket(BUCKETS.settings)).get(SERVER_MOVE_KEY);
+  const move = reportedValue(decodeEntry(entry, serverMove, documentMaxBytes(BUCKETS.settings)));
+  const devices = await readMovingDevices(bus, fleet, enrolled);
+  return {
+    devices: new Map(devices.entries().map(([id, device]) => [id, trustOf(device, move)])),
+    offered: move?.authorities ?? [],
+  };
+}

@@ -1,0 +1,54 @@
+/**
+ * Lists the devices that a change of the servers must not leave behind.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { defined } from "../../contracts/defined.ts";
+import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
+import type { Bus } from "../../lib/bus/port.ts";
+
+/** What a device has reported, or why it has not. */
+export type MovingDevice =
+  | Pick<DeviceInfo, "blocked" | "serverMove" | "serverTrust">
+  | "waits for approval"
+  | "never reported";
+
+/**
+ * By id, without retired devices.
+ *
+ * @param enrolled Devices that have a login, of which the server may never have heard
+ */
+export async function readMovingDevices(
+  bus: Bus,
+  fleet: FleetAccess,
+  enrolled: readonly string[] = [],
+): Promise<Map<string, MovingDevice>> {
+  const devices = new Map<string, MovingDevice>(enrolled.map((id) => [id, "never reported"]));
+  for (const { record } of await readKeys(bus)) {
+    if (needsApproval(record)) devices.set(record.deviceId, "waits for approval");
+    else if (record.state === "joined") devices.set(record.deviceId, "never reported");
+  }
+  for (const { metadata, spec } of await fleet.store.list("Device")) {
+    if (spec.retired === undefined) devices.set(metadata.name, "never reported");
+    else devices.delete(metadata.name);
+  }
+  await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
+    const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
+    if (info === undefined || !devices.has(entry.key)) return;
+    const { blocked, serverMove, serverTrust } = info;
+    devices.set(entry.key, defined({ blocked, serverMove, serverTrust }));
+  });
+  return devices;
+}
+
+/** None for a viewer, who cannot withdraw either. */
+function readKeys(bus: Bus): Promise<Stored<KeyRecord>[]> {
+  return bus.bucket(BUCKETS.logins).then(
+    (bucket) => KEYS.list(bucket),
+    (error) => isFleetError(error, "E_BUS_NO_BUCKET") ? [] : Promise.reject(error),
+  );
+}
