@@ -17,6 +17,7 @@ import {
   SERVER_MOVE_KEY,
   systemUpgradeFilter,
 } from "./buckets.ts";
+import { flowControlSubjects } from "./flow_control.ts";
 import { deviceId as deviceIdFormat } from "./formats.ts";
 
 /**
@@ -129,15 +130,6 @@ export interface SubjectPermissions {
   readonly subscribe: { readonly allow: readonly string[] };
 }
 
-/**
- * Where a reader of a bucket replies to the server's flow control. The longer form has the JetStream domain and a hash of
- * the account before the stream. nats-server 2.14 added it behind the flag `js_ack_fc_v2`, and will make it the default.
- */
-export function flowControlSubjects(bucket: BucketName): string[] {
-  const stream = streamName(bucket);
-  return [`$JS.FC.${stream}.*.*`, `$JS.FC.*.*.${stream}.*.*`];
-}
-
 /** What a device may do with its own keys of one bucket. */
 interface BucketGrant {
   readonly bucket: BucketName;
@@ -173,7 +165,7 @@ function deviceServices(device: string): string[] {
     const subject = keySubject(bucket, keys);
     subjects.push(`${DEVICE_API_PREFIX}.DIRECT.GET.${stream}.${subject}`);
     if (watch) {
-      subjects.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`, ...flowControlSubjects(bucket));
+      subjects.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`, ...flowControlSubjects(stream));
     }
     if (write) subjects.push(subject);
   }

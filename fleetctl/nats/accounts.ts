@@ -5,11 +5,11 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import { flowControlSubjects } from "../../contracts/flow_control.ts";
 import {
   API_PREFIX,
   deviceAccount,
   devicePermissions,
-  flowControlSubjects,
   keySubject,
   READ_ONLY_DELIVERY_PREFIX,
   READ_ONLY_USER,
@@ -93,7 +93,7 @@ function readSubjects(api: string, bucket: BucketName): string[] {
     `${api}.STREAM.INFO.${stream}`,
     `${api}.CONSUMER.CREATE.${stream}.>`,
     `${api}.CONSUMER.DELETE.${stream}.*`,
-    ...flowControlSubjects(bucket),
+    ...flowControlSubjects(stream),
   ];
 }
 

@@ -1,0 +1,13 @@
+/**
+ * Where a reader of a stream replies to the server's flow control.
+ *
+ * @module
+ */
+
+/**
+ * The longer form has the JetStream domain and a hash of the account before the stream. nats-server 2.14 added it behind
+ * the flag `js_ack_fc_v2`, and will make it the default.
+ */
+export function flowControlSubjects(stream: string): string[] {
+  return [`$JS.FC.${stream}.*.*`, `$JS.FC.*.*.${stream}.*.*`];
+}
