@@ -21,6 +21,16 @@ const missing = object({ count: integer(0), names: list(shortText, ALARM_NAMES_M
 /** Resources that the store should have, and the first of their names. */
 export type Missing = Decoded<typeof missing>;
 
+const refusingToken = object({
+  id: shortText,
+  devices: integer(1),
+  /** Present if it has expired. */
+  expiredAt: optional(instant),
+  /** Present if it is used up. */
+  uses: optional(integer(1)),
+});
+export type RefusingToken = Decoded<typeof refusingToken>;
+
 const SHAPES = {
   /** For logins that may not ask the server about the hold. */
   hold: object({ hold: oneOf(["restoring", "restored"]) }),
@@ -28,7 +38,16 @@ const SHAPES = {
   lost: object({ devices: missing, deployments: missing }),
   disk: object({ problem: detail, since: instant }),
   buckets: object({ unavailable: list(shortText, BUCKETS_MAX) }),
-  joins: object({ waiting: missing, returning: missing, unconfirmedTokens: integer(0), notEvicted: optional(missing) }),
+  joins: object({
+    waiting: missing,
+    returning: missing,
+    unconfirmedTokens: integer(0),
+    notEvicted: optional(missing),
+    /** The tokens that turn away the most devices. */
+    refusing: optional(list(refusingToken, ALARM_NAMES_MAX)),
+  }),
+  /** `lastSeenAt` is absent if no callout has ever sent a heartbeat. Those of earlier releases send none. */
+  callout: object({ lastSeenAt: optional(instant) }),
   certificate: object({ server: shortText, expiresAt: instant }),
   replicas: object({
     servers: list(

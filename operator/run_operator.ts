@@ -18,7 +18,7 @@ import type { Logger } from "../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./cache/group_source.ts";
 import type { OperatorConfig } from "./config.ts";
 import { type AlarmContext, ignoreOutage, keepAlarm } from "./control_plane/alarms.ts";
-import { certificateCheck, diskCheck, lossCheck, replicaCheck } from "./control_plane/checks.ts";
+import { calloutCheck, certificateCheck, diskCheck, lossCheck, replicaCheck } from "./control_plane/checks.ts";
 import { type Role, takeRole, untilHeld, waitOutHold } from "./control_plane/role.ts";
 import { SettingsClaim } from "./control_plane/shared_settings.ts";
 import { Joins } from "./devices/joins.ts";
@@ -150,6 +150,8 @@ function* checkServers(alarms: AlarmContext, admin: BusAdmin, monitor: Monitor, 
   yield keepAlarm(alarms, "disk", diskCheck(bus, clock), signal);
   if (servers === undefined) return;
   yield keepAlarm(alarms, "replicas", replicaCheck(servers, clock), signal);
+  const expectsCallout = () => servers.expectsCallout && !unavailable?.has(BUCKETS.logins);
+  yield keepAlarm(alarms, "callout", calloutCheck(bus, clock, expectsCallout), signal);
   const onExpiry = (atMs: number | undefined) => monitor.certificateExpiresAtMs = atMs;
   yield keepAlarm(alarms, "certificate", certificateCheck(servers, clock, onExpiry, signal), signal)
     .finally(() => onExpiry(undefined));

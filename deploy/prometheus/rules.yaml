@@ -76,6 +76,18 @@ groups:
           command: "journalctl -u fleet-nats"
           runbook: docs/troubleshooting/alerts.md#serverdiskfull
 
+      - alert: HarmonyFleetCalloutDown
+        expr: |
+          max by (job) (harmony_fleet_callout_down) == 1
+          unless max by (job) (harmony_fleet_nats_disk_full) == 1
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "No auth callout answers, so devices cannot log in"
+          command: "journalctl -u fleet-callout"
+          runbook: docs/troubleshooting/alerts.md#calloutdown
+
       - alert: HarmonyFleetServerCertificateExpires
         expr: min by (job) (harmony_fleet_nats_certificate_expire_timestamp_seconds) - time() < 2 * 86400
         for: 2m

@@ -1,6 +1,6 @@
 /**
- * The records of the `device-logins` bucket: join tokens, the keys of devices, and revoked device ids. The callout, the
- * operator and `fleetctl` all write them, each time by compare-and-set.
+ * The records of the `device-logins` bucket: join tokens, their refusals, the keys of devices, and revoked device ids. The
+ * callout, the operator and `fleetctl` all write them, each time by compare-and-set.
  *
  * @module
  */
@@ -13,6 +13,7 @@ import {
   type Decoder,
   flag,
   integer,
+  map,
   object,
   oneOf,
   optional,
@@ -62,7 +63,7 @@ const keyRecord = object({
    */
   state: oneOf(["waiting", "returning", "joined", "admitted", "revoked"]),
   since: instant,
-  /** Where it first connected from. */
+  /** Where it first connected from, which may be a proxy. Absent for a WebSocket, whose client can claim any address. */
   address: optional(shortText),
 });
 export type KeyRecord = Decoded<typeof keyRecord>;
@@ -79,6 +80,15 @@ const revocationRecord = object({
 });
 export type RevocationRecord = Decoded<typeof revocationRecord>;
 export type Eviction = NonNullable<RevocationRecord["eviction"]>;
+
+/** How many refused devices a token remembers. Whoever has the token can make up any number of keys. */
+export const REFUSED_KEYS_MAX = 100;
+/** How many characters of a public key tell refused devices apart. */
+export const REFUSED_KEY_CHARS = 10;
+
+/** When each device was last turned away because the token had expired or was used up, by the end of its key. */
+const refusalsRecord = object({ keys: map(shortText, instant, REFUSED_KEYS_MAX) });
+export type RefusalsRecord = Decoded<typeof refusalsRecord>;
 
 export interface Stored<T> {
   readonly name: string;
@@ -150,6 +160,13 @@ export const TOKENS = new Records("token", tokenRecord);
 export const KEYS = new Records("key", keyRecord);
 /** By device id. */
 export const REVOCATIONS = new Records("revoked", revocationRecord);
+
+/** By token id. */
+export const REFUSALS = new Records("refused", refusalsRecord);
+
+/** Every callout that answers logins writes this key again and again. Its value is an empty object. */
+export const CALLOUT_HEARTBEAT_KEY = "callout.heartbeat";
+export const CALLOUT_HEARTBEAT_MS = 15_000;
 
 /** A token is 256 random bits, so a fast hash is enough. */
 export function tokenDigest(token: string): string {

@@ -4,9 +4,11 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
+import { defined } from "../../contracts/defined.ts";
+import { FleetError } from "../../contracts/errors.ts";
 import type { JoinFile } from "../../contracts/joining.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
-import { KEYS, tokenDigest, type TokenRecord, tokenRefusal, TOKENS } from "./records.ts";
+import { KEYS, REFUSALS, tokenDigest, type TokenRecord, tokenRefusal, TOKENS } from "./records.ts";
 
 export type TokenTerms = Pick<
   TokenRecord,
@@ -41,6 +43,46 @@ export async function revokeToken(bucket: KvBucket, id: string, revokedAt: strin
   for (const { name, record, revision } of await KEYS.list(bucket)) {
     if (record.tokenId === id && record.state === "waiting") await bucket.delete(KEYS.key(name), revision);
   }
+  return token;
+}
+
+export interface Extension {
+  /** Null for no limit. */
+  readonly expiresAt?: string | null;
+  /** In all, including those that are spent. */
+  readonly uses?: number;
+}
+
+/** @throws {FleetError} `E_STATE` if the token is revoked, or would let fewer devices join than before */
+function extended(id: string, token: TokenRecord, extension: Extension): TokenRecord {
+  const refusal = (why: string) => new FleetError(`Cannot extend token/${id}: ${why}`, { code: "E_STATE" });
+  const { expiresAt = token.expiresAt ?? null, uses = token.uses } = extension;
+  const endMs = (at: string | null | undefined) => at ? Date.parse(at) : Infinity;
+  if (token.revokedAt !== undefined) throw refusal("it is revoked");
+  if (uses < token.uses) throw refusal(`--uses is the new total, and must be at least ${token.uses}`);
+  if (endMs(expiresAt) < endMs(token.expiresAt)) {
+    throw refusal(
+      `--expires would shorten it, because it lasts ${token.expiresAt ? `until ${token.expiresAt}` : "for ever"}`,
+    );
+  }
+  return defined({ ...token, uses, expiresAt: expiresAt ?? undefined });
+}
+
+/**
+ * The secret stays the same, so the devices that have it join when they next ask.
+ *
+ * @returns null if there is no such token
+ * @throws {FleetError} as {@link extended}
+ */
+export async function extendToken(
+  bucket: KvBucket,
+  id: string,
+  extension: Extension,
+  nowMs: number,
+): Promise<TokenRecord | null> {
+  const token = await TOKENS.change(bucket, id, (stored) => extended(id, stored, extension));
+  // The refused devices will join now, and must not be counted again when they have used up the token.
+  if (token !== null && tokenRefusal(token, nowMs) === null) await bucket.delete(REFUSALS.key(id));
   return token;
 }
 

@@ -81,3 +81,13 @@ Deno.test("a wrong store suppresses other findings about its resources", async (
   await activateStore(fleet.bus, { namespace: "production" });
   assertEquals(await findings(fleet), ["WrongStore!"]);
 });
+
+Deno.test("a callout's silence is urgent if it has reported before, unless a full disk explains it", async () => {
+  const fleet = await MemoryFleet.open();
+  await raise(fleet, "callout", {});
+  assertEquals(await findings(fleet), ["CalloutDown"]);
+  await raise(fleet, "callout", { lastSeenAt: since });
+  assertEquals(await findings(fleet), ["CalloutDown!"]);
+  await raise(fleet, "disk", { problem: "no space left on device", since });
+  assertEquals(await findings(fleet), ["ServerDiskFull!"]);
+});

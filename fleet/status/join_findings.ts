@@ -1,17 +1,64 @@
 /**
- * Findings about devices that wait for approval or are revoked but not out, and join tokens that wait for confirmation.
+ * Findings about the logins of devices: a callout that is down, devices that are refused, wait for approval or are revoked
+ * but not out, and join tokens that wait for confirmation.
  *
  * @module
  */
+import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { shell } from "../../lib/shell_command.ts";
-import type { ControlPlane, Missing } from "../alarms.ts";
-import { counted, partialList } from "../display/format.ts";
+import type { ControlPlane, Missing, RefusingToken } from "../alarms.ts";
+import { age, counted, joined, partialList } from "../display/format.ts";
+import { REFUSED_KEYS_MAX } from "../logins/records.ts";
+import { REFUSAL_COUNTS_MS } from "../logins/refusals.ts";
 import type { Finding } from "./finding.ts";
 
 const named = ({ count, names }: Missing) => `${counted(count, "device")}: ${partialList(names, count)}`;
 
-export function* joinFindings({ joins }: ControlPlane): Iterable<Finding> {
+function calloutDown({ lastSeenAt }: NonNullable<ControlPlane["callout"]>): Finding {
+  const hasStopped = lastSeenAt !== undefined;
+  return {
+    code: "CalloutDown",
+    urgent: hasStopped,
+    subject: "fleet",
+    what: hasStopped ? "No auth callout answers logins" : "No auth callout has reported yet",
+    why: [
+      hasStopped
+        ? "Its heartbeats have stopped: fleet-callout is down, or cannot reach NATS or the issuer's keys"
+        : "Start fleet-callout, or upgrade it: that of an earlier release works, but sends no heartbeats",
+    ],
+    since: lastSeenAt,
+    next:
+      "Without a callout, a device with a key or an issuer's token cannot log in again. Its containers keep running",
+    command: shell`journalctl -u fleet-callout`,
+  };
+}
+
+function joinsRefused({ devices, expiredAt, id, uses }: RefusingToken): Finding {
+  const states = joined([expiredAt && "has expired", uses === undefined ? undefined : "is used up"], " and ");
+  const longer = { option: "--expires", values: expiredAt === undefined ? [] : ["30d"] } as const;
+  const total = uses === undefined ? [] : [String(Math.min(uses + devices, FLEET_SIZE_MAX))];
+  const more = { option: "--uses", values: total } as const;
+  const count = `${devices >= REFUSED_KEYS_MAX ? "At least " : ""}${counted(devices, "device")}`;
+  return {
+    code: "JoinsRefused",
+    urgent: false,
+    subject: `token/${id}`,
+    what: `${count} cannot join, because the token ${states}`,
+    why: [
+      `They were refused in the last ${age(REFUSAL_COUNTS_MS)}`,
+      "Extend the token if you expect them; otherwise it has leaked, so revoke it",
+    ],
+    since: undefined,
+    next: "They ask again at least once an hour, and join by themselves once the token allows it",
+    command: shell`fleetctl token extend ${id} ${longer} ${more}`,
+  };
+}
+
+export function* joinFindings({ callout, disk, joins }: ControlPlane): Iterable<Finding> {
+  // On a full disk, a callout that works cannot write its heartbeats.
+  if (callout !== undefined && disk === undefined) yield calloutDown(callout);
   if (joins === undefined) return;
+  yield* (joins.refusing ?? []).map(joinsRefused);
   const { notEvicted, returning, unconfirmedTokens, waiting } = joins;
   const common = { subject: "fleet", since: undefined, command: shell`fleetctl device approve` };
   if (notEvicted !== undefined && notEvicted.count > 0) {

@@ -30,6 +30,9 @@ Examples:
 A new device gets the groups and labels of its token; --group replaces those groups. A returning device had
 joined before NATS lost its key. It keeps its id, and its Device if that still exists.`;
 
+const HOW_TO_TELL = "an address proves nothing, and may be a proxy's; " +
+  "compare NAME with the id that the device shows in 'systemctl status fleet-agent'";
+
 interface ApproveOptions extends OutputOptions {
   readonly names: readonly string[];
   readonly all?: boolean;
@@ -102,8 +105,9 @@ async function printWaiting(
     { title: "NAME", cell: ({ name }) => name },
     { title: "STATE", cell: ({ isReturning }) => isReturning ? "Returning" : "New" },
     { title: "TOKEN", cell: ({ token }) => token },
-    { title: "ADDRESS", cell: ({ address }) => address },
+    { title: "UNVERIFIED ADDRESS", cell: ({ address }) => address },
     { title: "AGE", cell: ({ since }) => ageOf(since, nowMs) },
   ];
   await terminal.out(renderTable(columns, items, terminal));
+  await note(terminal, HOW_TO_TELL);
 }

@@ -1,5 +1,5 @@
 /**
- * `fleetctl token create|list|revoke|confirm`
+ * `fleetctl token create|list|extend|revoke|confirm`
  *
  * @module
  */
@@ -18,8 +18,17 @@ import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts"
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf, counted, someNames } from "../../fleet/display/format.ts";
 import { labelPairs, type Labels } from "../../fleet/kind.ts";
-import { idPrefix, KEYS, REVOCATIONS, type TokenRecord, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
-import { confirmToken, createToken, revokeToken } from "../../fleet/logins/tokens.ts";
+import {
+  idPrefix,
+  KEYS,
+  REFUSALS,
+  REVOCATIONS,
+  type TokenRecord,
+  tokenRefusal,
+  TOKENS,
+} from "../../fleet/logins/records.ts";
+import { refusedCount } from "../../fleet/logins/refusals.ts";
+import { confirmToken, createToken, extendToken, revokeToken } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { NatsBus } from "../../lib/bus/nats_bus.ts";
@@ -44,12 +53,13 @@ const HELP = `
 Examples:
   fleetctl token create --group edge --uses 500
   fleetctl token create --group edge --label site=harbour --expires 90d --require-approval --out harbour.json
+  fleetctl token extend 3fa85f64 --expires 90d --uses 800
   fleetctl token revoke 3fa85f64
   fleetctl token confirm --all
 
 Give the file to 'install.sh --join' on a device or an image. Whoever has it can join, so keep it secret.
-Revoking a token does not affect devices that have joined. After a restore, joins need approval until you
-confirm their token.`;
+Extending a token lets in the devices that it has refused, without a visit. Revoking one does not affect
+devices that have joined. After a restore, joins need approval until you confirm their token.`;
 
 /** A century: dates beyond the year 9999 have another format. */
 const EXPIRES_MAX_S = 36_500 * 86_400;
@@ -68,6 +78,12 @@ interface CreateOptions {
   readonly out: string;
 }
 
+interface ExtendOptions {
+  /** In s; infinite for no limit. */
+  readonly expires?: number;
+  readonly uses?: number;
+}
+
 /** Adds `--group` and `--label`. */
 export function addPlacementOptions(command: Command): Command {
   const group = (name: string, previous?: string[]) =>
@@ -80,25 +96,35 @@ export function addPlacementOptions(command: Command): Command {
     );
 }
 
+function parseUses(command: Command, text: string): number {
+  return checked(command, () => integer(1, FLEET_SIZE_MAX)(/^\d+$/.test(text) ? Number(text) : text, "--uses"));
+}
+
+/** In s. */
+function parseExpires(command: Command, text: string): number {
+  const seconds = /\D$/.test(text) ? parseSpanSeconds(text) ?? 0 : 0;
+  if (seconds < 1 || seconds > EXPIRES_MAX_S) {
+    command.error("--expires: must be a time such as 12h or 90d, of at most 36500d");
+  }
+  return seconds;
+}
+
 export function addToken(root: Command, runner: CommandRunner): void {
   const token = root.command("token").description("let devices join by themselves").addHelpText("after", HELP);
   const add = (name: string, description: string) =>
     token.command(name).description(description).addHelpText("after", HELP);
   const create = add("create", "create a join token, and write the file for install.sh");
-  const uses = (text: string) =>
-    checked(create, () => integer(1, FLEET_SIZE_MAX)(/^\d+$/.test(text) ? Number(text) : text, "--uses"));
-  const span = (text: string) => {
-    const seconds = /\D$/.test(text) ? parseSpanSeconds(text) ?? 0 : 0;
-    if (seconds < 1 || seconds > EXPIRES_MAX_S) {
-      create.error("--expires: must be a time such as 12h or 90d, of at most 36500d");
-    }
-    return seconds;
-  };
   const server = (url: string, previous?: string[]) =>
     collect(checked(create, () => serverUrl(url, "--device-server")), previous);
   addPlacementOptions(create)
-    .addOption(new Option("--uses <count>", "how many devices may join").default(1).argParser(uses))
-    .option("--expires <time>", "how long they may join, such as 12h or 90d (default: no limit)", span)
+    .addOption(
+      new Option("--uses <count>", "how many devices may join").default(1).argParser((text) => parseUses(create, text)),
+    )
+    .option(
+      "--expires <time>",
+      "how long they may join, such as 12h or 90d (default: no limit)",
+      (text) => parseExpires(create, text),
+    )
     .option(
       "--prefix <text>",
       "what their ids start with (default: the first group, or device)",
@@ -126,6 +152,19 @@ export function addToken(root: Command, runner: CommandRunner): void {
         token.error("token: must be an id of 8 hexadecimal digits, as in 'fleetctl token list'");
       }
       return id;
+    });
+  const extend = add("extend", "let devices join with a token for longer, or let more of them join");
+  extend.argument("<ids...>", "token ids")
+    .option(
+      "--expires <time>",
+      "how long they may join from now on, such as 90d, or never",
+      (text) => text === "never" ? Infinity : parseExpires(extend, text),
+    )
+    .option("--uses <count>", "how many devices may join in all", (text) => parseUses(extend, text))
+    .action((given: string[], options: ExtendOptions) => {
+      if ((options.expires ?? options.uses) === undefined) extend.error("give --expires, --uses or both");
+      const ids = checkedIds(given);
+      return runner.onServer((core) => extendCommand(core, ids, options, runner));
     });
   addChangeOptions(add("revoke", "let no further device join with a token")).argument("<ids...>", "token ids")
     .action((given: string[], options: ChangeOptions) => {
@@ -217,6 +256,27 @@ async function saveSecret(path: string, text: string): Promise<void> {
   await folder.save(0o600);
 }
 
+async function extendCommand(
+  core: BusCore,
+  ids: readonly string[],
+  { expires, uses }: ExtendOptions,
+  runner: CommandRunner,
+): Promise<void> {
+  const nowMs = Date.now();
+  const endAfter = (seconds: number) => seconds === Infinity ? null : new Date(nowMs + 1_000 * seconds).toISOString();
+  const extension = defined({ uses, expiresAt: expires === undefined ? undefined : endAfter(expires) });
+  const extend = async (bucket: KvBucket, id: string) => {
+    const token = await extendToken(bucket, id, extension, nowMs);
+    const refusal = token && tokenRefusal(token, nowMs);
+    if (refusal !== null) {
+      const remedy = refusal === "TokenExpired" ? "has expired; give --expires too" : "is used up; raise --uses";
+      await note(runner.world.terminal, `warning: token/${id} still admits no device, because it ${remedy}`);
+    }
+    return token;
+  };
+  await changeTokens(await loginsBucket(core), ids, extend, "extended", runner);
+}
+
 const STATES = { TokenRevoked: "Revoked", TokenExpired: "Expired", TokenUsedUp: "UsedUp" };
 
 async function listCommand(
@@ -225,11 +285,14 @@ async function listCommand(
   { world: { terminal } }: CommandRunner,
 ): Promise<void> {
   const nowMs = Date.now();
-  const items = (await TOKENS.list(await loginsBucket(core))).map(({ name: id, record }) => {
+  const bucket = await loginsBucket(core);
+  const refusals = new Map((await REFUSALS.list(bucket)).map(({ name, record }) => [name, record]));
+  const items = (await TOKENS.list(bucket)).map(({ name: id, record }) => {
     const { createdAt, expiresAt, groups, labels, prefix, requiresApproval, used, uses } = record;
     const refusal = tokenRefusal(record, nowMs);
     const state = refusal !== null ? STATES[refusal] : record.unconfirmed ? "Unconfirmed" : "Active";
-    return { id, state, used, uses, groups, labels, prefix, requiresApproval, createdAt, expiresAt };
+    const refused = refusedCount(record, refusals.get(id), nowMs);
+    return { id, state, used, uses, refused, groups, labels, prefix, requiresApproval, createdAt, expiresAt };
   }).sort((a, b) => a.createdAt.localeCompare(b.createdAt));
   if (output === "json") return await terminal.out(printableJson({ items }));
   if (items.length === 0) return await note(terminal, "no join tokens; 'fleetctl token create' makes one");
@@ -242,6 +305,7 @@ async function listCommand(
     { title: "APPROVAL", cell: ({ requiresApproval }) => requiresApproval ? "required" : undefined },
     { title: "EXPIRES", cell: ({ expiresAt }) => expiresAt },
     { title: "AGE", cell: ({ createdAt }) => ageOf(createdAt, nowMs) },
+    { title: "REFUSED", cell: ({ refused }) => refused > 0 ? String(refused) : undefined },
   ];
   await terminal.out(renderTable(columns, items, terminal));
 }
@@ -274,10 +338,16 @@ async function changeTokens(
 ): Promise<void> {
   const { terminal } = runner.world;
   for (const id of new Set(ids)) {
-    if (await change(bucket, id) !== null) await terminal.out(`token/${id} ${done}\n`);
-    else {
-      await note(terminal, `token "${id}" not found`);
-      runner.exitCode = EXIT.notFound;
+    try {
+      if (await change(bucket, id) !== null) await terminal.out(`token/${id} ${done}\n`);
+      else {
+        await note(terminal, `token "${id}" not found`);
+        runner.exitCode = EXIT.notFound;
+      }
+    } catch (error) {
+      if (!isFleetError(error, "E_STATE")) throw error;
+      await note(terminal, error.message);
+      runner.exitCode = EXIT.conflict;
     }
   }
 }

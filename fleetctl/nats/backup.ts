@@ -14,7 +14,7 @@ import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
-import { type RevocationRecord, REVOCATIONS, type Stored } from "../../fleet/logins/records.ts";
+import { CALLOUT_HEARTBEAT_KEY, type RevocationRecord, REVOCATIONS, type Stored } from "../../fleet/logins/records.ts";
 import { keepRevocations } from "../../fleet/logins/revocations.ts";
 import { distrustTokens } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
@@ -223,7 +223,7 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
   for (const { name } of BUCKET_SPECS) {
     const found = await streamFacts(core, streamName(name));
     if (found === null) continue;
-    if (found.state.messages !== await versionRecords(core, name) && !replace) {
+    if (found.state.messages !== await signsOfLife(core, name) && !replace) {
       throw conflict(
         `Cannot restore: ${name} has ${entries(found.state.messages)}; --replace deletes all current data`,
       );
@@ -239,10 +239,16 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
   return existing;
 }
 
-/** An operator that has started on a new server leaves its version there, which is no data to protect. */
-async function versionRecords(core: BusCore, bucket: BucketName): Promise<number> {
-  if (bucket !== BUCKETS.resources) return 0;
-  const filter = { subjects_filter: keySubject(bucket, OPERATOR_INFO_KEY) };
+/** On a new server, an operator leaves its version and a callout its heartbeat. Neither is data to protect. */
+const SIGNS_OF_LIFE: Partial<Record<BucketName, string>> = {
+  [BUCKETS.resources]: OPERATOR_INFO_KEY,
+  [BUCKETS.logins]: CALLOUT_HEARTBEAT_KEY,
+};
+
+async function signsOfLife(core: BusCore, bucket: BucketName): Promise<number> {
+  const key = SIGNS_OF_LIFE[bucket];
+  if (key === undefined) return 0;
+  const filter = { subjects_filter: keySubject(bucket, key) };
   const { state } = await core.apiCall(`${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`, filter, `read ${bucket}`);
   return Object.keys((state as { subjects?: object }).subjects ?? {}).length;
 }

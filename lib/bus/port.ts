@@ -199,6 +199,8 @@ export interface Replica {
 
 /** The health of the servers behind a bus. */
 export interface ServerFacts {
+  /** Whether the server is configured for an auth callout that admits keys. */
+  readonly expectsCallout: boolean;
   /** The copies other than the leader's. None outside a cluster, or while the bucket has no leader. */
   replicas(bucket: BucketName): Promise<readonly Replica[]>;
   /** When each server's certificate chain ends, in ms since the epoch, by URL. Omits servers that show none. */

@@ -33,6 +33,10 @@ export class NatsServerFacts implements ServerFacts {
     this.#unavailable = unavailable;
   }
 
+  get expectsCallout(): boolean {
+    return this.#core.gotNonce;
+  }
+
   async replicas(bucket: BucketName): Promise<Replica[]> {
     if (!this.#core.clustered || this.#unavailable.has(bucket)) return [];
     const subject = `${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`;

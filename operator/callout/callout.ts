@@ -20,6 +20,7 @@ import { listen, type Monitored } from "../metrics/listener.ts";
 import type { CalloutConfig } from "./config.ts";
 import { connectCallout } from "./connection.ts";
 import { evict } from "./evictions.ts";
+import { sendHeartbeats } from "./heartbeats.ts";
 import { fetchKeySet, IssuerKeys, saveKeys } from "./issuer_keys.ts";
 import { KeyLogins } from "./key_logins.ts";
 import {
@@ -141,7 +142,8 @@ export class Callout implements Monitored {
     void registry.tried.then(this.#registryTried.resolve);
     const following = AbortSignal.any([signal, closed.signal]);
     const evicting = settings.system && evict(registry, settings.system, this.#log, following);
-    await Promise.all([evicting?.finally(() => closed.abort()), registry.run(following)]);
+    const beating = sendHeartbeats(registry, () => this.notReady() === null, { clock, log: this.#log }, following);
+    await Promise.all([evicting?.finally(() => closed.abort()), beating, registry.run(following)]);
     await bus.close();
     if (!signal.aborted) throw busError("E_BUS_CLOSED", "Cannot read the registry: the connection is closed");
   }

@@ -5,7 +5,7 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
 import { type JoinAnswer, type JoinRefusal, parseCredential, publicKey, signedText } from "../../contracts/joining.ts";
 import {
   type KeyRecord,
@@ -16,6 +16,7 @@ import {
   tokenRefusal,
   TOKENS,
 } from "../../fleet/logins/records.ts";
+import { recordRefusal } from "../../fleet/logins/refusals.ts";
 import { isSignedBy } from "../../lib/bus/device_key.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -71,8 +72,11 @@ export class KeyLogins {
     const standing = purpose === "join" && this.#yieldsTo(known, token?.tokenId) ? undefined : known;
     const record = receipt !== null && isForgotten(receipt, known)
       ? await this.#takeBack(request, receipt)
-      : standing ?? (token && await this.#queueJoin(request, token.tokenId));
+      : standing ?? (token && await this.#inTurn(() => this.#join(request, token.tokenId)));
     if (record === null) return refuse(purpose === "join" ? "UnknownJoinToken" : "UnknownDevice", key);
+    if (token !== null && (record === "TokenExpired" || record === "TokenUsedUp")) {
+      await this.#countRefusal(token.tokenId, key);
+    }
     // A new receipt must name the fleet id that the device signs with. After the loss of the bucket, a new token has
     // another id than the key's record.
     const answer = this.#answer(key, typeof record === "string" ? record : { ...record, ...defined({ fleetId }) });
@@ -100,6 +104,15 @@ export class KeyLogins {
     return record?.state === "waiting" && record.tokenId !== tokenId && !this.#registry.isRevoked(record.deviceId);
   }
 
+  /** The device gets its answer even if this fails. */
+  async #countRefusal(tokenId: string, key: string): Promise<void> {
+    try {
+      await this.#inTurn(() => recordRefusal(this.#registry.bucket, tokenId, key, this.#clock.nowMs()));
+    } catch (error) {
+      this.#log.state("refusals", "cannot count a refused device", { error: errorText(error) }, "warn");
+    }
+  }
+
   async #read(key: string): Promise<KeyRecord | undefined> {
     return (await KEYS.get(this.#registry.bucket, key))?.record;
   }
@@ -117,17 +130,22 @@ export class KeyLogins {
     const { bucket } = this.#registry;
     const stored = await KEYS.get(bucket, key);
     if (stored !== null && !isForgotten(receipt, stored.record)) return stored.record;
-    const record: KeyRecord = { ...receipt, state: "returning", since: this.#now(), address: client.address };
+    const record: KeyRecord = {
+      ...receipt,
+      state: "returning",
+      since: this.#now(),
+      ...defined({ address: addressOf(client) }),
+    };
     if (await KEYS.write(bucket, key, record, stored?.revision)) {
       this.#log.warn("a forgotten device asks for approval", logFields(key, record));
     }
     return record;
   }
 
-  #queueJoin(request: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
-    const join = this.#lastJoin.then(() => this.#join(request, tokenId));
-    this.#lastJoin = join.catch(() => {});
-    return join;
+  #inTurn<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#lastJoin.then(step);
+    this.#lastJoin = result.catch(() => {});
+    return result;
   }
 
   /**
@@ -155,7 +173,7 @@ export class KeyLogins {
         }
         if (!await TOKENS.write(bucket, tokenId, { ...token, used: token.used + 1, lastKey: key }, revision)) continue;
       }
-      const registered = await this.#register(key, tokenId, token, client.address, known?.revision);
+      const registered = await this.#register(key, tokenId, token, addressOf(client), known?.revision);
       return registered ?? await this.#read(key) ?? null;
     }
   }
@@ -184,6 +202,11 @@ export class KeyLogins {
   #now(): string {
     return new Date(this.#clock.nowMs()).toISOString();
   }
+}
+
+/** For a WebSocket the server reports the header `X-Forwarded-For`, which any client can send. */
+function addressOf({ address, isWebSocket }: KeyRequest["client"]): string | undefined {
+  return isWebSocket ? undefined : address;
 }
 
 /** The log would redact a field that is named after a token. */

@@ -36,8 +36,8 @@ export interface LoginRequest {
   readonly signature: string;
   /** The server's challenge to this connection. */
   readonly nonce: string;
-  /** For the log only: the client chooses its own name. */
-  readonly client: { readonly address: string; readonly name: string };
+  /** It proves nothing: the client chooses its own name, and over a WebSocket its address too. */
+  readonly client: { readonly address: string; readonly name: string; readonly isWebSocket?: boolean };
 }
 
 /** For a device that has come to join, or to ask whether it is approved. */
@@ -55,7 +55,7 @@ const requestClaims = object({
     type: oneOf(["authorization_request"]),
     server_id: object({ id: nkey }),
     user_nkey: nkey,
-    client_info: object({ host: anyText, name: anyText, nonce: anyText }),
+    client_info: object({ host: anyText, name: anyText, nonce: anyText, type: anyText }),
     connect_opts: object({ auth_token: anyText, nkey: anyText, sig: anyText }),
   }),
 });
@@ -77,7 +77,7 @@ export function openRequest({ encryption, signing }: CalloutKeys, sealed: Uint8A
   if (sub !== signing.publicKey) {
     throw new Error(`it asks for another signing key: auth_callout.issuer must be ${signing.publicKey}`);
   }
-  const { host = "", name = "", nonce = "" } = nats.client_info;
+  const { host = "", name = "", nonce = "", type } = nats.client_info;
   return {
     serverId: nats.server_id.id,
     serverKey,
@@ -86,7 +86,11 @@ export function openRequest({ encryption, signing }: CalloutKeys, sealed: Uint8A
     key: nats.connect_opts.nkey ?? "",
     signature: nats.connect_opts.sig ?? "",
     nonce,
-    client: { address: bounded(host, SHORT_TEXT_MAX_CHARS), name: bounded(name, SHORT_TEXT_MAX_CHARS) },
+    client: {
+      address: bounded(host, SHORT_TEXT_MAX_CHARS),
+      name: bounded(name, SHORT_TEXT_MAX_CHARS),
+      ...type === "websocket" && { isWebSocket: true },
+    },
   };
 }
 

@@ -1,6 +1,6 @@
 /**
- * What a working operator checks besides the fleet: the store's completeness, and the NATS servers' disks, certificates
- * and replicas. Each check remembers what it saw before, so that a passing glitch raises no alarm.
+ * What a working operator checks besides the fleet: the store's completeness, and the NATS servers' disks, certificates,
+ * replicas and auth callout. Each check remembers what it saw before, so that a passing glitch raises no alarm.
  *
  * @module
  */
@@ -11,6 +11,7 @@ import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { isLost } from "../../fleet/access/control_plane.ts";
 import { ALARM_NAMES_MAX, type AlarmOf, type Missing } from "../../fleet/alarms.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../fleet/devices/advice.ts";
+import { CALLOUT_HEARTBEAT_KEY, CALLOUT_HEARTBEAT_MS } from "../../fleet/logins/records.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { EventLoopSlice } from "../../lib/async.ts";
 import { ServerStorageError } from "../../lib/bus/bus_error.ts";
@@ -28,6 +29,9 @@ const DISK_PROBE = documentBytes({ padding: " ".repeat(4_096) });
 const UNANSWERED_PROBES_MIN = 3;
 
 const CERTIFICATE_INTERVAL_MS = 60_000;
+
+/** A restart of the callout misses one heartbeat. */
+const CALLOUT_DOWN_AFTER_MS = 3 * CALLOUT_HEARTBEAT_MS;
 
 /** Longer than the restart of a server. */
 const REPLICA_OFFLINE_AFTER_MS = 20_000;
@@ -92,6 +96,27 @@ export function certificateCheck(
     }
     if (first === undefined || first[1] - clock.nowMs() >= CREDENTIALS_EXPIRY_WARNING_MS) return undefined;
     return { server: bounded(first[0], SHORT_TEXT_MAX_CHARS), expiresAt: new Date(first[1]).toISOString() };
+  };
+}
+
+/**
+ * Times the silence itself, because the last heartbeat also looks old after a restore, an outage of NATS or a step of
+ * the broker's clock.
+ *
+ * @param isExpected Whether the server is configured for a callout, and lets the operator read its bucket
+ */
+export function calloutCheck(bus: Pick<Bus, "bucket">, clock: Clock, isExpected: () => boolean): Check<"callout"> {
+  let last: { readonly revision: number | undefined; readonly sinceMs: number } | undefined;
+  return async () => {
+    const before = last;
+    // If the read fails, the callout probably cannot write either, so the silence starts anew.
+    last = undefined;
+    if (!isExpected()) return undefined;
+    const heartbeat = await (await bus.bucket(BUCKETS.logins)).get(CALLOUT_HEARTBEAT_KEY);
+    const revision = heartbeat?.revision;
+    last = before !== undefined && before.revision === revision ? before : { revision, sinceMs: clock.monotonicMs() };
+    if (clock.monotonicMs() - last.sinceMs < CALLOUT_DOWN_AFTER_MS) return undefined;
+    return heartbeat === null ? {} : { lastSeenAt: new Date(heartbeat.receivedAtMs).toISOString() };
   };
 }
 

@@ -1,6 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { ALARM_REPEAT_MS } from "../../fleet/alarms.ts";
+import { CALLOUT_HEARTBEAT_KEY, CALLOUT_HEARTBEAT_MS } from "../../fleet/logins/records.ts";
 import { busError, storeError } from "../../lib/bus/bus_error.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
@@ -9,7 +10,7 @@ import { deployment } from "../../testing/samples/operator_samples.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import type { OperatorState } from "../metrics/monitor.ts";
-import { diskCheck, lossCheck, replicaCheck } from "./checks.ts";
+import { calloutCheck, diskCheck, lossCheck, replicaCheck } from "./checks.ts";
 
 /**
  * @param lagAt The lag of one replica at each check; 0 is current
@@ -108,4 +109,27 @@ Deno.test("a large fleet is searched for lost resources less often, until someth
   const counts = [];
   for (let checks = 0; checks < 5; checks++) counts.push((await check())?.deployments.count ?? 0);
   assertEquals(counts, [0, 0, 0, 1, 1]);
+});
+
+Deno.test("the callout is down after three missed heartbeats, not counting an outage of NATS", async () => {
+  const [clock, { bus }] = [new FakeClock(), await MemoryFleet.open()];
+  const world = { isReachable: true, isExpected: true };
+  const outage = () => Promise.reject(busError("E_BUS_UNREACHABLE", "down"));
+  const check = calloutCheck(
+    { bucket: (name) => world.isReachable ? bus.bucket(name) : outage() },
+    clock,
+    () => world.isExpected,
+  );
+  const after = async (ms: number) => (await clock.advance(ms), await check());
+  const silenceMs = 3 * CALLOUT_HEARTBEAT_MS;
+  assertEquals([await after(0), await after(silenceMs - 1), await after(1)], [undefined, undefined, {}]);
+  await (await bus.bucket(BUCKETS.logins)).put(CALLOUT_HEARTBEAT_KEY, new Uint8Array(1));
+  assertEquals(await after(0), undefined);
+  world.isReachable = false;
+  await assertRejects(() => after(silenceMs));
+  world.isReachable = true;
+  assertEquals(await after(0), undefined);
+  assertEquals(typeof (await after(silenceMs))?.lastSeenAt, "string");
+  world.isExpected = false;
+  assertEquals(await after(silenceMs), undefined);
 });

@@ -1,24 +1,28 @@
 /**
- * Creates a Device for each device that has joined, and reports those that wait for approval, or are revoked but may
- * still be connected. It runs beside the controllers, because they must not wait for a bucket that the server may deny.
+ * Creates a Device for each device that has joined, and reports those that are refused, wait for approval, or are revoked
+ * but may still be connected. It runs beside the controllers, which must not wait for a bucket that the server may deny.
  *
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { ALARM_NAMES_MAX, type AlarmOf } from "../../fleet/alarms.ts";
+import { ALARM_NAMES_MAX, type AlarmOf, type RefusingToken } from "../../fleet/alarms.ts";
 import {
   ID_SUFFIX_CHARS,
   type KeyRecord,
   KEYS,
   needsApproval,
   type Records,
+  REFUSALS,
+  type RefusalsRecord,
   type RevocationRecord,
   REVOCATIONS,
   type TokenRecord,
+  tokenRefusal,
   TOKENS,
 } from "../../fleet/logins/records.ts";
+import { refusedCount } from "../../fleet/logins/refusals.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
@@ -41,12 +45,14 @@ export class Joins {
   readonly #keyInformer: Informer<BusEntry>;
   readonly #tokenInformer: Informer<BusEntry>;
   readonly #revocationInformer: Informer<BusEntry>;
+  readonly #refusalInformer: Informer<BusEntry>;
   /** The public keys of devices that have no Device yet, by id. */
   readonly #joined = new Map<string, string>();
   /** All by their key in the bucket. */
   readonly #waiting = new Map<string, KeyRecord>();
   readonly #tokens = new Map<string, TokenRecord>();
   readonly #revocations = new Map<string, RevocationRecord>();
+  readonly #refusals = new Map<string, RefusalsRecord>();
   /** Of the last key that the watch has delivered. */
   #revision = 0;
 
@@ -83,6 +89,7 @@ export class Joins {
       }, informing);
     this.#tokenInformer = collect("join tokens", TOKENS, this.#tokens);
     this.#revocationInformer = collect("revocations", REVOCATIONS, this.#revocations);
+    this.#refusalInformer = collect("refused joins", REFUSALS, this.#refusals);
   }
 
   /** The retirement that `fleetctl device revoke` has given the device, if it is revoked. */
@@ -119,7 +126,8 @@ export class Joins {
   alarm(): AlarmOf["joins"] | undefined {
     const unconfirmedTokens = [...this.#tokens.values()].filter((token) => token.unconfirmed).length;
     const notEvicted = [...this.#revocations].filter(([, { eviction }]) => eviction !== "done");
-    if (this.#waiting.size + unconfirmedTokens + notEvicted.length === 0) return undefined;
+    const refusing = this.#refusingTokens();
+    if (this.#waiting.size + unconfirmedTokens + notEvicted.length + refusing.length === 0) return undefined;
     const named = (ids: string[]) => ({ count: ids.length, names: ids.sort().slice(0, ALARM_NAMES_MAX) });
     const inState = (state: KeyRecord["state"]) =>
       named([...this.#waiting.values()].filter((record) => record.state === state).map(({ deviceId }) => deviceId));
@@ -128,11 +136,32 @@ export class Joins {
       returning: inState("returning"),
       unconfirmedTokens,
       notEvicted: named(notEvicted.map(([key]) => REVOCATIONS.nameOf(key))),
+      refusing: refusing.slice(0, ALARM_NAMES_MAX),
     };
   }
 
+  /** Those with the most refused devices come first. */
+  #refusingTokens(): RefusingToken[] {
+    const nowMs = this.#options.clock.nowMs();
+    return [...this.#refusals].flatMap(([key, record]) => {
+      const id = REFUSALS.nameOf(key);
+      const token = this.#tokens.get(TOKENS.key(id));
+      if (token === undefined) return [];
+      const devices = refusedCount(token, record, nowMs);
+      const expiredAt = tokenRefusal(token, nowMs) === "TokenExpired" ? token.expiresAt : undefined;
+      const uses = token.used >= token.uses ? token.uses : undefined;
+      return devices === 0 ? [] : [defined({ id, devices, expiredAt, uses })];
+    }).sort((a, b) => b.devices - a.devices);
+  }
+
   async run(signal: AbortSignal): Promise<void> {
-    const parts = [this.#queue, this.#keyInformer, this.#tokenInformer, this.#revocationInformer];
+    const parts = [
+      this.#queue,
+      this.#keyInformer,
+      this.#tokenInformer,
+      this.#revocationInformer,
+      this.#refusalInformer,
+    ];
     await Promise.all(parts.map((part) => part.run(signal)));
   }
 

@@ -71,7 +71,7 @@ export class Monitor implements Monitored {
   }
 
   #controlPlaneGauges(): string[] {
-    const { alarms: { disk, hold, joins, lost, replicas, standby }, certificateExpiresAtMs: atMs } = this;
+    const { alarms: { callout, disk, hold, joins, lost, replicas, standby }, certificateExpiresAtMs: atMs } = this;
     const servers = (isOffline: boolean) =>
       replicas?.servers.filter((each) => each.isOffline === isOffline).length ?? 0;
     return [
@@ -85,6 +85,7 @@ export class Monitor implements Monitored {
         [{ state: "new" }, joins?.waiting.count ?? 0],
         [{ state: "returning" }, joins?.returning.count ?? 0],
       ]),
+      gauge("callout_down", "Whether the heartbeats of all auth callouts have stopped.", !!callout?.lastSeenAt),
       gauge("nats_disk_full", "Whether the NATS server fails to write to its disk.", disk !== undefined),
       gauge(
         "nats_certificate_expire_timestamp_seconds",

@@ -61,10 +61,11 @@ Deno.test("a restore keeps revisions, times and delete markers, and leaves out i
   await succeeds(`${asAdmin(old)} nats backup ${old.dir}/backup`);
   const restore = `${asAdmin(fresh)} nats restore ${old.dir}/backup`;
   const target = await fresh.connect("admin");
-  // All that an operator leaves on a new server.
+  // All that an operator and a callout leave on a new server.
   const operator = await fresh.connect("operator");
   await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
   await (await operator.bucket(BUCKETS.resources)).put("operator.info", new TextEncoder().encode("{}"));
+  await (await target.bucket(BUCKETS.logins)).put("callout.heartbeat", new TextEncoder().encode("{}"));
   await succeeds(`${restore} --with-intents`);
   assertEquals(await contents(target), before);
   await fails(restore, 4, "--replace");

@@ -129,6 +129,7 @@ const COMMANDS: Readonly<Record<string, Row>> = {
 
   "token create": "harmless",
   "token list": "reads",
+  "token extend": "harmless",
   "token revoke": [{
     args: async (shop) => {
       const created = await shop.run(`token create --uses 5 --out ${shop.dir}/join.json`);

@@ -81,6 +81,7 @@ for (
     ["OperatorStandingBy", 15, "standby", { reason: "it differs", remedy: "Stop it", since: inDays(0) }],
     ["StoreLost", 2, "lost", { devices: { count: 1, names: ["d1"] }, deployments: { count: 0, names: [] } }],
     ["ServerDiskFull", 2, "disk", { problem: "no space left on device", since: inDays(0) }],
+    ["CalloutDown", 2, "callout", { lastSeenAt: inDays(0) }],
     ["ServerCertificateExpires", 2, "certificate", { server: "tls://n1", expiresAt: inDays(1.5) }],
     ["ServerCertificateExpiresSoon", 60, "certificate", { server: "tls://n1", expiresAt: inDays(10) }],
     ["ReplicaBehind", 5, "replicas", { servers: [{ ...REPLICA, isOffline: false }] }],
