@@ -162,6 +162,8 @@ export interface FleetAccess {
   heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, Heard>>>;
   upgradeStatus(deviceId: string): Promise<Reported<AgentUpgradeStatus>>;
   upgradeIntent(deviceId: string): Promise<Reported<AgentUpgradeAttempt>>;
+  /** When the device was revoked, if it is. Its Device says so only once `fleetctl device revoke` has finished. */
+  revokedAt(deviceId: string): Promise<Listing<string | undefined>>;
   /** By device id, for every device with a readable info. */
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
   /** Sorted by device, then by deployment UID. */

@@ -18,7 +18,8 @@ import { sendHeartbeats } from "./control_plane/alarms.ts";
 import type { OperatorContext } from "./controller/context.ts";
 import { UnreadableResources } from "./controller/unreadable_resources.ts";
 import { Deployments } from "./deployments/deployments.ts";
-import { Devices, type DevicesContext } from "./devices/devices.ts";
+import { Devices } from "./devices/devices.ts";
+import type { Joins } from "./devices/joins.ts";
 import { Durations } from "./metrics/durations.ts";
 import type { OperatorState } from "./metrics/monitor.ts";
 import { Releases } from "./releases/releases.ts";
@@ -43,7 +44,7 @@ export interface OperatorOptions
   readonly admin?: BusAdmin;
   readonly buckets: { readonly specs: readonly BucketSpec[]; readonly fleetSize: number; readonly replicas: number };
   readonly bounds: LivenessBounds;
-  readonly joins?: DevicesContext["joins"];
+  readonly joins?: Joins | undefined;
   /** How long to wait for a missing part of a task run, which may merely be late. Default {@link ORPHAN_SETTLE_MS}. */
   readonly taskSettleMs?: number;
   /** Given when the store needs it too. The operator keeps it measured. */
@@ -132,6 +133,8 @@ export class Operator {
       },
       deployments,
     );
+    // The device got no secrets while it was revoked.
+    if (options.joins) options.joins.onUnrevoked = (id) => this.#deployments.enqueueDevice(id);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs, upgradeTimes });
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;

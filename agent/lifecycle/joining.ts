@@ -32,8 +32,8 @@ const NEW_TOKEN = "run install.sh --join with a new token";
 const REFUSALS: Readonly<Record<string, string>> = {
   Revoked: "this device is revoked",
   TokenRevoked: `its token is revoked; ${NEW_TOKEN}`,
-  TokenExpired: `its token has expired; ${NEW_TOKEN}`,
-  TokenUsedUp: `its token is used up; ${NEW_TOKEN}`,
+  TokenExpired: `its token has expired; run 'fleetctl token extend', or ${NEW_TOKEN}`,
+  TokenUsedUp: `its token is used up; run 'fleetctl token extend', or ${NEW_TOKEN}`,
   TooManyWaiting: "too many devices are waiting for approval",
 } satisfies Record<JoinRefusal, string>;
 

@@ -189,7 +189,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
     {
       command: "device replace",
       label: "Replace",
-      effect: "The successor gets its groups and labels, and this device is retired.",
+      effect: "The successor gets its groups, labels and own secrets, and this device is retired.",
       fields: [{ name: "operand", label: "Successor", required: true }],
       applies: isInService,
     },

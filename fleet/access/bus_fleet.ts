@@ -15,6 +15,8 @@ import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import { decodeEntry, type FleetAccess } from "../fleet_access.ts";
+import { REVOCATIONS } from "../logins/records.ts";
+import { revokedSince } from "../logins/revocations.ts";
 import type { OnMalformed, ResourceStore } from "../resource_store.ts";
 import { pastTicksIn } from "../schedules/past_ticks.ts";
 import { SecretStore } from "../secrets/secret_store.ts";
@@ -113,6 +115,10 @@ export function busFleet(
     heartbeat: deviceDocument(BUCKETS.deviceHeartbeat, heartbeat, DEVICE_DOCUMENT_MAX_BYTES),
     upgradeStatus: deviceDocument(BUCKETS.upgradeStatus, agentUpgradeStatus, STATUS_MAX_BYTES),
     upgradeIntent: deviceDocument(BUCKETS.upgradeIntent, agentUpgradeAttempt, ATTEMPT_MAX_BYTES),
+    revokedAt: (deviceId) => {
+      const reading = bus.bucket(BUCKETS.logins).then((logins) => REVOCATIONS.get(logins, deviceId));
+      return orUnavailable(reading.then((stored) => ({ found: revokedSince(stored?.record) })), { found: undefined });
+    },
     heartbeatTimes: (deviceIds) => orUnavailable(readHeartbeatTimes(bus, deviceIds), { found: new Map() }),
     deviceReports: () => orUnavailable(readDeviceReports(bus), { found: new Map() }),
     deployments: (scope) => orUnavailable(readDeployments(bus, scope), { found: [] }),

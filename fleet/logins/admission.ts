@@ -5,6 +5,7 @@
  */
 import { FleetError } from "../../contracts/errors.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
+import { shell } from "../../lib/shell_command.ts";
 import type { ResourceStore } from "../resource_store.ts";
 import { type KeyRecord, KEYS, needsApproval, REVOCATIONS, type Stored, type TokenRecord, TOKENS } from "./records.ts";
 
@@ -44,7 +45,9 @@ export async function approve(
   const deviceId = approval.as ?? record.deviceId;
   const isRenamed = deviceId !== record.deviceId;
   if (isRenamed && record.state === "returning") throw refusal("it has joined before, and keeps its id");
-  if (admittedIds.has(deviceId)) throw refusal(`another key logs in as ${deviceId}`);
+  const replace = shell`fleetctl device replace ${deviceId} ${record.deviceId} --keep-name`;
+  const ifReflashed = `if this machine takes its place, run '${replace}'`;
+  if (admittedIds.has(deviceId)) throw refusal(`another key logs in as ${deviceId}; ${ifReflashed}`);
   if (await REVOCATIONS.get(bucket, deviceId) !== null) throw refusal(`${deviceId} is revoked`);
   const device = await store.get("Device", deviceId);
   // The bucket may have lost the revocation together with the key.
@@ -59,7 +62,7 @@ export async function approve(
   }
   if (!isRenamed) await provideDevice(store, deviceId, { groups: groups ?? [], labels });
   else if (!(await store.create("Device", { name: deviceId, labels, spec: { groups: groups ?? [] } })).ok) {
-    throw refusal(`device ${deviceId} exists; choose another id, and use 'fleetctl device replace' to take its place`);
+    throw refusal(`device ${deviceId} exists; ${ifReflashed}`);
   }
   const isUnchanged = (stored: KeyRecord) => needsApproval(stored) && stored.deviceId === record.deviceId;
   const written = await KEYS.change(

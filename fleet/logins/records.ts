@@ -65,6 +65,10 @@ const keyRecord = object({
   since: instant,
   /** Where it first connected from, which may be a proxy. Absent for a WebSocket, whose client can claim any address. */
   address: optional(shortText),
+  /** The id that it had before it took over the name of another key. Its device may still have that id's receipt. */
+  formerId: optional(deviceId),
+  /** When another key took over its name. Its state is then `revoked` for good, while the name is not. */
+  replacedAt: optional(instant),
 });
 export type KeyRecord = Decoded<typeof keyRecord>;
 

@@ -5,7 +5,21 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
-import { type KeyRecord, KEYS, type RevocationRecord, REVOCATIONS, type Stored } from "./records.ts";
+import { systemClock } from "../../lib/deadline.ts";
+import { type Eviction, type KeyRecord, KEYS, type RevocationRecord, REVOCATIONS, type Stored } from "./records.ts";
+
+const EVICTION_POLL_MS = 100;
+
+/**
+ * The reason of a revocation that only serves to close a device's connections while its name passes to another key. It
+ * is no field of its own, because the callout of an earlier release would drop that when it reports the eviction.
+ */
+export const HANDOVER_REASON = "its name passes to a new key";
+
+/** Undefined for a revocation that only serves a handover. */
+export function revokedSince(record: RevocationRecord | undefined): string | undefined {
+  return record?.reason === HANDOVER_REASON ? undefined : record?.revokedAt;
+}
 
 /**
  * Repeating it keeps the first time, and makes the callouts report anew.
@@ -18,7 +32,8 @@ export async function revokeDevice(
   keys: readonly Stored<KeyRecord>[],
   { reason, revokedAt }: Pick<RevocationRecord, "reason" | "revokedAt">,
 ): Promise<RevocationRecord> {
-  const again = ({ eviction: _, ...stored }: RevocationRecord) => ({ ...stored, ...defined({ reason }) });
+  const again = ({ eviction: _, ...stored }: RevocationRecord) =>
+    revokedSince(stored) === undefined ? defined({ reason, revokedAt }) : { ...stored, ...defined({ reason }) };
   let record: RevocationRecord | null = defined({ reason, revokedAt });
   if (!await REVOCATIONS.write(bucket, deviceId, record)) record = await REVOCATIONS.change(bucket, deviceId, again);
   if (record === null) return await revokeDevice(bucket, deviceId, keys, defined({ reason, revokedAt }));
@@ -29,14 +44,29 @@ export async function revokeDevice(
   return record;
 }
 
-/** A key that had not been admitted goes back to waiting. */
+/** Undefined if no callout has reported by `endMs` of the monotonic clock. */
+export async function awaitEviction(
+  bucket: KvBucket,
+  deviceId: string,
+  endMs: number,
+  signal: AbortSignal,
+): Promise<Eviction | undefined> {
+  while (true) {
+    const eviction = (await REVOCATIONS.get(bucket, deviceId))?.record.eviction;
+    if (eviction !== undefined || systemClock.monotonicMs() >= endMs) return eviction;
+    await systemClock.sleep(EVICTION_POLL_MS, signal);
+  }
+}
+
+/** A key that had not been admitted goes back to waiting. One that was replaced stays out. */
 export async function liftRevocation(
   bucket: KvBucket,
   deviceId: string,
   keys: readonly Stored<KeyRecord>[],
 ): Promise<void> {
+  const isLifted = ({ replacedAt, state }: KeyRecord) => state === "revoked" && replacedAt === undefined;
   for (const { name } of keys) {
-    await KEYS.change(bucket, name, (key) => key.state === "revoked" ? { ...key, state: "waiting" } : key);
+    await KEYS.change(bucket, name, (key) => isLifted(key) ? { ...key, state: "waiting" } : key);
   }
   await bucket.delete(REVOCATIONS.key(deviceId));
 }
@@ -52,4 +82,12 @@ export async function keepRevocations(
     if (await REVOCATIONS.write(bucket, name, record)) kept.push(name);
   }
   return kept;
+}
+
+/** Carries replaced keys over into a restored bucket, which may admit them. */
+export async function keepReplacedKeys(bucket: KvBucket, keys: readonly Stored<KeyRecord>[]): Promise<void> {
+  for (const { name, record } of keys) {
+    if (record.replacedAt === undefined) continue;
+    if (!await KEYS.write(bucket, name, record)) await KEYS.change(bucket, name, () => record);
+  }
 }

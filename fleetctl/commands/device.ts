@@ -14,6 +14,7 @@ import { addApprove } from "./device_approve.ts";
 import { addEnroll } from "./device_enroll.ts";
 import { addDeviceHolds } from "./device_hold.ts";
 import { addMeter } from "./device_meter.ts";
+import { addReplace } from "./device_replace.ts";
 import { addRevoke } from "./device_revoke.ts";
 import { notFound } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
@@ -32,6 +33,7 @@ export function addDevice(root: Command, runner: CommandRunner): void {
   addEnroll(device, runner);
   addApprove(device, runner);
   addDeviceHolds(device, runner);
+  addReplace(device, runner);
   addMeter(device, runner);
   addRevoke(device, runner);
   device.command("confirm").description("confirm that only one machine uses a device id now")

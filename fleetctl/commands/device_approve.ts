@@ -28,7 +28,8 @@ Examples:
   fleetctl device approve --all
 
 A new device gets the groups and labels of its token; --group replaces those groups. A returning device had
-joined before NATS lost its key. It keeps its id, and its Device if that still exists.`;
+joined before NATS lost its key. It keeps its id, and its Device if that still exists. To give a
+reflashed device its old name, use 'fleetctl device replace OLD NEW --keep-name'.`;
 
 const HOW_TO_TELL = "an address proves nothing, and may be a proxy's; " +
   "compare NAME with the id that the device shows in 'systemctl status fleet-agent'";
@@ -71,12 +72,17 @@ async function approveCommand(core: BusCore, options: ApproveOptions, runner: Co
   using fleet = await runner.fleetOn(core);
   requireActiveStore(fleet, "approve");
   for (const name of all ? waitingById.keys() : names) {
-    const [key] = waitingById.get(name) ?? [];
+    const [key, rival] = waitingById.get(name) ?? [];
     if (key === undefined && admittedIds.has(name)) {
       await terminal.out(`${qualifiedName("Device", name)} unchanged\n`);
     } else if (key === undefined) {
       await note(terminal, `no device "${name}" waits for approval${suggestion(name, [...waitingById.keys()])}`);
       runner.exitCode = EXIT.notFound;
+    } else if (rival !== undefined) {
+      // The bucket was lost after a new key had taken over the name, and the replaced key has come back too.
+      const remedy = "revoke it, and let the right machine join again";
+      await note(terminal, `Cannot approve ${name}: several keys ask for that name; ${remedy}`);
+      runner.exitCode = EXIT.conflict;
     } else {
       try {
         const id = await approve({ bucket, store: fleet.store }, key, defined({ as, groups, labels }), admittedIds);

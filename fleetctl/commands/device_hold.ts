@@ -1,5 +1,5 @@
 /**
- * `fleetctl device hold`, `unhold`, `retire`, `reinstate` and `replace`
+ * `fleetctl device hold`, `unhold`, `retire` and `reinstate`
  *
  * @module
  */
@@ -7,12 +7,12 @@ import type { Command } from "commander";
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import { reasonText } from "../../contracts/device.ts";
-import { type Device, DEVICE_ID_LABEL, type DeviceSpec } from "../../contracts/device_resource.ts";
+import { type Device, type DeviceSpec } from "../../contracts/device_resource.ts";
 import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
 import { activeHolds, holdText } from "../../fleet/devices/holds.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { ResourceStore, SpecMembers } from "../../fleet/resource_store.ts";
+import type { SpecMembers } from "../../fleet/resource_store.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -21,7 +21,7 @@ import { runBatch } from "../changes/batch.ts";
 import { reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
-import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
+import { changeFields } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
@@ -38,7 +38,6 @@ A device on hold gets no agent upgrades, tasks or container changes. An upgrade 
 const RETIRE_HELP = `
 Examples:
   fleetctl device retire device-1 --reason sold --dry-run
-  fleetctl device replace device-1 device-9  give device-9 the groups and labels of device-1, and retire that
   fleetctl device reinstate device-1
 
 Nothing targets a retired device, and it removes its containers when it next connects. Volumes stay on it.
@@ -91,13 +90,6 @@ export function addDeviceHolds(device: Command, runner: CommandRunner): void {
   addChangeOptions(add("retire", RETIRE_HELP, retiring)).description("take broken or sold devices out of the fleet")
     .option("--reason <text>", "why");
   addChangeOptions(add("reinstate", RETIRE_HELP, () => REINSTATE)).description("undo a retirement");
-  addChangeOptions(device.command("replace")).description("let a new device take over from an old one")
-    .argument("<old>", "the device to retire", deviceName).argument("<new>", "its successor", deviceName)
-    .addHelpText("after", RETIRE_HELP)
-    .action((from: string, to: string, options: ChangeOptions) => {
-      if (from === to) device.error("a device cannot replace itself; a new machine with the same id needs no command");
-      return runner.connected(replaceCommand, { ...options, from, to });
-    });
 }
 
 function holding(options: HoldOptions, nowMs: number): DeviceChange {
@@ -119,7 +111,10 @@ function holding(options: HoldOptions, nowMs: number): DeviceChange {
   };
 }
 
-function retiring({ reason, replacedBy }: { reason?: string; replacedBy?: string }, nowMs: number): DeviceChange {
+export function retiring(
+  { reason, replacedBy }: { reason?: string; replacedBy?: string },
+  nowMs: number,
+): DeviceChange {
   const given = defined({
     reason: reason === undefined ? undefined : reasonText(reason.trim(), "--reason"),
     replacedBy,
@@ -140,7 +135,7 @@ function retiring({ reason, replacedBy }: { reason?: string; replacedBy?: string
   };
 }
 
-function changed(device: Device, { fields }: DeviceChange): Device {
+export function changed(device: Device, { fields }: DeviceChange): Device {
   return { ...device, spec: defined({ ...device.spec, ...fields(device) }) as DeviceSpec };
 }
 
@@ -184,66 +179,4 @@ export async function changeDevices(
     },
   }, context);
   return exitCode;
-}
-
-/** Writes the successor first. If it is interrupted, the same command finishes the job. */
-async function replaceCommand(
-  options: ChangeOptions & { readonly from: string; readonly to: string },
-  context: CommandContext,
-): Promise<ExitCode> {
-  const { fleet, fleet: { store }, terminal } = context;
-  const { dryRun, from, to } = options;
-  const [old, present] = await Promise.all([store.get("Device", from), store.get("Device", to)]);
-  if (old === null) return await notFound("Device", from, context);
-  const { labels, spec } = successor(old, to, present);
-  if (present?.status?.agentVersion === undefined) {
-    await note(terminal, `warning: ${to} has never reported; check its name`);
-  }
-  if (spec.groups.length === 0) {
-    await note(terminal, `warning: ${from} has no spec.groups to pass on; give ${to} its groups yourself`);
-  }
-  for (const pinned of await pinnedTo(from, store)) {
-    await note(terminal, `warning: ${pinned} selects ${DEVICE_ID_LABEL}=${from}; change it to ${to} yourself`);
-  }
-  const retire = retiring({ replacedBy: to }, fleet.nowMs());
-  const after = (device: Device) =>
-    device.metadata.name === from
-      ? changed(device, retire)
-      : { ...device, metadata: { ...device.metadata, labels }, spec };
-  await reviewChange("Swap", { ...options, kind: "Device", names: [from, to] }, after, context);
-  if (dryRun) return EXIT.ok;
-  await retryOnConflict("configure", store, "Device", to, async (stored) => {
-    const input = successor(old, to, stored);
-    const written = await writeOnce(() =>
-      stored === null ? store.create("Device", input) : store.replace("Device", input, stored.metadata.resourceVersion)
-    );
-    return written !== "unknown" && written.ok ? true : "retry";
-  });
-  await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
-  return await changeDevices([from], retire, context);
-}
-
-/** @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped */
-function successor({ metadata, spec: { groups, metered, retired } }: Device, name: string, stored: Device | null) {
-  const refusal = (why: string) => conflictError("replace", "Device", metadata.name, why);
-  if ((retired?.replacedBy ?? name) !== name) throw refusal(`it was already replaced by ${retired?.replacedBy}`);
-  if (stored?.spec.retired !== undefined) throw refusal(`${name} is retired; reinstate it first`);
-  const own = stored?.spec.groups.find((group) => !groups.includes(group));
-  if (own !== undefined) throw refusal(`${name} is in use in group ${own}; remove it from that group first`);
-  const labels = { ...stored?.metadata.labels, ...metadata.labels, [DEVICE_ID_LABEL]: name };
-  return { name, labels, spec: { ...defined({ metered }), ...stored?.spec, groups } };
-}
-
-/** The resources that select a device by its id, which a successor cannot inherit. */
-async function pinnedTo(id: string, store: ResourceStore): Promise<string[]> {
-  const lists = await Promise.all([
-    store.list("AgentRelease"),
-    store.list("FleetDeployment"),
-    store.list("TaskSchedule"),
-  ]);
-  return lists.flat()
-    .filter(({ spec }) =>
-      ("template" in spec ? spec.template : spec).targetSelector.matchLabels?.[DEVICE_ID_LABEL] === id
-    )
-    .map(({ kind, metadata }) => qualifiedName(kind, metadata.name));
 }

@@ -9,25 +9,15 @@ import { reasonText } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
-import { heldSecrets } from "../../fleet/deployments/held_secrets.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf, counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import {
-  type Eviction,
-  type KeyRecord,
-  KEYS,
-  REVOCATIONS,
-  type Stored,
-  tokenRefusal,
-  TOKENS,
-} from "../../fleet/logins/records.ts";
-import { liftRevocation, revokeDevice } from "../../fleet/logins/revocations.ts";
+import { type KeyRecord, KEYS, REVOCATIONS, type Stored, tokenRefusal, TOKENS } from "../../fleet/logins/records.ts";
+import { awaitEviction, liftRevocation, revokeDevice } from "../../fleet/logins/revocations.ts";
 import { revokeToken } from "../../fleet/logins/tokens.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
-import { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { printableJson } from "../../lib/printable.ts";
@@ -46,6 +36,7 @@ import { backupDue, commitChange } from "../nats/folder_change.ts";
 import { renderTable } from "../render/table.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandRunner } from "../runner.ts";
+import { rotationAdvice } from "../secrets/held.ts";
 import { folderOption } from "./nats_init.ts";
 import { type PasswordState, revocationVerdict } from "./revocation_verdict.ts";
 import { loginsBucket } from "./token.ts";
@@ -59,8 +50,6 @@ Examples:
 Disconnects a device, refuses its key and its issuer's tokens, and retires it. Exit code 10 means that it is
 not out yet, and says what is left to do. A password is deleted only on the machine that has --dir.`;
 
-const POLL_MS = 100;
-
 interface RevokeOptions extends ChangeOptions, OutputOptions {
   readonly reason?: string;
   readonly force?: boolean;
@@ -69,7 +58,6 @@ interface RevokeOptions extends ChangeOptions, OutputOptions {
 }
 
 interface Context {
-  readonly bus: NatsBus;
   readonly fleet: FleetAccess;
   /** Null if the server asks no callout that knows of revocations. */
   readonly logins: KvBucket | null;
@@ -109,7 +97,6 @@ export function addRevoke(device: Command, runner: CommandRunner): void {
 function inContext(runner: CommandRunner, command: (context: Context) => Promise<ExitCode>): Promise<void> {
   const { signal, terminal } = runner.world;
   return runner.onServer(async (core, settings) => {
-    const bus = new NatsBus(core);
     // A server sends a nonce only if it was configured by a release whose callout knows of revocations.
     const logins = core.gotNonce ? await loginsBucket(core) : null;
     const keys = Map.groupBy(logins === null ? [] : await KEYS.list(logins), ({ record }) => record.deviceId);
@@ -119,12 +106,12 @@ function inContext(runner: CommandRunner, command: (context: Context) => Promise
       const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}, whose Devices stay as they are`;
       await note(terminal, `warning: ${problem}; --namespace selects the store`);
     }
-    runner.exitCode = await command({ bus, fleet, keysOf, logins, settings, signal, terminal });
+    runner.exitCode = await command({ fleet, keysOf, logins, settings, signal, terminal });
   });
 }
 
 async function revokeCommand(given: readonly string[], options: RevokeOptions, context: Context): Promise<ExitCode> {
-  const { bus, fleet, keysOf, logins, terminal } = context;
+  const { fleet, keysOf, logins, terminal } = context;
   const { dryRun, reason } = options;
   const folder = ownFolder(options, context.settings);
   const withPassword = new Set(folder && passwordDevices(folder));
@@ -148,16 +135,22 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     terminal,
   );
   if (dryRun) {
-    for (const name of names) await nameSecrets(name, await heldSecrets(bus, fleet, name), terminal);
+    for (const name of names) await nameSecrets(name, context);
     return exitCode;
   }
 
   // Every revocation is saved first, so that it holds even if the store or the folder fails afterwards.
   const revocation = defined({ reason, revokedAt: new Date(fleet.nowMs()).toISOString() });
   if (logins !== null) { for (const name of names) await revokeDevice(logins, name, keysOf(name), revocation); }
+  // All at once, because a retirement removes the entries that name them, and a failing store ends the command.
+  for (const name of names) await nameSecrets(name, context);
   const endMs = systemClock.monotonicMs() + context.settings.timeoutMs;
   for (const name of names) {
-    const eviction = logins === null ? "unsupported" : await awaitEviction(logins, name, endMs, context);
+    const eviction = logins === null ? "unsupported" : await withProgress(
+      terminal,
+      `waiting for ${name} to be disconnected`,
+      () => awaitEviction(logins, name, endMs, context.signal),
+    );
     const password = folder && withPassword.has(name)
       ? await deletePassword(folder, name, context)
       : { state: folder ? "none" : "unknown" } as const;
@@ -167,7 +160,6 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     );
     for (const step of steps) await note(terminal, `${name}: ${step}`);
     if (!isOut) exitCode = EXIT.unfinished;
-    await nameSecrets(name, await heldSecrets(bus, fleet, name), terminal);
     // Only now: a device that heard of it would remove its containers, even if this was a mistake.
     const isRecorded = logins !== null || password.state === "deleted";
     await retire(name, isRecorded ? revocation : { ...revocation, revokedAt: undefined }, fleet);
@@ -175,16 +167,6 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   const tokenIds = new Set(names.flatMap(keysOf).map(({ record }) => record.tokenId));
   if (logins !== null) { for (const id of tokenIds) await offerTokenRevocation(logins, id, options, terminal); }
   return exitCode;
-}
-
-function awaitEviction(logins: KvBucket, name: string, endMs: number, { signal, terminal }: Context) {
-  return withProgress(terminal, `waiting for ${name} to be disconnected`, async (): Promise<Eviction | undefined> => {
-    while (true) {
-      const eviction = (await REVOCATIONS.get(logins, name))?.record.eviction;
-      if (eviction !== undefined || systemClock.monotonicMs() >= endMs) return eviction;
-      await systemClock.sleep(POLL_MS, signal);
-    }
-  });
 }
 
 async function deletePassword(folder: Folder, name: string, context: Context): Promise<PasswordState> {
@@ -199,8 +181,8 @@ async function deletePassword(folder: Folder, name: string, context: Context): P
   }
 }
 
-async function nameSecrets(name: string, secrets: readonly string[], terminal: Terminal): Promise<void> {
-  if (secrets.length > 0) await note(terminal, `${name}: if it was stolen, rotate what it had: ${secrets.join(", ")}`);
+async function nameSecrets(name: string, { fleet, terminal }: Context): Promise<void> {
+  for (const line of await rotationAdvice(fleet, name)) await note(terminal, `${name}: ${line}`);
 }
 
 async function retire(

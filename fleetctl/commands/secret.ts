@@ -3,12 +3,11 @@
  *
  * @module
  */
-import { randomBytes } from "node:crypto";
 import { type Command, Option } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { deviceId, groupName } from "../../contracts/formats.ts";
-import { registryHost, registryOf, registryUser, SECRET_VERSION_CHARS, secretName } from "../../contracts/secrets.ts";
+import { registryHost, registryOf, registryUser, secretName } from "../../contracts/secrets.ts";
 import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/stored_secret.ts";
 import { type Column, numberColumn } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
@@ -23,6 +22,7 @@ import { indentedLines } from "../render/description.ts";
 import { renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { newVersion, stampOf } from "../secrets/own_secrets.ts";
 import { readValue, type ValueOptions } from "../secrets/read_value.ts";
 import { type Preview, previewOf, readUses, usersOf } from "../secrets/usage.ts";
 import { takeTimeout, waitCommand } from "./wait.ts";
@@ -127,10 +127,6 @@ function refOf(command: Command, { device, group, registry, username }: Flags): 
   });
 }
 
-function stampOf({ author, fleet }: CommandContext) {
-  return defined({ setAt: new Date(fleet.nowMs()).toISOString(), author });
-}
-
 async function setCommand(
   options: Change & { readonly value: SecretValue },
   context: CommandContext,
@@ -138,8 +134,7 @@ async function setCommand(
 ) {
   const [{ ref, value }, { fleet, terminal }] = [options, context];
   const { replace, secret } = await fleet.secrets.open(ref);
-  const version = randomBytes(SECRET_VERSION_CHARS / 2).toString("hex");
-  const next = withValue(secret, { version, value, ...stampOf(context) }, await fleet.secrets.goodVersions());
+  const next = withValue(secret, newVersion(value, context), await fleet.secrets.goodVersions());
   if (next === secret) {
     await terminal.out(`${secretText(ref)} unchanged\n`);
     if (!options.wait || options.dryRun) return EXIT.ok;

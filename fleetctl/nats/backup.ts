@@ -14,8 +14,15 @@ import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
-import { CALLOUT_HEARTBEAT_KEY, type RevocationRecord, REVOCATIONS, type Stored } from "../../fleet/logins/records.ts";
-import { keepRevocations } from "../../fleet/logins/revocations.ts";
+import {
+  CALLOUT_HEARTBEAT_KEY,
+  type KeyRecord,
+  KEYS,
+  type RevocationRecord,
+  REVOCATIONS,
+  type Stored,
+} from "../../fleet/logins/records.ts";
+import { keepReplacedKeys, keepRevocations } from "../../fleet/logins/revocations.ts";
 import { distrustTokens } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
@@ -143,7 +150,7 @@ export async function restore(
   }
   // Again, because an operator may have started during the rehearsal.
   const existing = await bucketsToDelete(core, options);
-  const revoked = existing.has(BUCKETS.logins) ? await revocationsIn(core, warn) : [];
+  const { keys, revoked } = existing.has(BUCKETS.logins) ? await lockedOutIn(core, warn) : NOBODY;
   await setRestoreHold(core, "restoring", replicas);
   for (const name of existing.keys()) {
     await core.apiCall(`${API_PREFIX}.STREAM.DELETE.${streamName(name)}`, null, `delete bucket ${name}`);
@@ -158,7 +165,7 @@ export async function restore(
     }
   }
   if (buckets.some(({ name }) => name === BUCKETS.logins)) {
-    await secureLogins(core, revoked, warn);
+    await secureLogins(core, { keys, revoked }, warn);
   } else if (revoked.length > 0) {
     await warn(`this backup forgets all revocations; revoke again: ${revoked.map(({ name }) => name).join(" ")}`);
   }
@@ -166,9 +173,16 @@ export async function restore(
   return createdAt;
 }
 
+/** What keeps devices out: the revocations, and the keys, of which some may have been replaced. */
+interface LockedOut {
+  readonly revoked: readonly Stored<RevocationRecord>[];
+  readonly keys: readonly Stored<KeyRecord>[];
+}
+const NOBODY: LockedOut = { revoked: [], keys: [] };
+
 async function secureLogins(
   core: BusCore,
-  revoked: readonly Stored<RevocationRecord>[],
+  { keys, revoked }: LockedOut,
   warn: (text: string) => Promise<void>,
 ): Promise<void> {
   let logins: KvBucket;
@@ -180,18 +194,20 @@ async function secureLogins(
       `this login may not use ${BUCKETS.logins}, so the backup's join tokens work without confirmation`,
     );
   }
+  await keepReplacedKeys(logins, keys);
   const kept = await keepRevocations(logins, revoked);
   if (kept.length > 0) await warn(`revoked since the backup, and still so; revoke again to retire: ${kept.join(" ")}`);
   await distrustTokens(logins, Date.now());
 }
 
 /** A broken bucket must not stop the restore that replaces it. */
-async function revocationsIn(core: BusCore, warn: (text: string) => Promise<void>) {
+async function lockedOutIn(core: BusCore, warn: (text: string) => Promise<void>): Promise<LockedOut> {
   try {
-    return await REVOCATIONS.list(await new NatsBus(core).bucket(BUCKETS.logins));
+    const logins = await new NatsBus(core).bucket(BUCKETS.logins);
+    return { revoked: await REVOCATIONS.list(logins), keys: await KEYS.list(logins) };
   } catch (error) {
     await warn(`revocations since the backup will be forgotten: ${errorText(error)}`);
-    return [];
+    return NOBODY;
   }
 }
 

@@ -21,7 +21,7 @@ import { isSignedBy } from "../../lib/bus/device_key.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Answer, LoginRequest } from "./login_protocol.ts";
-import type { Membership, Receipts } from "./receipts.ts";
+import { claimedMembership, type Membership, type Receipts } from "./receipts.ts";
 import type { Registry } from "./registry.ts";
 import type { RefusalReason, Verdict } from "./verify_token.ts";
 
@@ -80,8 +80,10 @@ export class KeyLogins {
     // A new receipt must name the fleet id that the device signs with. After the loss of the bucket, a new token has
     // another id than the key's record.
     const answer = this.#answer(key, typeof record === "string" ? record : { ...record, ...defined({ fleetId }) });
-    if (purpose !== "device") return { key, answer };
+    if (credential.purpose !== "device") return { key, answer };
     if (answer.state !== "admitted") return refuse(answer.state === "waiting" ? "NotApproved" : "Revoked", key);
+    // The device would use the subjects of its former id. After a refusal it asks why, and so learns the new id.
+    if (claimedMembership(credential.receipt).deviceId === known?.formerId) return refuse("Renamed", key);
     return {
       admitted: true,
       deviceId: answer.deviceId,
@@ -221,5 +223,6 @@ function mustWait({ requiresApproval, unconfirmed }: TokenRecord): boolean {
 /** Whether the registry lacks an admission that the receipt proves. A backup may have the key from before its approval. */
 function isForgotten(receipt: Membership, record: KeyRecord | undefined): boolean {
   if (record === undefined) return true;
-  return record.state === "waiting" || (record.state !== "revoked" && record.deviceId !== receipt.deviceId);
+  const isKnownId = receipt.deviceId === record.deviceId || receipt.deviceId === record.formerId;
+  return record.state === "waiting" || (record.state !== "revoked" && !isKnownId);
 }

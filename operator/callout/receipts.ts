@@ -13,6 +13,12 @@ const ID_LETTERS = "0123456789abcdefghjkmnpqrstvwxyz";
 
 export type Membership = Pick<KeyRecord, "deviceId" | "fleetId" | "tokenId">;
 
+/** What a receipt says, whether or not it is valid. */
+export function claimedMembership(receipt: string): Membership {
+  const [fleetId = "", tokenId = "", deviceId = ""] = receipt.split("_");
+  return { deviceId, fleetId, tokenId };
+}
+
 export class Receipts {
   readonly #secret: string;
 
@@ -34,8 +40,7 @@ export class Receipts {
 
   /** Null unless a callout issued the receipt for this key. */
   verify(key: string, receipt: string): Membership | null {
-    const [fleetId = "", tokenId = "", deviceId = ""] = receipt.split("_");
-    const membership = { deviceId, fleetId, tokenId };
+    const membership = claimedMembership(receipt);
     const [given, expected] = [Buffer.from(receipt), Buffer.from(this.issue(key, membership))];
     return given.length === expected.length && timingSafeEqual(given, expected) ? membership : null;
   }

@@ -34,6 +34,7 @@ export const KEY_REFUSAL_REASONS = [
   "UnknownDevice",
   "NotApproved",
   "Revoked",
+  "Renamed",
   "NoRegistry",
 ] as const;
 

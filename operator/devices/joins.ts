@@ -55,6 +55,8 @@ export class Joins {
   readonly #refusals = new Map<string, RefusalsRecord>();
   /** Of the last key that the watch has delivered. */
   #revision = 0;
+  /** Called when a revocation ends. */
+  onUnrevoked: (id: string) => void = () => {};
 
   constructor(options: JoinsOptions) {
     const { bucket, clock, log } = this.#options = options;
@@ -76,7 +78,7 @@ export class Joins {
       onPut: (entry) => this.#onKey(entry),
       onDelete: (key) => this.#waiting.delete(key),
     }, informing);
-    const collect = <T>(name: string, records: Records<T>, into: Map<string, T>) =>
+    const collect = <T>(name: string, records: Records<T>, into: Map<string, T>, onGone = (_name: string) => {}) =>
       // Not their usual filter, by which `fleetctl token create` recognizes a callout's watch.
       new Informer(bucketSource(name, bucket, records.key(">")), {
         cachedKeys: () => new Set(into.keys()),
@@ -85,10 +87,13 @@ export class Joins {
           if (stored !== null) into.set(entry.key, stored.record);
           else into.delete(entry.key);
         },
-        onDelete: (key) => into.delete(key),
+        onDelete: (key) => {
+          into.delete(key);
+          onGone(records.nameOf(key));
+        },
       }, informing);
     this.#tokenInformer = collect("join tokens", TOKENS, this.#tokens);
-    this.#revocationInformer = collect("revocations", REVOCATIONS, this.#revocations);
+    this.#revocationInformer = collect("revocations", REVOCATIONS, this.#revocations, (id) => this.onUnrevoked(id));
     this.#refusalInformer = collect("refused joins", REFUSALS, this.#refusals);
   }
 

@@ -9,8 +9,10 @@
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, decodeError } from "../../contracts/codec.ts";
 import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { deviceSecretKey, SECRET_SCHEMA } from "../../contracts/secrets.ts";
 import { secretKey, type SecretRef, type StoredSecret, storedSecret } from "../../contracts/stored_secret.ts";
+import { REVOCATIONS } from "../../fleet/logins/records.ts";
 import { type Recipient, SecretCatalog, withoutValues } from "../../fleet/secrets/catalog.ts";
 import { versionsOf } from "../../fleet/secrets/device_values.ts";
 import { pause } from "../../lib/async.ts";
@@ -76,13 +78,16 @@ export class Secrets {
 
   /**
    * Writes the values that these entries name. One that was deleted or lost is left out: the device may still have it.
+   * A revoked device gets none.
    *
    * @param stored The device's present entries. Any other value may just have been withdrawn, whatever the cache says
    */
   async deliver(device: Recipient, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
     const { id } = device;
     const present = this.#needed(device, stored).intersection(this.#delivered.get(id) ?? new Set());
-    for (const version of this.#needed(device, entries).difference(present)) {
+    const missing = this.#needed(device, entries).difference(present);
+    if (missing.size === 0 || await this.#isRevoked(id)) return;
+    for (const version of missing) {
       const secret = this.catalog.ofVersion(version);
       const entry = secret && await this.#recent.get(secretKey(secret));
       const found = entry && readRecord(entry).value?.versions.find((one) => one.version === version);
@@ -114,6 +119,21 @@ export class Secrets {
   /** An entry changes only in its turn, but a device that leaves a group loses access to the group's values at once. */
   #needed(device: Recipient, entries: readonly DesiredDeployment[]): Set<string> {
     return new Set(entries.flatMap(versionsOf).filter((version) => !this.catalog.isForeign(version, device)));
+  }
+
+  /**
+   * A revoked device may still be connected, and its Device not be retired yet. This asks the bucket, because an
+   * administrator rotates secrets right after a revocation, and a watch may lag.
+   */
+  async #isRevoked(id: string): Promise<boolean> {
+    const { bucket, unavailable } = this.#context;
+    if (unavailable?.has(BUCKETS.logins)) return false;
+    try {
+      return await (await bucket(BUCKETS.logins)).get(REVOCATIONS.key(id)) !== null;
+    } catch (error) {
+      if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+      return false;
+    }
   }
 
   get #isAvailable(): boolean {

@@ -7,6 +7,7 @@ import { Command } from "commander";
 import { leaves, pathOf } from "../../../build/command_reference.ts";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../../contracts/buckets.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
+import { KEYS } from "../../../fleet/logins/records.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { addCommands } from "../../../fleetctl/run_fleetctl.ts";
@@ -56,7 +57,10 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "device unhold": "harmless",
   "device retire": [{ args: "d1", says: FROM_ONE }],
   "device reinstate": "harmless",
-  "device replace": [{ args: "d1 d9", says: FROM_ONE }],
+  "device replace": [
+    { args: "d1 d9", says: FROM_ONE },
+    { args: async (shop) => `d1 ${await shop.waitingDevice()} --keep-name`, says: /lock out the old key of d1/ },
+  ],
   "device meter": "harmless",
   "device unmeter": "harmless",
   "device revoke": [{ args: "d1", says: /lock out 1 device/ }, { args: "d1 d2", says: FROM_BOTH }],
@@ -204,6 +208,11 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
       await (await bus.bucket(BUCKETS.deviceInfo)).put(deviceId, bytesOf({ ...info, startedAt: at, updatedAt: at }));
       const reports = await bus.bucket(BUCKETS.deploymentStatus);
       await reports.put(`${deviceId}.${header.deploymentId}`, bytesOf(report));
+    },
+    async waitingDevice() {
+      const joined = { fleetId: "0".repeat(32), tokenId: "0".repeat(8), since: new Date().toISOString() };
+      await KEYS.write(await bus.bucket(BUCKETS.logins), "UNEW", { ...joined, deviceId: "new", state: "waiting" });
+      return "new";
     },
     async loginInUse() {
       const login = "--registry registry.example --group edge";

@@ -2,6 +2,7 @@ import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { managedPaths } from "../../../contracts/managed_paths.ts";
 import { KEYS } from "../../../fleet/logins/records.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { type AgentProcess, ProcessDevice } from "../../../testing/agent/agent_process.ts";
 import { FAST_AGENT } from "../../../testing/fleet/fleet.ts";
 import { asAdmin, succeeds } from "../../../testing/fleetctl/run_command.ts";
@@ -53,6 +54,16 @@ Deno.test("an agent with a join token", (t) =>
       await says(agent, /fleetctl device approve pump-7/);
       await succeeds(`${ctl} device approve pump-7`);
       await says(agent, /connected to NATS/);
-      assertEquals(await agent.stop(), 0);
+    });
+
+    await t.step("ends when it is given the name of another device, and starts under that name", async () => {
+      const store = new EmbeddedStore(await admin.bucket(BUCKETS.resources));
+      await store.create("Device", { name: "pump-1", labels: {}, spec: { groups: ["pumps"] } });
+      await succeeds(`${ctl} device replace pump-1 pump-7 --keep-name`);
+      await agent.end();
+      const restarted = device.start();
+      await says(restarted, /is ready/);
+      assert(await (await admin.bucket(BUCKETS.deviceInfo)).get("pump-1"));
+      assertEquals(await restarted.stop(), 0);
     });
   }));

@@ -8,12 +8,15 @@ import { randomInt } from "node:crypto";
 import { existsSync } from "node:fs";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import { REVOCATIONS } from "../../../fleet/logins/records.ts";
 import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
+import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { freePort } from "../../../testing/free_port.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { startOperator } from "../../../testing/operator/start_operator.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import { JoiningDevice } from "../../../testing/servers/identity/joining_device.ts";
@@ -138,6 +141,31 @@ Deno.test("device revoke", async (t) => {
     assertEquals(existsSync(`${plane.dir}/devices/by-password`), false);
     assertEquals((await Deno.readTextFile(`${plane.dir}/nats-1/nats.conf`)).includes("by-password"), false);
   });
+});
+
+Deno.test("a revoked device that is neither disconnected nor retired gets a new secret only after unrevoke", async () => {
+  await using plane = await startControlPlane({ joinTokens: true });
+  await using world = await InProcessFleet.open({ connect: () => plane.connect("admin", STEADY_WATCH) });
+  const ctl = asAdmin(plane);
+  const config = await loadConfig(`${plane.dir}/operator/operator.json`);
+  await using _ = startOperator({ config, connect: () => plane.connect("operator", STEADY_WATCH) });
+  const [logins, delivered] = [await world.bus.bucket(BUCKETS.logins), await world.bus.bucket(BUCKETS.deviceSecrets)];
+  for (const id of ["stolen", "bystander"]) {
+    world.device(id, { workloads: { enabled: true, schema: 4 } });
+    world.workloads(id);
+    await world.groups(id, ["edge"]);
+  }
+  // As a revocation stands while the command waits for a callout, or after it was interrupted there.
+  await REVOCATIONS.write(logins, "stolen", { revokedAt: new Date().toISOString() });
+  await succeeds(`${ctl} secret set key --group edge --from-file ${plane.caFile}`);
+  const containers = [{ name: "app", image: "registry.example/app:1", secrets: [{ name: "key" }] }];
+  await world.deployment("web", { podmanV0: { containers }, soakSeconds: 0 });
+  // The operator writes a secret before the entry that names it.
+  for (const id of ["stolen", "bystander"]) await world.untilTold(id, ["web 1"], 60_000);
+  const holders = async () => [...(await snapshotMap(delivered, ">")).keys()].map((key) => key.split(".")[0]);
+  assertEquals(await holders(), ["bystander"]);
+  await succeeds(`${ctl} device unrevoke stolen`);
+  await waitUntil("its secret", async () => (await holders()).includes("stolen"), 60_000);
 });
 
 Deno.test("device revoke says what it cannot do on a control plane without a callout", async () => {

@@ -1,0 +1,63 @@
+import { assertEquals, assertMatch, assertNotEquals, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { REVOCATIONS } from "../../fleet/logins/records.ts";
+import { ago, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { EXIT } from "../errors.ts";
+
+/** The device `d1` has a secret and a registry login of its own. */
+async function open() {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("d1", ["edge"]);
+  const run = (line: string, input = "") =>
+    runLine(fleet, line, { readInput: () => Promise.resolve(new TextEncoder().encode(input)) });
+  for (const value of ["earlier", "present"]) await run("secret set till-key --device d1", value);
+  await run("secret set --registry registry.example --username robot --device d1", "password");
+  await run("secret set shared --group edge", "shared");
+  const versions = async (device: string) =>
+    (await fleet.access.secrets.open({ type: "secret", name: "till-key", device })).secret.versions;
+  const namesOf = async (id: string) =>
+    (await fleet.access.secrets.list()).filter(({ device }) => device === id).map(({ name }) => name).sort();
+  return { fleet, namesOf, run, versions };
+}
+
+Deno.test("replace passes on the present value of each own secret and login, but not in a dry run", async () => {
+  const { namesOf, run, versions } = await open();
+  assertStringIncludes((await run("device replace d1 d9 --dry-run")).out, "till-key of device d1 would be passed on");
+  assertEquals(await namesOf("d9"), []);
+  assertStringIncludes((await run("device replace d1 d9")).out, "secret till-key of device d1 passed on to d9\n");
+  assertEquals(await namesOf("d9"), ["registry.example", "till-key"]);
+  const [[original], copies] = [await versions("d1"), await versions("d9")];
+  assertEquals(copies.map(({ value }) => value), [{ base64: btoa("present") }]);
+  assertNotEquals(copies[0]?.version, original?.version);
+});
+
+Deno.test("replace keeps a value that the successor has already", async () => {
+  const { run, versions } = await open();
+  await run("secret set till-key --device d9", "its-own");
+  assertStringIncludes((await run("device replace d1 d9")).out, "secret till-key of device d9 unchanged\n");
+  assertEquals((await versions("d9")).map(({ value }) => value), [{ base64: btoa("its-own") }]);
+});
+
+for (const where of ["its Device", "only the revocation"]) {
+  Deno.test(`replace names the secrets to set again if ${where} says that the device was revoked`, async () => {
+    const { fleet, namesOf, run } = await open();
+    const revokedAt = ago(0);
+    if (where === "its Device") {
+      const version = (await fleet.store.get("Device", "d1"))?.metadata.resourceVersion ?? "";
+      await fleet.store.changeSpec("Device", "d1", { retired: { at: revokedAt, revokedAt } }, version);
+    } else await REVOCATIONS.write(await fleet.bus.bucket(BUCKETS.logins), "d1", { revokedAt });
+    const { code, err } = await run("device replace d1 d9");
+    assertEquals([code, await namesOf("d9")], [EXIT.ok, []]);
+    assertStringIncludes(err, "fleetctl secret set till-key --device d9");
+    assertStringIncludes(err, "fleetctl secret set --registry registry.example --username USER --device d9");
+  });
+}
+
+Deno.test("replace says so if it cannot read the secrets", async () => {
+  const { fleet, run } = await open();
+  fleet.lose(BUCKETS.secrets);
+  const { code, err } = await run("device replace d1 d9");
+  assertEquals(code, EXIT.ok);
+  assertMatch(err, /cannot tell whether d1 has secrets of its own/);
+});

@@ -1,0 +1,110 @@
+/**
+ * Which secrets a device may have on its disk, for whoever must rotate them.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { SecretRef } from "../../contracts/stored_secret.ts";
+import { foundReport, hasWorkload } from "../../fleet/deployments/reports.ts";
+import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { isPlacedOn } from "../../fleet/placement.ts";
+import { type KnownSecret, type Recipient, SecretCatalog, secretText } from "../../fleet/secrets/catalog.ts";
+import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
+
+interface HeldSecrets {
+  /** Such as `secret db-password of group edge`. A secret that was made on the device has no owner in its name. */
+  readonly names: readonly string[];
+  /** Why the device may have further ones. */
+  readonly doubts: readonly string[];
+}
+
+interface Facts {
+  readonly id: string;
+  readonly device: Device | null;
+  readonly onDevice: readonly DeploymentOnDevice[];
+  readonly deployments: readonly FleetDeployment[];
+  readonly secrets: readonly KnownSecret[];
+}
+
+/** One or two lines, even if nothing can be read: silence would suggest that there is nothing to rotate. */
+export async function rotationAdvice(fleet: FleetAccess, deviceId: string): Promise<string[]> {
+  const { doubts, names } = await readHeldSecrets(fleet, deviceId);
+  const lines = names.length === 0 ? [] : [`if it was stolen, rotate what it had: ${names.join(", ")}`];
+  if (doubts.length > 0) {
+    const which = names.length === 0 ? "which secrets it had" : "whether it had others";
+    lines.push(`cannot tell ${which}: ${doubts.join("; ")}. Look through 'fleetctl secret list'`);
+  }
+  return lines.length > 0 ? lines : ["it has no secret or registry login to rotate"];
+}
+
+async function readHeldSecrets(fleet: FleetAccess, id: string): Promise<HeldSecrets> {
+  const problems = new Set<string>();
+  const orElse = <T>(reading: Promise<T>, fallback: T) =>
+    reading.catch((error) => {
+      if (!isFleetError(error)) throw error;
+      problems.add(errorText(error));
+      return fallback;
+    });
+  const [device, listing, deployments, secrets] = await Promise.all([
+    orElse(fleet.store.get("Device", id), null),
+    orElse(fleet.deployments({ deviceId: id }), { found: [] }),
+    orElse(fleet.store.list("FleetDeployment"), []),
+    orElse(fleet.secrets.list(), []),
+  ]);
+  if (listing.problem !== undefined) problems.add(listing.problem);
+  const facts = { id, device, onDevice: listing.found, deployments, secrets };
+  return { names: namesOf(facts), doubts: problems.size > 0 ? [...problems] : doubtsOf(facts) };
+}
+
+function namesOf({ deployments, device, id, onDevice, secrets }: Facts): string[] {
+  const catalog = new SecretCatalog(secrets);
+  const recipient = { id, groups: device?.spec.groups ?? [] };
+  // A device that is retired, or has left a group, has no entry any more, but may never have heard of that.
+  const inService = device && { ...device, spec: { groups: device.spec.groups } };
+  const withoutEntry = deployments.filter((deployment) => {
+    const found = onDevice.find(({ deploymentId }) => deploymentId === resourceIdentity(deployment.metadata).uid);
+    if (found !== undefined) return found.entry === undefined;
+    return inService !== null && isPlacedOn(deployment, inService);
+  });
+  const names = [
+    ...onDevice.flatMap(({ entry }) => entry === undefined ? [] : namesIn(entry.document, recipient, catalog)),
+    ...withoutEntry.flatMap(({ spec: { podmanV0 } }) => namesIn({ podmanV0 }, recipient, catalog)),
+    ...secrets.filter((secret) => secret.device === id && secret.versions.length > 0).map(secretText),
+  ];
+  return [...new Set(names)].sort();
+}
+
+function namesIn(
+  { logins = {}, podmanV0, values }: Pick<DesiredDeployment, "logins" | "podmanV0" | "values">,
+  recipient: Recipient,
+  catalog: SecretCatalog,
+): string[] {
+  const textOf = (type: SecretRef["type"], name: string, version: string | undefined) => {
+    const record = catalog.ofVersion(version ?? "") ?? catalog.candidates(type, name, recipient)[0];
+    return record && secretText(record);
+  };
+  const { registries, secrets } = namedBy(podmanV0);
+  return [
+    ...secrets.map((name) => textOf("secret", name, memberOf(values?.secrets, name)) ?? `secret ${name}`),
+    // Most registries need no login, so only one that is set or delivered counts.
+    ...registries.flatMap((name) => textOf("login", name, memberOf(logins, name)) ?? []),
+    ...Object.entries(logins).map(([name, version]) => textOf("login", name, version) ?? `login to ${name}`),
+  ];
+}
+
+function doubtsOf({ device, onDevice }: Facts): string[] {
+  const doubts = onDevice.flatMap(({ deploymentId, entry, status }) => {
+    const name = entry?.document.name ?? reportedValue(status)?.name ?? deploymentId;
+    const report = foundReport({ status });
+    // Until the present workload is ready, the containers before it may still run.
+    const isKnown = entry !== undefined &&
+      (report === undefined || (hasWorkload(entry, report) && report.phase === "ready"));
+    return isKnown ? [] : [`it may still run an earlier version of deployment/${name}`];
+  });
+  if (device === null && onDevice.length === 0) doubts.push("the fleet has no record of its deployments");
+  if (device?.spec.retired !== undefined) doubts.push("it is retired, and its deployments may have changed since");
+  return doubts;
+}
