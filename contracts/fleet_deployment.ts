@@ -12,6 +12,7 @@ import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from
 import { DEPLOYMENT_CONTAINERS_MAX, IN_FLIGHT_MAX, SOAK_MAX_S } from "./limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
 import { containerName, type PodmanV0, podmanV0 } from "./podman_workload.ts";
+import { type AppliedPlacement, appliedPlacement, type RetainedDevices, retainedDevices } from "./removal.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { type RolloutStatus, rolloutStatus } from "./rollout.ts";
 import { described } from "./schema.ts";
@@ -77,6 +78,14 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
     optional(valueChange),
   ),
   secretProblems: described("Why targets may not have the secrets that you expect.", optional(secretProblems)),
+  placement: described(
+    "The groups and labels by which devices were last added and removed.",
+    optional(appliedPlacement),
+  ),
+  retained: described(
+    "The devices that keep it for now, because its spec is not accepted or an edit has left it without targets.",
+    optional(retainedDevices),
+  ),
   conditions: optional(conditions),
   observedGeneration,
 });
@@ -93,6 +102,8 @@ export type FleetDeploymentStatus = {
   readonly lastGoodGeneration?: number;
   readonly valueChange?: ValueChange;
   readonly secretProblems?: SecretProblem[];
+  readonly placement?: AppliedPlacement;
+  readonly retained?: RetainedDevices;
   readonly conditions?: Condition[];
   readonly observedGeneration?: number;
 };

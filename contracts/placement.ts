@@ -56,13 +56,6 @@ export interface PlacementRule {
   readonly targetSelector: TargetSelector;
 }
 
-/** Whether two rules name the same groups and labels, and either both or neither have `matchExpressions`. */
-export function isSamePlacement(a: PlacementRule, b: PlacementRule): boolean {
-  const summary = ({ allowedGroups, targetSelector: { matchExpressions, matchLabels = {} } }: PlacementRule) =>
-    JSON.stringify([allowedGroups.toSorted(), Object.entries(matchLabels).sort(), matchExpressions === undefined]);
-  return summary(a) === summary(b);
-}
-
 /** The device attributes that placement uses. */
 export interface PlacementSubject {
   /** Groups that authorize the device now. */

@@ -39,7 +39,15 @@ export const CONDITION_REASONS = {
   Degraded: ["DevicesFailed", "DevicesIneligible", "NoFailures"],
   Complete: [...TASK_RUN_REASONS, "WaitingForUpdaters", "Releasing"],
   Reconciling: ["RunActive", "PriorityTie", "OfflineTargetsLeft"],
-  Stalled: ["NotAccepted", "InvalidWorkload", "Held", "DevicesFailed", "DevicesIneligible", "RunFailed"],
+  Stalled: [
+    "NotAccepted",
+    "InvalidWorkload",
+    "RemovalPending",
+    "Held",
+    "DevicesFailed",
+    "DevicesIneligible",
+    "RunFailed",
+  ],
   Conflict: ["PriorityTie", "NoConflict"],
   DocumentsReadable: ["Malformed"],
   GroupsKnown: ["GroupSourceFailed"],
@@ -140,11 +148,12 @@ export function acceptedCondition(
   if (targetSelector.matchExpressions === undefined) {
     return { type: "Accepted", status: "True", reason: "Accepted", message: "the spec is understood" };
   }
+  const effect = what === "deployment" ? "reaches no new device, and stays where it runs" : "is placed on no device";
   return {
     type: "Accepted",
     status: "False",
     reason: "MatchExpressionsUnsupported",
-    message: `targetSelector.matchExpressions is not supported: the ${what} is placed on no device`,
+    message: `targetSelector.matchExpressions is not supported: the ${what} ${effect}`,
   };
 }
 

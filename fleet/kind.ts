@@ -167,7 +167,7 @@ export const NO_STATUS_ADVICE: Advice = {
 
 export const NOT_ACCEPTED_ADVICE: Advice = {
   code: "NotAccepted",
-  problem: "The operator does not support part of the spec, so no device is targeted; see the conditions",
+  problem: "The operator does not support part of the spec, so no new device gets it; see the conditions",
   steps: ["select devices with targetSelector.matchLabels and apply it again"],
 };
 

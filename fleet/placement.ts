@@ -19,3 +19,10 @@ export function placementSubject(device: Device): PlacementSubject {
 export function isPlacedOn({ spec }: { readonly spec: PlacementRule }, device: Device): boolean {
   return place(spec, placementSubject(device)).placed;
 }
+
+/** Whether two rules name the same groups and labels, and either both or neither have `matchExpressions`. */
+export function isSamePlacement(a: PlacementRule, b: PlacementRule): boolean {
+  const summary = ({ allowedGroups, targetSelector: { matchExpressions, matchLabels = {} } }: PlacementRule) =>
+    JSON.stringify([allowedGroups.toSorted(), Object.entries(matchLabels).sort(), matchExpressions === undefined]);
+  return summary(a) === summary(b);
+}

@@ -9,6 +9,7 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
+import { pendingRemoval } from "../../fleet/removal.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
 
@@ -76,7 +77,7 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
       verb: "Proceed with",
       effect: `The ${noun} accepts the attempts so far, and continues. New failures hold it again.`,
       destructive: true,
-      applies: ({ status }) => status?.rollout?.hold !== undefined,
+      applies: (resource) => resource.status?.rollout?.hold !== undefined && !isRemovalPending(resource),
     },
     {
       command: `${noun} retry`,
@@ -87,11 +88,18 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
     {
       command: `${noun} undo`,
       label: "Undo",
-      effect: `It goes back to its last good ${contentNoun}, and a pause ends.`,
+      effect: `It goes back to its last good ${contentNoun}, and a pause ends.${
+        kind === "FleetDeployment" ? " While a removal waits, it gets its targets back instead." : ""
+      }`,
       destructive: true,
       applies: ({ metadata }) => resourceIdentity(metadata).generation > 1,
     },
   ];
+}
+
+/** Then `proceed` confirms the removal, which is not what its button says. */
+function isRemovalPending(resource: StagedResource): boolean {
+  return resource.kind === "FleetDeployment" && pendingRemoval(resource) !== undefined;
 }
 
 const isInService = ({ spec }: Device) => spec.retired === undefined;

@@ -162,6 +162,17 @@ groups:
           command: "fleetctl release undo {{ $labels.release }}"
           runbook: docs/troubleshooting/alerts.md#releasedying
 
+      - alert: HarmonyFleetRemovalPending
+        expr: max by (job, resource) (harmony_fleet_unhealthy_resource{finding="RemovalPending"})
+        # The containers go after an hour.
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "An edit left {{ $labels.resource }} without targets; devices remove it within an hour"
+          command: "fleetctl describe {{ $labels.resource }}"
+          runbook: docs/troubleshooting/alerts.md#removalpending
+
       - alert: HarmonyFleetDeploymentDying
         expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason=~"DevicesSilent|DevicesRestarting"})
         # Devices may yet go back to the previous workload by themselves.
@@ -338,7 +349,7 @@ groups:
           runbook: docs/troubleshooting/alerts.md#devicesunhealthy
 
       - alert: HarmonyFleetResourceUnhealthy
-        expr: max by (job, resource, finding) (harmony_fleet_unhealthy_resource{finding!~"ReleaseHeld|DeploymentHeld|RunFailed"})
+        expr: max by (job, resource, finding) (harmony_fleet_unhealthy_resource{finding!~"ReleaseHeld|DeploymentHeld|RunFailed|RemovalPending"})
         for: 1h
         keep_firing_for: 5m
         labels: { severity: ticket }

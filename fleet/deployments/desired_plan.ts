@@ -30,6 +30,8 @@ export interface DeploymentFacts<D extends PlacedDeployment = PlacedDeployment> 
   named(name: string): { readonly uid: string } | undefined;
   /** Whether its deletion was seen. */
   isDeleted(name: string): boolean;
+  /** Whether a device that is no target keeps it; see `fleet/removal.ts`. Undefined if it is missing. */
+  retains?(name: string, subject: PlacementSubject): boolean | undefined;
 }
 
 /** A stored entry. */
@@ -73,7 +75,7 @@ interface EntryDelete {
 export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
   readonly puts: readonly EntryPut<D>[];
   readonly deletes: readonly EntryDelete[];
-  /** The deployments that are placed on the device, and for which it has no entry yet. */
+  /** The deployments that the device is to run or may retain, and for which it has no entry yet. */
   readonly withheld: readonly PlacedDeployment[];
   /** Number of deployments beyond the device's limit. */
   readonly refused: number;
@@ -95,18 +97,21 @@ export function planEntries<D extends PlacedDeployment>(
 ): DesiredPlan<D> {
   const known = new Set<string>();
   const placed: D[] = [];
+  const retained: D[] = [];
   for (const deployment of facts.deployments) {
     known.add(deployment.uid);
     if (subject !== null && place(deployment.spec, subject).placed) placed.push(deployment);
+    else if (subject !== null && facts.retains?.(deployment.name, subject)) retained.push(deployment);
   }
   const unknown = [...held.entries].filter(([token, { name }]) =>
-    subject !== null && !known.has(token) && !isGone(name, facts)
+    subject !== null && !known.has(token) && !isGone(name, facts) && facts.retains?.(name ?? "", subject) !== false
   );
-  const room = Math.max(0, DESIRED_ENTRIES_MAX - unknown.length);
+  const kept = retained.filter(({ uid }) => held.entries.has(uid));
+  const room = Math.max(0, DESIRED_ENTRIES_MAX - unknown.length - kept.length);
   const wanted = placed.length <= room ? placed : placed.sort(byAge).slice(0, room);
-  const stays = new Set([...wanted.map(({ uid }) => uid), ...unknown.map(([token]) => token)]);
+  const stays = new Set([...[...wanted, ...kept].map(({ uid }) => uid), ...unknown.map(([token]) => token)]);
   const puts: EntryPut<D>[] = [];
-  const withheld: D[] = [];
+  const withheld = retained.filter(({ uid }) => !held.entries.has(uid));
   for (const deployment of wanted) {
     const [{ put, withdraw }, entry] = [assign(deployment), held.entries.get(deployment.uid)];
     if (put !== undefined) puts.push({ deployment, entry: put, revision: entry?.revision ?? null });

@@ -50,6 +50,8 @@ import {
   placementWarnings,
 } from "../kind.ts";
 import { procBindWarnings } from "../proc_bind.ts";
+import { pendingRemoval } from "../removal.ts";
+import { removalAdvice } from "../removal_advice.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText } from "../secrets/catalog.ts";
 import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";
@@ -107,6 +109,7 @@ const STATE_TONES = {
   NotAccepted: "bad",
   Placing: "busy",
   NoTargets: "faint",
+  RemovalPending: "bad",
   Ready: "good",
   Soaking: "busy",
   Dying: "bad",
@@ -120,6 +123,7 @@ const STATE_TONES = {
 export function deploymentState(deployment: FleetDeployment): keyof typeof STATE_TONES {
   const { failed = 0, ready = 0, waiting = 0 } = deployment.status ?? {};
   const state = rolloutState(deployment, ready, deployment.spec.paused === true && waiting > 0);
+  if (state !== "New" && state !== "Placing" && pendingRemoval(deployment)) return "RemovalPending";
   if (state !== undefined && state !== "Canaries") return state;
   return failed > 0 ? "Degraded" : state ?? "Pending";
 }
@@ -128,7 +132,7 @@ export function deploymentProgress(deployment: FleetDeployment): Progress {
   const state = deploymentState(deployment);
   if (state === "Ready") return "done";
   if (state === "Degraded") return deployment.status?.pending ? "unfinished" : "blocked";
-  return ["NotAccepted", "NoTargets", "Paused", "Held"].includes(state) ? "blocked" : "unfinished";
+  return ["NotAccepted", "NoTargets", "RemovalPending", "Paused", "Held"].includes(state) ? "blocked" : "unfinished";
 }
 
 function stateCell(deployment: FleetDeployment): Cell {
@@ -236,6 +240,8 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
       return [NO_STATUS_ADVICE];
     case "NotAccepted":
       return [NOT_ACCEPTED_ADVICE];
+    case "RemovalPending":
+      return removalAdvice(deployment);
     case "NoTargets":
       return [{
         code: "NoTargets",

@@ -22,6 +22,7 @@ export const FINDING_CODES = [
   "OperatorStandingBy",
   "OperatorDown",
   "CalloutDown",
+  "RemovalPending",
   "ReleaseDying",
   "DeploymentDying",
   "ReleaseFailing",

@@ -208,7 +208,7 @@ Deno.test("every state of a release is healthy or reported", async () => {
 });
 
 Deno.test("every state of a deployment is healthy or reported", async () => {
-  const samples: Record<keyof typeof DEPLOYMENT_VERDICTS, Partial<FleetDeploymentStatus>> = {
+  const samples: Record<Exclude<keyof typeof DEPLOYMENT_VERDICTS, "RemovalPending">, Partial<FleetDeploymentStatus>> = {
     New: { observedGeneration: 0 },
     NotAccepted: { conditions: [condition("Accepted", "MatchExpressionsUnsupported", "False")] },
     Placing: { conditions: [condition("Ready", "Placing", "False")] },
@@ -222,12 +222,19 @@ Deno.test("every state of a deployment is healthy or reported", async () => {
     Paused: { pending: 1, waiting: 1 },
     Held: { pending: 1, rollout: { ...ROLLOUT, hold: { id: "1", reason: "CanaryFailed", message: "why" } } },
   };
-  const states = Object.keys(DEPLOYMENT_VERDICTS) as (keyof typeof samples)[];
+  const states = Object.keys(samples) as (keyof typeof samples)[];
   await walk(states, ["Placing", "Ready", "Pending", "Soaking", "Canaries"], (state) => async (fleet) => {
     const status = { targets: 1, ready: 0, failed: 0, pending: 0, observedGeneration: 1, ...samples[state] };
     await fleet.deployment("web", { paused: state === "Paused" }, status);
     assertEquals((await fleet.store.list("FleetDeployment")).map(deploymentState), [state]);
   });
+});
+
+Deno.test("a removal that waits is urgent from its first second", async () => {
+  const retained = { devices: 1, generation: 1, removeAt: ago(-3_600_000) };
+  const status = { targets: 0, ready: 0, failed: 0, pending: 0, observedGeneration: 1, retained };
+  const findings = await findingsOf((fleet) => fleet.deployment("web", {}, status));
+  assertEquals(findings.map(({ code, since, urgent }) => [code, urgent, since]), [["RemovalPending", true, ago(0)]]);
 });
 
 Deno.test("every reason of a run and of a skipped tick is healthy or reported", async () => {

@@ -65,6 +65,7 @@ export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> =
   Placing: null,
   Pending: null,
   NoTargets: "NoTargets",
+  RemovalPending: "RemovalPending",
   NotAccepted: "NotAccepted",
   Degraded: "DeploymentFailing",
   Paused: "DeploymentPaused",
@@ -155,7 +156,9 @@ export function resourceFindings(view: FleetView, nowMs: number, others: readonl
         what: "The operator does not accept its spec",
         why: [accepted.message],
         since: accepted.lastTransitionTime,
-        next: "It reaches no device until the spec is corrected",
+        next: resource.kind === "FleetDeployment"
+          ? "Until the spec is corrected it reaches no new device, and devices keep what they run"
+          : "It reaches no device until the spec is corrected",
       }];
     }
     const problem = resourceProblem(resource);

@@ -13,6 +13,8 @@ import { age, counted, kebab, someNames } from "../display/format.ts";
 import { logsCommand } from "../logs_command.ts";
 import { problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
+import { pendingRemoval, REMOVAL_DELAY_MS } from "../removal.ts";
+import { removalProblem } from "../removal_advice.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { secretProblemText } from "../secrets/advice.ts";
@@ -214,6 +216,20 @@ export function talliedDeployments({ deployments }: FleetView): FleetDeployment[
 function* deploymentObstacles(deployment: FleetDeployment, view: FleetView): Generator<Finding> {
   const { metadata, spec, status } = deployment;
   const common = { subject: `deployment/${metadata.name}`, urgent: false };
+  const removal = pendingRemoval(deployment);
+  if (removal !== undefined && deploymentState(deployment) === "RemovalPending") {
+    const proceed = shell`fleetctl deployment proceed ${metadata.name}`;
+    yield {
+      ...common,
+      code: "RemovalPending",
+      urgent: true,
+      what: removalProblem(removal),
+      why: ["No device was in one of its allowedGroups and matched its targetSelector; check their spelling"],
+      since: instantOf(Date.parse(removal.removeAt) - REMOVAL_DELAY_MS),
+      next: `Undoing or reverting the edit keeps them running. If you meant it, '${proceed}' removes them now`,
+      command: shell`fleetctl deployment undo ${metadata.name}`,
+    };
+  }
   if (deploymentState(deployment) === "NoTargets") {
     yield {
       ...common,

@@ -3,10 +3,15 @@
  *
  * @module
  */
-import { isSamePlacement } from "../../contracts/placement.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { isPlacedOn, isSamePlacement } from "../../fleet/placement.ts";
+import { isAccepted, pendingRemoval, removalId } from "../../fleet/removal.ts";
+import { shell } from "../../lib/shell_command.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { note } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { type DeploymentImpact, fleetImpact } from "./impact.ts";
 import { byName, type FleetState, inWriteOrder, keyOf, ofKind, whyOutdated } from "./plan.ts";
@@ -14,47 +19,99 @@ import { planAll, removalText } from "./preview.ts";
 import { type ChangeOptions, reviewConsequence, willAsk } from "./question.ts";
 import { noteRemovals, readPlacement } from "./removals.ts";
 
-/** @throws {FleetError} `E_NOT_CONFIRMED` if the user declines */
+/**
+ * @returns the documents to apply. Those whose removal from every device was confirmed say so, and the operator does
+ *   not wait with it
+ * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
+ */
 export async function reviewRemovals(
   inputs: readonly ManifestInput[],
   options: ChangeOptions,
   context: CommandContext,
-): Promise<void> {
+): Promise<readonly ManifestInput[]> {
   const { fleet, terminal } = context;
   const placing = inputs.filter(({ kind }) => kind === "Device" || kind === "FleetDeployment");
-  if (placing.length === 0) return;
+  if (placing.length === 0) return inputs;
   const before = await readPlacement((deployments) => concernedDevices(placing, deployments), context);
-  if (before.length === 0) return;
-  const after = planUntilConflict(placing, before);
+  if (before.length === 0) return inputs;
+  const applied = untilConflict(placing, before);
+  const emptied = emptiedBy(applied, before);
   const itemized = ofKind(before, "FleetDeployment").map(({ kind, metadata: { name } }) => ({ kind, name }));
+  const after = planAll(withConfirmations(applied, emptied), before).after;
   const { deployments, removals = 0 } = fleetImpact(before, after, itemized, fleet.nowMs());
-  if (removals === 0) return;
-  const details = deployments.filter(({ lost }) => lost > 0).map(lossLine);
-  await reviewConsequence({ action: "Apply", effect: removalText(removals), details }, options, terminal);
-  if (!willAsk(options, terminal)) await noteRemovals(removals, terminal);
+  const losses = deployments.filter(({ lost }) => lost > 0);
+  const isAsked = removals > 0 && willAsk(options, terminal);
+  if (isAsked) {
+    const consequence = { action: "Apply", effect: removalText(removals), details: losses.map(lossLine) };
+    await reviewConsequence(consequence, options, terminal);
+  } else await noteRemovals(removals, terminal);
+  if (options.yes) return withConfirmations(inputs, emptied);
+  const shown = emptied.filter(({ metadata }) => losses.some(({ deployment }) => deployment === metadata.name));
+  if (isAsked) return withConfirmations(inputs, shown);
+  for (const deployment of shown) await note(terminal, `warning: ${keyOf(deployment)}: ${waitText(deployment)}`);
+  return inputs;
 }
 
-/** Undefined for all, if a deployment gets other targets. */
-function concernedDevices(inputs: readonly ManifestInput[], deployments: FleetState): string[] | undefined {
-  const stored = byName(ofKind(deployments, "FleetDeployment"));
-  const isRetargeted = inputs.some(({ kind, name, spec }) => {
-    const deployment = stored.get(name);
-    return kind === "FleetDeployment" && deployment !== undefined && !isSamePlacement(deployment.spec, spec);
+/** The stored deployments that the documents leave without any target. */
+export function emptiedBy(inputs: readonly ManifestInput[], before: FleetState): FleetDeployment[] {
+  const retargeted = retargetedBy(inputs, before);
+  if (retargeted.length === 0) return [];
+  const { after } = planAll(inputs, before);
+  const [devices, edited] = [ofKind(after, "Device"), byName(ofKind(after, "FleetDeployment"))];
+  return retargeted.filter((stored) => {
+    const deployment = edited.get(stored.metadata.name) ?? stored;
+    // The operator may take groups from another source, and then only the status shows that it runs.
+    const isRunning = Boolean(stored.status?.targets || stored.status?.retained) ||
+      ofKind(before, "Device").some((device) => isPlacedOn(stored, device));
+    return isRunning && isAccepted(deployment.spec) && !devices.some((device) => isPlacedOn(deployment, device));
   });
-  return isRetargeted ? undefined : inputs.filter(({ kind }) => kind === "Device").map(({ name }) => name);
+}
+
+export function waitText({ metadata: { name } }: FleetDeployment): string {
+  const undo = shell`fleetctl deployment undo ${name}`;
+  return "it is left without targets; unless that is confirmed, as by --yes, its containers stay for an hour, " +
+    `in which '${undo}' keeps them`;
+}
+
+/** The stored deployments that get other targets, or whose removal waits already. */
+function retargetedBy(inputs: readonly ManifestInput[], fleet: FleetState): FleetDeployment[] {
+  const deployments = byName(ofKind(fleet, "FleetDeployment"));
+  return inputs.flatMap(({ kind, name, spec }) => {
+    const stored = deployments.get(name);
+    if (kind !== "FleetDeployment" || stored === undefined) return [];
+    return !isSamePlacement(stored.spec, spec) || pendingRemoval(stored) !== undefined ? [stored] : [];
+  });
+}
+
+/** Undefined for all. */
+function concernedDevices(inputs: readonly ManifestInput[], deployments: FleetState): string[] | undefined {
+  if (retargetedBy(inputs, deployments).length > 0) return undefined;
+  return inputs.filter(({ kind }) => kind === "Device").map(({ name }) => name);
 }
 
 /** `apply` writes the documents that come before an outdated one, and only then reports the conflict. */
-function planUntilConflict(inputs: readonly ManifestInput[], before: FleetState): FleetState {
+function untilConflict(inputs: readonly ManifestInput[], before: FleetState): ManifestInput[] {
   const stored = new Map(before.map((resource) => [keyOf(resource), resource]));
   const ordered = inWriteOrder(inputs);
   const conflict = ordered.findIndex((input) => {
     const resource = stored.get(qualifiedName(input.kind, input.name));
     return resource !== undefined && whyOutdated(input, resource.metadata) !== undefined;
   });
-  return planAll(conflict < 0 ? ordered : ordered.slice(0, conflict), before).after;
+  return conflict < 0 ? ordered : ordered.slice(0, conflict);
 }
 
-function lossLine({ deployment, lost }: DeploymentImpact): string {
-  return `${qualifiedName("FleetDeployment", deployment)} would leave ${counted(lost, "device")}`;
+/** The confirmation names the generation that the write is about to create. */
+function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly FleetDeployment[]): ManifestInput[] {
+  const deployments = byName(confirmed);
+  return inputs.map((input) => {
+    const stored = deployments.get(input.name);
+    if (input.kind !== "FleetDeployment" || stored === undefined) return input;
+    const acknowledgedHold = removalId(resourceIdentity(stored.metadata).generation + 1);
+    return { ...input, spec: { ...input.spec, acknowledgedHold } };
+  });
+}
+
+function lossLine({ deployment, lost, targets }: DeploymentImpact): string {
+  const rest = targets === 0 ? ", and target no device" : "";
+  return `${qualifiedName("FleetDeployment", deployment)} would leave ${counted(lost, "device")}${rest}`;
 }

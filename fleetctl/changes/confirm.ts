@@ -16,7 +16,7 @@ import { type FleetImpact, fleetImpact } from "./impact.ts";
 import { type FleetState, withChanged, withGeneration } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
 import { type ChangeOptions, confirmChange, reviewConsequence, willAsk } from "./question.ts";
-import { countRemovals, noteRemovals } from "./removals.ts";
+import { countRemovals, noteRemovals, readSkippedDeployments } from "./removals.ts";
 import { type RolloutStart, startLines } from "./rollout_preview.ts";
 import { readRolloutSources } from "./rollout_targets.ts";
 import { earlyFailure, renderTaskPreview, type TaskImpact } from "./task_preview.ts";
@@ -81,7 +81,8 @@ export async function predictChange<K extends ResourceKind>(
   context: CommandContext,
 ): Promise<FleetImpact> {
   const { fleet } = context;
-  const before = await readFleet(["Device", "AgentRelease", "FleetDeployment"], context);
+  const readable = await readFleet(["Device", "AgentRelease", "FleetDeployment"], context);
+  const before = [...readable, ...await readSkippedDeployments(context)];
   const after = withChanged(before, { kind, names }, change);
   return fleetImpact(before, after, [], fleet.nowMs(), await readRolloutSources(fleet, { before, after }));
 }

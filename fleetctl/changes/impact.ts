@@ -199,13 +199,10 @@ function countForRelease(
 
 function countForDeployment(impact: DeploymentImpact, change: DeviceChange): void {
   const name = impact.deployment;
-  const wasTarget = change.was?.deployments.has(name);
-  if (!change.will.deployments.has(name)) {
-    if (wasTarget) impact.lost++;
-    return;
-  }
+  if (change.deployments.lost.includes(name)) impact.lost++;
+  if (!change.will.deployments.has(name)) return;
   impact.targets++;
-  if (!wasTarget) impact.gained++;
+  if (change.deployments.gained.includes(name)) impact.gained++;
   const unfit = obstacle(change, name);
   if (unfit !== undefined) countUnfit(impact, change.device.metadata.name, unfit);
   else if (change.deployments.changed.includes(name)) impact.changed++;

@@ -219,7 +219,7 @@ Deno.test("previewApply() counts on how many devices containers would change, by
     ...state,
     deployments: [web],
   });
-  assertEquals(warned.impact.deployments[0]?.lost, 2);
+  assertEquals(warned.impact.deployments[0]?.lost, 0);
   assertEquals(warned.results[0]?.warnings, [
     "targetSelector.matchExpressions is not supported and matches no device; use matchLabels",
   ]);

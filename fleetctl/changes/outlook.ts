@@ -19,6 +19,7 @@ import {
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
 import { byName, type FleetState, isEdited, ofKind } from "./plan.ts";
+import { retainedAround } from "./retention.ts";
 
 /** What the operator would decide for one device. */
 export interface Outlook {
@@ -48,6 +49,7 @@ export interface DeviceChange {
 export function* deviceChanges(before: FleetState, after: FleetState, nowMs: number): Iterable<DeviceChange> {
   const [outlookBefore, outlookAfter] = [outlookIn(before, nowMs), outlookIn(after, nowMs)];
   const formerDevices = byName(ofKind(before, "Device"));
+  const [retainedBefore, retainedAfter] = retainedAround(before, after, nowMs);
   for (const device of ofKind(after, "Device")) {
     const former = formerDevices.get(device.metadata.name);
     const was = former && outlookBefore(former);
@@ -56,7 +58,8 @@ export function* deviceChanges(before: FleetState, after: FleetState, nowMs: num
     const relabeled = [...will.deployments].flatMap(([name, { spec }]) =>
       was?.deployments.has(name) && namedBy(spec.podmanV0).labels.some(isChanged) ? [name] : []
     );
-    const deployments = compareDeployments(was?.deployments ?? new Map(), will.deployments, relabeled);
+    const retained = { before: former ? retainedBefore(former) : [], after: retainedAfter(device) };
+    const deployments = compareDeployments(was?.deployments ?? new Map(), will.deployments, relabeled, retained);
     yield { device, isEdited: isEdited(former, device), was, will, relabeled, deployments };
   }
 }
@@ -134,10 +137,12 @@ function compareDeployments(
   before: Outlook["deployments"],
   after: Outlook["deployments"],
   relabeled: readonly string[],
+  retained: Readonly<Record<"before" | "after", readonly string[]>>,
 ) {
+  const had = new Set([...before.keys(), ...retained.before]);
   return {
-    gained: [...after.keys()].filter((name) => !before.has(name)).sort(),
-    lost: [...before.keys()].filter((name) => !after.has(name)).sort(),
+    gained: [...after.keys()].filter((name) => !had.has(name)).sort(),
+    lost: [...had].filter((name) => !after.has(name) && !retained.after.includes(name)).sort(),
     changed: [...after].flatMap(([name, { spec }]) => {
       if (relabeled.includes(name)) return [name];
       const old = before.get(name)?.spec;

@@ -5,7 +5,9 @@
  * @module
  */
 import { isFleetError } from "../../contracts/errors.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { isUnreadable } from "../../fleet/stores/unreadable.ts";
 import type { Target } from "../arguments.ts";
@@ -15,9 +17,10 @@ import { readNamed } from "./batch.ts";
 import { fleetImpact } from "./impact.ts";
 import { type FleetState, withChanged } from "./plan.ts";
 import { removalText } from "./preview.ts";
+import { standIn } from "./retention.ts";
 
 /**
- * Reads the deployments and the devices. A pipeline's role may cover only one of the two, and then gets nothing.
+ * Reads the deployments and the devices. What a pipeline's role does not cover is left out.
  *
  * @param deviceNames Names the devices that the change concerns, or returns undefined for all
  */
@@ -26,18 +29,34 @@ export async function readPlacement(
   context: CommandContext,
 ): Promise<FleetState> {
   const { fleet: { store }, terminal } = context;
-  const list = (kind: ResourceKind) => withProgress(terminal, "reading the fleet", () => store.list(kind, () => {}));
+  const deployments: FleetDeployment[] = [];
   try {
-    const deployments = await list("FleetDeployment");
+    const readable = await store.list("FleetDeployment", ({ remains }) => {
+      if (remains !== undefined) deployments.push(...standIn(remains));
+    });
+    deployments.push(...readable);
     if (deployments.length === 0) return [];
     const names = deviceNames(deployments);
-    if (names === undefined) return [...deployments, ...await list("Device")];
+    if (names === undefined) {
+      return [
+        ...deployments,
+        ...await withProgress(terminal, "reading the fleet", () => store.list("Device", () => {})),
+      ];
+    }
     const named = await readNamed("Device", names, context);
     return [...deployments, ...named.values().flatMap((one) => one === null || isUnreadable(one) ? [] : [one])];
   } catch (error) {
-    if (isFleetError(error, "E_STORE_AUTH")) return [];
+    if (isFleetError(error, "E_STORE_AUTH")) return deployments;
     throw error;
   }
+}
+
+/** The unreadable deployments that the command's lists have skipped. Devices still run them. */
+export async function readSkippedDeployments(context: CommandContext): Promise<FleetDeployment[]> {
+  const prefix = qualifiedName("FleetDeployment", "");
+  const skipped = [...context.malformed?.keys() ?? []].filter((key) => key.startsWith(prefix));
+  const found = await readNamed("FleetDeployment", skipped.map((key) => key.slice(prefix.length)), context);
+  return [...found.values()].flatMap((one) => one !== null && isUnreadable(one) ? standIn(one) : []);
 }
 
 /** @param change See {@link withChanged} */

@@ -13,6 +13,8 @@ import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/fleet_access.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
+import { placementSubject } from "../../fleet/placement.ts";
+import { isAccepted, recordedPlacement, retains } from "../../fleet/removal.ts";
 import { comingVersion, obstacle, type Outlook, outlookIn } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";
@@ -49,7 +51,10 @@ export function takeoverEffects({ after, before, deleted, nowMs, reports }: Take
   // Holds are ignored, since they only put an effect off.
   const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
   const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
-  const formerUids = new Set(ofKind(before, "FleetDeployment").map(({ metadata }) => resourceIdentity(metadata).uid));
+  // Only the reports tell which devices retain a deployment.
+  const placing = ofKind(before, "FleetDeployment").filter(({ status }) => status?.retained === undefined);
+  const formerUids = new Set(placing.map(({ metadata }) => resourceIdentity(metadata).uid));
+  const refused = byName(ofKind(after, "FleetDeployment").filter(({ spec }) => !isAccepted(spec)));
   const known = new Set([...deleted, ...byName(ofKind(after, "FleetDeployment")).keys()]);
   return Array.from(new Set([...listed.keys(), ...reports.keys()]), (id) => {
     const [report, earlier] = [reports.get(id), former.get(id)];
@@ -62,6 +67,10 @@ export function takeoverEffects({ after, before, deleted, nowMs, reports }: Take
     }
     for (const [name, { metadata, spec }] of was?.deployments ?? []) {
       running.set(name, { ...resourceIdentity(metadata), spec });
+    }
+    for (const [name, deployment] of refused) {
+      const verdict = { placement: recordedPlacement(deployment), reason: "notAccepted" } as const;
+      if (retains(verdict, placementSubject(device))) running.delete(name);
     }
     const containers = [...containerEffects(running, will, known)]
       .filter(([, name]) => obstacle({ device, will }, name) === undefined)

@@ -15,11 +15,12 @@ import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
-import { reviewRemovals } from "../changes/apply_removals.ts";
+import { emptiedBy, reviewRemovals, waitText } from "../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../changes/batch.ts";
 import { confirmTasks, readFleet } from "../changes/confirm.ts";
 import {
   type ApplyResult,
+  byName,
   type FleetState,
   inWriteOrder,
   mustFollow,
@@ -107,9 +108,9 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
   if (request.dryRun) await printPreview(request, context);
   else {
     const stopped = await checkRollouts(request, context);
-    await reviewRemovals(request.inputs, request, context);
+    const inputs = await reviewRemovals(request.inputs, request, context);
     await confirmNewTasks(request, context);
-    await applyAll(request, context);
+    await applyAll({ ...request, inputs }, context);
     for (const [name, why] of stopped) await note(context.terminal, `${name}: nothing will start: ${why}`);
   }
   return EXIT.ok;
@@ -165,9 +166,12 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
     const placed = "template" in spec ? spec.template : spec;
     return "allowedGroups" in placed ? misspelledGroups(placed.allowedGroups, groups) : [];
   });
+  const emptied = byName(emptiedBy(wanted, before));
   const results = preview.results.map((planned, index) => {
     const result = mended[index]?.result ?? planned;
-    return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...unset[index] ?? []] };
+    const stored = result.kind === "FleetDeployment" ? emptied.get(result.name) : undefined;
+    const wait = stored === undefined ? [] : [waitText(stored)];
+    return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...wait, ...unset[index] ?? []] };
   });
   return { results, groups, impact, tasks, schedules };
 }

@@ -12,6 +12,7 @@ import { isTerminalRun } from "../../contracts/task_run.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import { isAccepted, placementOf } from "../../fleet/removal.ts";
 import type { OnMalformed, ResourceInput, ResourceStore } from "../../fleet/resource_store.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { storeProblem } from "../../fleet/status/control_plane_findings.ts";
@@ -178,8 +179,18 @@ async function importCommand(
     // No operator has been working towards what an unused store holds.
     return await previewTakeover(fleet, { before: fleet.isStoreUnused ? [] : stored, after, deleted });
   });
-  await writeImport({ dryRun, extra, isMove, items }, context);
+  const isConfirmed = yes || terminal.canAsk;
+  await writeImport({ dryRun, extra, isMove, items: isConfirmed ? items.map(withTargetsInForce) : items }, context);
   return EXIT.ok;
+}
+
+/** Confirms targets that were edited in the file. A removal that waited when it was exported goes on waiting. */
+function withTargetsInForce(item: MovedResource): MovedResource {
+  if (item.kind !== "FleetDeployment") return item;
+  const { spec, status, ...given } = item as MovedResource<"FleetDeployment">;
+  if (status?.placement === undefined || status.retained !== undefined || !isAccepted(spec)) return item;
+  const placement = placementOf({ metadata: { ...PLACEHOLDER_METADATA, ...given }, spec });
+  return { ...item, status: { ...status, placement } };
 }
 
 interface ImportPlan {

@@ -4,16 +4,26 @@
  * @module
  */
 import type { Command } from "commander";
+import type { RetainedDevices } from "../../contracts/removal.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { progressOf, STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
+import { pendingRemoval, removalId } from "../../fleet/removal.ts";
 import type { ResourceStore, StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../arguments.ts";
 import { effectiveStarts, predictChange, reviewChange, withSpec } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
-import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
+import { removalText } from "../changes/preview.ts";
+import {
+  addChangeOptions,
+  type ChangeOptions,
+  confirmChange,
+  reviewConsequence,
+  willAsk,
+} from "../changes/question.ts";
 import { type RolloutStart, startLines, whyStopped } from "../changes/rollout_preview.ts";
 import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -31,6 +41,9 @@ const CHANGES = {
   resume: { verb: "Resume", fields: () => ({ paused: false }) },
   retry: { verb: "Retry", fields: (resource: StagedResource) => ({ revision: revisionOf(resource) + 1 }) },
 };
+
+const REMOVAL_HELP = `
+If an edit has left the deployment without targets, it removes the containers now instead of after an hour.`;
 
 export type RolloutChange = keyof typeof CHANGES;
 
@@ -69,7 +82,7 @@ ${example("status")}`;
     .action((name: string, options: OutputOptions) => runner.connected(statusCommand, { ...options, kind, name }));
   const proceedHelp = `
 It accepts the attempts so far, and the waves go on: later attempts must still pass, and new
-failures hold it again. It retries no failed device, and ends no pause.
+failures hold it again. It retries no failed device, and ends no pause.${kind === "FleetDeployment" ? REMOVAL_HELP : ""}
 
 Examples:
 ${example("proceed")} --dry-run  show what you would accept
@@ -199,9 +212,10 @@ async function statusCommand(
 }
 
 async function proceedCommand(
-  { dryRun, kind, name, yes }: ChangeOptions & Named,
+  options: ChangeOptions & Named,
   context: CommandContext,
 ): Promise<ExitCode> {
+  const { dryRun, kind, name } = options;
   const { fleet: { store }, terminal } = context;
   const report = (text: string, lines: readonly string[] = []) =>
     terminal.out(`${qualifiedName(kind, name)} ${text}\n${indentedLines(lines)}`).then(() => EXIT.ok);
@@ -209,11 +223,13 @@ async function proceedCommand(
   if (seen === null) return await notFound(kind, name, context);
   const resume = shell`fleetctl ${STAGED[kind].noun} resume ${name}`;
   const paused = seen.spec.paused ? `; it is paused until you run: ${resume}` : "";
+  const removal = seen.kind === "FleetDeployment" ? pendingRemoval(seen) : undefined;
+  if (removal !== undefined) return await proceedWithRemoval(seen, removal, options, context);
   const hold = seen.status?.rollout?.hold;
   if (hold === undefined) return await report(`unchanged (not held)${paused}`);
   const fields = { acknowledgedHold: hold.id };
   const effect = `to ${counted(targetCounts(seen).waiting, "waiting device")}, although ${printable(hold.message)}`;
-  if (dryRun || (!yes && terminal.canAsk)) {
+  if (dryRun || willAsk(options, terminal)) {
     const { rollouts } = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
     const lines = startLines(rollouts, terminal.paint, qualifiedName(kind, name));
     if (dryRun) return await report(`(dry run) would proceed ${effect}`, lines);
@@ -230,4 +246,26 @@ async function proceedCommand(
     }
     return await report(`proceeds ${effect}${paused}`);
   });
+}
+
+/** @throws {FleetError} `E_CONFLICT` if the spec has been edited since the status counted the devices */
+async function proceedWithRemoval(
+  { kind, metadata: { name } }: StagedResource,
+  { devices, generation }: RetainedDevices,
+  options: ChangeOptions,
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const [subject, effect] = [qualifiedName(kind, name), removalText(devices)];
+  await reviewConsequence({ action: `Proceed with ${subject}`, effect }, options, terminal);
+  if (options.dryRun) return EXIT.ok;
+  const acknowledgedHold = removalId(generation);
+  const result = await changeFields("proceed with", store, kind, name, ({ metadata, spec }) => {
+    if (spec.acknowledgedHold === acknowledgedHold) return null;
+    if (resourceIdentity(metadata).generation === generation) return { acknowledgedHold };
+    throw conflictError("proceed with", kind, name, "it has just been edited");
+  });
+  if (result === null) return await notFound(kind, name, context);
+  await terminal.out(`${subject} proceeds to ${effect}\n`);
+  return EXIT.ok;
 }

@@ -5,8 +5,11 @@
  */
 import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
+import type { AppliedPlacement } from "../../contracts/removal.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { fieldChanges } from "../../fleet/display/field_changes.ts";
+import { joined } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { type Content, contentOf, contentText, isSameVersion, versionOf } from "../../fleet/history/content.ts";
@@ -14,15 +17,19 @@ import { STAGED } from "../../fleet/kinds/staged.ts";
 import { type Destination, destinationOf, readWayBack } from "../../fleet/history/way_back.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { explainChanges } from "../../fleet/history/changes.ts";
+import { isSamePlacement } from "../../fleet/placement.ts";
+import { ruleOf } from "../../fleet/removal.ts";
 import { wentWell } from "../../fleet/rollout/history.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { secretText } from "../../fleet/secrets/catalog.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { predictChange, withSpec } from "../changes/confirm.ts";
-import { conflictError } from "../changes/plan.ts";
-import { changeLine, GROUPS_CAVEAT, impactText } from "../changes/preview.ts";
+import { predictChange, readFleet, withSpec } from "../changes/confirm.ts";
+import { conflictError, ofKind } from "../changes/plan.ts";
+import { changeLine, GROUPS_CAVEAT, impactText, removalText } from "../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
+import { noteRemovals } from "../changes/removals.ts";
+import { predictRemoval } from "../changes/retention.ts";
 import { startLines } from "../changes/rollout_preview.ts";
 import { changeFields } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -42,11 +49,16 @@ const MANAGER_LABELS = {
   "argocd.argoproj.io/instance": "Argo CD",
 };
 
+const TARGETS_HELP = `
+Within an hour of an edit that left it without targets, or while its selector is not accepted, it puts back the targets.`;
+
 export function addUndo(undo: Command, kind: StagedKind, runner: CommandRunner): void {
   const { contentNoun, exampleName, noun } = STAGED[kind];
   const help = `
 It puts back the ${contentNoun} and ends a pause; targets and other settings stay. Devices that have run
-that ${contentNoun} well go back at once, and the others in waves. A second undo goes further back.
+that ${contentNoun} well go back at once, and the others in waves. A second undo goes further back.${
+    kind === "FleetDeployment" ? TARGETS_HELP : ""
+  }
 
 Examples:
   fleetctl ${noun} undo ${exampleName} --dry-run
@@ -71,9 +83,11 @@ async function undoCommand(
   const subject = qualifiedName(kind, name);
   const seen = await fleet.store.get(kind, name);
   if (seen === null) return await notFound(kind, name, context);
-  const record = await (to === undefined ? lastGood(seen, fleet) : rolloutAt(to, seen, fleet));
-  const { content } = record;
-  const fields = { ...content, ...seen.spec.paused && { paused: false } };
+  const placement = await placementToRestore(seen, context);
+  const record = await choose(seen, to, placement, fleet);
+  const content = record?.content ?? contentOf(seen.spec);
+  const isResumed = record !== undefined && seen.spec.paused;
+  const fields = { ...content, ...placement && ruleOf(placement), ...isResumed && { paused: false } };
   const wanted = withSpec(seen, fields).spec;
   if (sameJson(wanted, seen.spec)) {
     await terminal.out(`${subject} unchanged (it has ${printable(contentText(content))} already)\n`);
@@ -81,25 +95,39 @@ async function undoCommand(
   }
   const impact = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
   const starts = startLines(impact.rollouts, paint, subject);
-  const preview = [...fieldChanges(seen.spec, wanted, "spec").map((change) => changeLine(change, paint)), ...starts];
-  const effect = `back to ${printable(contentText(content))} of generation ${record.generation}`;
+  const losses = impact.removals ? [`it would ${removalText(impact.removals)}`] : [];
+  const changes = fieldChanges(seen.spec, wanted, "spec").map((change) => changeLine(change, paint));
+  const preview = [...changes, ...losses, ...starts];
+  const destinations = [
+    placement && `the targets of generation ${placement.generation}`,
+    record && `${printable(contentText(content))} of generation ${record.generation}`,
+  ];
+  const effect = `back to ${joined(destinations, " and ")}`;
   if (dryRun) {
     // Going back is what was asked for, so it needs no warning of downgrades.
     const total = `nothing was changed; this would ${impactText({ ...impact, downgrades: 0 })} ${GROUPS_CAVEAT}`;
     await terminal.out(`${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
   }
-  for (const text of warnings(seen, record, fleet.store.namespace)) await note(terminal, `warning: ${text}`);
+  const cautions = [
+    ...record ? contentWarnings(seen, record, placement) : [],
+    ...managerWarnings(seen, record ? STAGED[kind].contentNoun : "spec", fleet.store.namespace),
+  ];
+  for (const text of cautions) await note(terminal, `warning: ${text}`);
   if (dryRun) return EXIT.ok;
   const isAsking = !yes && terminal.canAsk;
   if (isAsking) await confirmChange(`Take ${subject} ${effect}?`, preview, terminal);
+  else await noteRemovals(impact.removals ?? 0, terminal);
   const result = await changeFields("undo", fleet.store, kind, name, (stored) => {
     if (sameJson(withSpec(stored, fields).spec, stored.spec)) return null;
     // Somebody may have applied a fix while the question was open.
+    if (placement !== undefined && !isSamePlacement(stored.spec, seen.spec)) {
+      throw conflictError("undo", kind, name, "its targets have just been changed");
+    }
     if (sameJson(contentOf(stored.spec), contentOf(seen.spec))) return fields;
     throw conflictError("undo", kind, name, `it has just been changed to ${printable(contentText(stored.spec))}`);
   });
   if (result === null) return await notFound(kind, name, context);
-  const resumed = seen.spec.paused ? ", and is no longer paused" : "";
+  const resumed = isResumed ? ", and is no longer paused" : "";
   await terminal.out(`${subject} goes ${effect}${resumed}\n${indentedLines(isAsking ? [] : starts)}`);
   return EXIT.ok;
 }
@@ -108,6 +136,31 @@ interface Choice {
   readonly generation: number;
   readonly content: Content;
   readonly isGood: boolean;
+}
+
+/** The earlier groups and labels of a deployment, if an edit has left it without targets and that is not in force yet. */
+async function placementToRestore(resource: StagedResource, context: CommandContext) {
+  if (resource.kind !== "FleetDeployment") return undefined;
+  const { metadata, spec, status: { observedGeneration, placement } = {} } = resource;
+  if (placement === undefined || isSamePlacement(ruleOf(placement), spec)) return undefined;
+  if (observedGeneration === metadata.generation) return placement;
+  // The operator has yet to see the edit.
+  const devices = ofKind(await readFleet(["Device"], context), "Device");
+  return predictRemoval(resource, devices, context.fleet.nowMs()).reason === undefined ? undefined : placement;
+}
+
+/** Undefined if only the targets go back. A workload that came with the same edit goes back with them. */
+async function choose(
+  resource: StagedResource,
+  to: number | undefined,
+  placement: AppliedPlacement | undefined,
+  fleet: FleetAccess,
+): Promise<Choice | undefined> {
+  if (to !== undefined) return await rolloutAt(to, resource, fleet);
+  if (placement === undefined || resource.kind !== "FleetDeployment") return await lastGood(resource, fleet);
+  if (workloadGenerationOf(resource) <= placement.generation) return undefined;
+  const { stable: [newest] } = await readWayBack(resource, fleet);
+  return newest && { ...await withContent(newest, resource, fleet), isGood: true };
 }
 
 function refusal({ kind, metadata }: StagedResource, why: string): FleetError {
@@ -183,9 +236,11 @@ async function withContent(
   throw refusal(resource, `the history lacks the spec of generation ${generation}; apply its manifest instead`);
 }
 
-function* warnings(resource: StagedResource, record: Choice, namespace: string | undefined): Iterable<string> {
-  const { kind, metadata: { labels = {} } } = resource;
+function* contentWarnings(resource: StagedResource, record: Choice, restored?: AppliedPlacement): Iterable<string> {
   const { content } = record;
+  if (resource.kind === "FleetDeployment" && resource.status?.targets === 0 && restored === undefined) {
+    yield "it targets no device, and this undo does not change that; apply a manifest with the right targets";
+  }
   if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) {
     yield `the ${secretText(resource.status.valueChange)} has changed too, and this undo does not take that back`;
   }
@@ -193,9 +248,14 @@ function* warnings(resource: StagedResource, record: Choice, namespace: string |
   if ("artifacts" in content && content.artifacts.some(({ url }) => url.includes("?"))) {
     yield "its artifacts' URLs look signed, and may have expired; if downloads fail, apply this version with new ones";
   }
+}
+
+/** @param contentNoun What the undo replaces */
+function* managerWarnings(resource: StagedResource, contentNoun: string, namespace?: string): Iterable<string> {
+  const { kind, metadata: { labels = {} } } = resource;
   const manager = Object.entries(MANAGER_LABELS).find(([label]) => label in labels)?.[1] ??
     labels["app.kubernetes.io/managed-by"];
-  const { contentNoun, noun } = STAGED[kind];
+  const { noun } = STAGED[kind];
   if (manager !== undefined) {
     yield `${manager} manages this ${noun}, and will put the present ${contentNoun} back; revert it in Git as well`;
   } else if (namespace !== undefined) {

@@ -264,7 +264,8 @@ function among(names: readonly string[], given: string): string {
 /** Whether it will not get ready unless somebody acts. Devices retry a deployment, so its failures alone do not count. */
 function isBlocked(resource: Resource): boolean {
   if (resource.kind === "AgentRelease") return releaseProgress(resource) === "blocked";
-  return resource.kind === "FleetDeployment" && ["Held", "Paused"].includes(deploymentState(resource));
+  return resource.kind === "FleetDeployment" &&
+    ["Held", "Paused", "RemovalPending"].includes(deploymentState(resource));
 }
 
 /** @param resource Undefined if it does not exist */

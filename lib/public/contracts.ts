@@ -68,6 +68,7 @@ export * from "../../contracts/system_upgrade.ts";
 export * from "../../contracts/task_run.ts";
 export * from "../../contracts/task_schedule.ts";
 export * from "../../contracts/updater_protocol.ts";
+export type { AppliedPlacement, RetainedDevices } from "../../contracts/removal.ts";
 export type { SecretProblem, ValueChange } from "../../contracts/value_change.ts";
 export { workloadProblems } from "../../contracts/workload_rules.ts";
 export * from "./deprecated.ts";

@@ -7,6 +7,8 @@
 import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
+import type { PlacementSubject } from "../../contracts/placement.ts";
+import type { StoredMetadata } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type {
   DeploymentFacts,
@@ -17,6 +19,7 @@ import type {
 import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { changedAtMs } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import { type RemovalVerdict, retains } from "../../fleet/removal.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
 import { Deletions } from "./deletions.ts";
@@ -43,6 +46,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly deletions: Deletions;
   /** By name, as of each deployment's last step. */
   readonly surveys = new Map<string, DeploymentSurvey>();
+  /** By name, also of deployments that cannot be read. `seen` is the resource that the verdict is about. */
+  readonly removals = new Map<string, RemovalVerdict & { readonly seen?: StoredMetadata }>();
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
   readonly #devices = new Map<string, DeviceRecord>();
@@ -61,6 +66,11 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
 
   isDeleted(name: string): boolean {
     return this.deletions.has(name);
+  }
+
+  retains(name: string, subject: PlacementSubject): boolean | undefined {
+    const verdict = this.removals.get(name);
+    return verdict && retains(verdict, subject);
   }
 
   nameOf(uid: string): string | undefined {

@@ -10,6 +10,8 @@ import type { ValueChange } from "../../contracts/value_change.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
+import type { RemovalVerdict } from "../../fleet/removal.ts";
+import { removalConditions } from "../../fleet/removal_advice.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
 /** The inputs of a deployment's status. */
@@ -24,6 +26,8 @@ export interface DeploymentStatusFacts extends Partial<DeploymentSurvey> {
   readonly workloadGeneration?: number;
   readonly lastGoodGeneration?: number | undefined;
   readonly valueChange?: ValueChange | undefined;
+  readonly placement?: RemovalVerdict["placement"];
+  readonly retained?: RemovalVerdict["retained"];
 }
 
 /** Counts, the latest error, and conditions that say in one line what is stuck. */
@@ -44,6 +48,8 @@ export function nextDeploymentStatus(
     lastGoodGeneration: facts.lastGoodGeneration,
     valueChange: facts.valueChange,
     secretProblems: facts.secretProblems,
+    placement: facts.placement,
+    retained: facts.retained,
     conditions: nextConditions(previous?.conditions, deploymentConditions(facts), nowMs, generation),
     observedGeneration: generation,
   });
@@ -69,7 +75,7 @@ function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
       ready: targets === 0 && !placing ? "it is placed on no device" : counted,
       progress: `${pending} pending${failed === 0 ? "" : `, ${failed} failed`}`,
     },
-  }, [degraded(facts), ...invalid]);
+  }, [degraded(facts), ...placing ? [] : removalConditions(facts.retained), ...invalid]);
 }
 
 function degraded({ counts: { failed } }: DeploymentStatusFacts): ConditionInput {

@@ -83,7 +83,7 @@ Deno.test("an unsupported selector is reported, and a condition keeps its time",
     conditions(first)[0],
     [
       "Accepted False MatchExpressionsUnsupported: targetSelector.matchExpressions is not supported:",
-      "the deployment is placed on no device",
+      "the deployment reaches no new device, and stays where it runs",
     ].join(" "),
   );
   const second = nextDeploymentStatus(first, facts({ spec, nowMs: NOW_MS + 60_000, generation: 3 }));

@@ -13,6 +13,7 @@ import { isRefusal } from "../../fleet/conditions.ts";
 import { showsValues } from "../../fleet/deployments/figures.ts";
 import { deploymentCount, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
 import { hasAnswered } from "../../fleet/deployments/reports.ts";
+import type { UnreadableResource } from "../../fleet/resource_store.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
@@ -23,6 +24,7 @@ import { DeploymentCache, deviceEntry, splitKey } from "../cache/deployment_cach
 import { readEntry, readGeneration, readReport } from "../cache/deployment_documents.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
+import { Removals } from "../placement/removals.ts";
 import { RolloutHistory } from "../rollout/history.ts";
 import type { Priority } from "../runtime/work_queue.ts";
 import { Secrets } from "../secrets/secrets.ts";
@@ -45,6 +47,7 @@ export class Deployments {
   readonly #cache: DeploymentCache;
   readonly #secrets: Secrets;
   readonly #staging: Staging;
+  readonly #removals: Removals;
   readonly #history: RolloutHistory;
   readonly #desired: DesiredStateReconciler;
   readonly #status: StatusWriter<"FleetDeployment">;
@@ -69,6 +72,7 @@ export class Deployments {
       enqueue: (name) => this.#deployments.add(name),
       enqueueDevice: (id, priority) => this.enqueueDevice(id, priority),
     }, cache);
+    this.#removals = new Removals({ ...context, enqueueDevice: (id) => this.enqueueDevice(id, "low") }, cache);
     this.#history = new RolloutHistory(context, {
       kind: "FleetDeployment",
       names: () => Array.from(cache.deployments, ({ name }) => name),
@@ -138,7 +142,8 @@ export class Deployments {
   async reconcile(name: string): Promise<number | null> {
     const deployment = this.#cache.named(name);
     if (deployment === undefined) return await this.#cleanUp(name);
-    return soonest(await this.#staging.step(deployment), await this.#writeStatus(name));
+    const removalMs = this.#removals.review(deployment.resource);
+    return soonest(removalMs, await this.#staging.step(deployment), await this.#writeStatus(name));
   }
 
   async #writeStatus(name: string): Promise<number | null> {
@@ -147,7 +152,9 @@ export class Deployments {
     if (known === undefined || survey === undefined || !this.#staging.isCurrent(known.resource)) return null;
     const { identity, resource, workloadGeneration } = known;
     // Devices whose groups are yet to be looked up may be targets. Once placed, a spec does not go back to `Placing`.
-    const placing = !wasPlaced(resource) && (survey.isRemoving || !this.#context.hasSeenAll());
+    const { placement, reason, retained } = this.#cache.removals.get(name) ?? {};
+    const placing = !wasPlaced(resource) &&
+      (survey.isRemoving || reason === "undecided" || !this.#context.hasSeenAll());
     const deployment = this.#staging.staged(resource);
     const record = deployment.records[showsValues(deployment, survey) ? "values" : "version"];
     if (record === undefined) return null;
@@ -157,6 +164,8 @@ export class Deployments {
       generation: resource.metadata.generation,
       spec: resource.spec,
       placing,
+      placement,
+      retained,
       rollout: { ...rolloutSummary(record), identity },
       workloadGeneration,
       lastGoodGeneration: deployment.stable[0]?.generation,
@@ -179,10 +188,11 @@ export class Deployments {
     return this.#desired.reconcile(id);
   }
 
-  #onDeployment({ key: name, resource, problem }: StoreEntry<"FleetDeployment">): void {
+  #onDeployment(entry: StoreEntry<"FleetDeployment">): void {
+    const { key: name, resource, problem } = entry;
     const { fleet, foreignWriteSettleMs, malformed } = this.#context;
     malformed.report(BUCKETS.resources, name, problem);
-    if (resource === undefined) return this.#onDeploymentGone(name, "unreadable");
+    if (resource === undefined) return this.#onDeploymentGone(name, "unreadable", entry.remains);
     this.#desired.forget(name);
     this.#unreadable.delete(name);
     const before = this.#cache.named(name);
@@ -190,13 +200,15 @@ export class Deployments {
     const change = this.#cache.putDeployment(resource);
     if (change === "status") this.#deployments.addAfter(name, foreignWriteSettleMs);
     if (change !== "spec") return;
+    this.#removals.review(resource);
     this.#deployments.add(name);
     const groups = [...before?.spec.allowedGroups ?? [], ...resource.spec.allowedGroups];
     for (const id of fleet.devicesIn(groups)) this.enqueueDevice(id, "low");
     for (const id of this.#cache.holders(name, resourceIdentity(resource.metadata).uid)) this.enqueueDevice(id, "low");
   }
 
-  #onDeploymentGone(name: string, how: Deletion | "unreadable"): void {
+  #onDeploymentGone(name: string, how: Deletion | "unreadable", remains?: UnreadableResource<"FleetDeployment">): void {
+    this.#removals.onGone(name, remains);
     const isDeleted = how === "deleted";
     this.#desired.forget(name);
     const before = this.#cache.named(name);

@@ -34,6 +34,7 @@ import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type Recipient, refsFor } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
+import { getOrSalvage, isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { type DeploymentCache, type KnownDeployment } from "../cache/deployment_cache.ts";
@@ -67,7 +68,7 @@ export class DesiredStateReconciler {
   readonly #cache: DeploymentCache;
   readonly #staging: Staging;
   readonly #onChange: (id: string, uid: string) => void;
-  readonly #deployments: RecentReads<FleetDeployment | null>;
+  readonly #deployments: RecentReads<MaybeReadable<"FleetDeployment"> | null>;
 
   /** @param onChange Called for each deployment with which a device may stand differently now */
   constructor(context: Context, cache: DeploymentCache, staging: Staging, onChange: (id: string, uid: string) => void) {
@@ -75,7 +76,11 @@ export class DesiredStateReconciler {
     this.#cache = cache;
     this.#staging = staging;
     this.#onChange = onChange;
-    this.#deployments = new RecentReads((name) => store.get("FleetDeployment", name), DEPLOYMENT_REREAD_MS, clock);
+    this.#deployments = new RecentReads(
+      (name) => getOrSalvage(store, "FleetDeployment", name),
+      DEPLOYMENT_REREAD_MS,
+      clock,
+    );
   }
 
   /** Drops the recent read of a deployment that has changed. */
@@ -290,7 +295,8 @@ export class DesiredStateReconciler {
     }
     for (const { deployment: { name, resource } } of plan.puts) planned.set(name, resource);
     for (const [name, resource] of planned) {
-      if (!isSameSpec(resource, await this.#deployments.get(name))) return false;
+      const stored = await this.#deployments.get(name);
+      if (!isSameSpec(resource, stored && isUnreadable(stored) ? null : stored)) return false;
     }
     return true;
   }

@@ -159,7 +159,7 @@ Deno.test("a deployment that was deleted unseen is not written, and one that cam
   await world.reconcile("d1");
   assertEquals(await world.desired("d1"), ["#1", "db 1"]);
   // It leaves the group's devices and comes back, and the watch has reported the first half.
-  await world.deployment("db", { allowedGroups: ["core"] });
+  await world.deployment("db", { allowedGroups: ["core"], acknowledgedHold: "removal-2" });
   await world.seeDeployment("db");
   await world.deployment("db");
   assertEquals(await world.reconcile("d1"), LOST_RACE_PAUSE_MS);

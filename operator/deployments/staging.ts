@@ -193,13 +193,14 @@ export class Staging {
     for (const id of polled) this.standings.touch(name, id);
     const standings = await this.standings.refresh(name, {
       basis: [uid, generation, ...deployment.stable.map(({ digest }) => digest), values?.identity, isStable(values)]
-        .join(),
+        .concat(this.#cache.removals.get(name)?.reason).join(),
       reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
       standingOf: (id) => {
         const { device, groups } = fleet.device(id) ?? {};
         if (device && groups && isPlaced(resource, device, groups)) {
           return this.#standing(deployment, this.#view(resource, device, groups));
         }
+        if (device && groups && this.#cache.retains(name, { groups, labels: device.metadata.labels ?? {} })) return;
         const held = this.#cache.held(id).entries.get(uid);
         const isLeaving = Boolean(device && !isOnHold(device, time.nowMs()));
         return held && { ...leftOverStanding(resource, held.content, this.#cache.reports(id).get(uid)), isLeaving };

@@ -1159,6 +1159,72 @@ spec:
                         format: int64
                         minimum: 1
                         maximum: 9007199254740991
+                placement:
+                  description: The groups and labels by which devices were last added and removed.
+                  type: object
+                  required:
+                    - allowedGroups
+                    - generation
+                  properties:
+                    allowedGroups:
+                      description: "As in the spec. Up to 64 items. Each item: a group name (letters, digits and . _ : / -), up to 128
+                        characters."
+                      type: array
+                      maxItems: 64
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Za-z0-9](?:[A-Za-z0-9._:/-]*[A-Za-z0-9])?$
+                    matchLabels:
+                      description: "As in the spec's targetSelector. Up to 64 entries. Each key: a label key such as site or example.com/site,
+                        up to 317 characters. Each value: a label value (letters, digits and inner . _ -), up to 63
+                        characters. Must not have a key prefix longer than 253 characters."
+                      type: object
+                      maxProperties: 64
+                      x-kubernetes-validations:
+                        - rule: self.all(key, size(key) <= 317 &&
+                            key.matches(r'^(?:[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?\/)?[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$'))
+                          message: each key must be a label key such as site or example.com/site, of at most 317 characters
+                        - rule: self.all(key, key.indexOf('/') <= 253)
+                          message: must not have a key prefix longer than 253 characters
+                      additionalProperties:
+                        type: string
+                        maxLength: 63
+                        pattern: ^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$
+                    generation:
+                      description: The last generation that had them. At least 1.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 9007199254740991
+                retained:
+                  description: The devices that keep it for now, because its spec is not accepted or an edit has left it without targets.
+                  type: object
+                  required:
+                    - devices
+                    - generation
+                  properties:
+                    devices:
+                      description: How many they are.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    generation:
+                      description: Set spec.acknowledgedHold to 'removal-' and this number to remove them now, as 'fleetctl deployment
+                        proceed' does. At least 1.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 9007199254740991
+                    removeAt:
+                      description: When they remove it. Absent while the spec is not accepted. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

@@ -8,6 +8,7 @@ import { leaves, pathOf } from "../../../build/command_reference.ts";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../../contracts/buckets.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { KEYS } from "../../../fleet/logins/records.ts";
+import { placementOf, REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { addCommands } from "../../../fleetctl/run_fleetctl.ts";
@@ -81,8 +82,15 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "deployment resume": "harmless",
   "deployment retry": "harmless",
   "deployment status": "reads",
-  "deployment proceed": "harmless",
-  "deployment undo": "harmless",
+  "deployment proceed": [{ args: (shop) => shop.removalWaits({ allowedGroups: ["Edge"] }), says: FROM_BOTH }],
+  // A device that has become a target while the removal waited is none of the earlier ones.
+  "deployment undo": [{
+    args: async (shop) => {
+      await shop.run(`apply ${await shop.manifest("Device", "d3", { groups: ["edge"] })}`);
+      return await shop.removalWaits(only("d3"));
+    },
+    says: FROM_ONE,
+  }],
   "deployment history": "reads",
   "deployment devices": "reads",
   "deployment from-compose": "reads",
@@ -213,6 +221,15 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
       const joined = { fleetId: "0".repeat(32), tokenId: "0".repeat(8), since: new Date().toISOString() };
       await KEYS.write(await bus.bucket(BUCKETS.logins), "UNEW", { ...joined, deviceId: "new", state: "waiting" });
       return "new";
+    },
+    async removalWaits(edit: object) {
+      const edited = await store.changeSpec("FleetDeployment", "web", edit, created.resource.metadata.resourceVersion);
+      assert(edited.ok);
+      const retained = { devices: 2, generation: 2, removeAt: new Date(Date.now() + REMOVAL_DELAY_MS).toISOString() };
+      const counts = { targets: 0, ready: 0, failed: 0, pending: 0, observedGeneration: 2, workloadGeneration: 1 };
+      const waiting = { ...counts, placement: placementOf(created.resource), retained };
+      await store.replaceStatus("FleetDeployment", "web", waiting, edited.resource.metadata.resourceVersion);
+      return "web";
     },
     async loginInUse() {
       const login = "--registry registry.example --group edge";

@@ -129,6 +129,39 @@ test("a resource that no operator has seen is behind its generation, and the sto
   }
 });
 
+test("a misspelt group from kubectl removes nothing until it is confirmed, and undo corrects it", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { world } = fleet;
+  const until = (wanted: RegExp) => untilConditions(server, fleet, "FleetDeployment", "web", wanted);
+  const apply = (edit: object) =>
+    fleet.kubectl("apply -f -", manifest("FleetDeployment", "web", { ...WORKLOAD, ...edit }));
+  const stop = await fleet.operator();
+  world.device("d1");
+  const workloads = world.workloads("d1");
+  await world.groups("d1", ["edge"]);
+  await apply({});
+  await until(/Ready=True AllReady/);
+
+  await apply({ allowedGroups: ["Edge"] });
+  const waiting = await until(/Stalled=True RemovalPending/);
+  await stop();
+  await fleet.operator();
+  await fleet.settled();
+  assertEquals(await until(/RemovalPending/), waiting);
+  await fleet.fleetctl("$K deployment undo web");
+  await until(/Ready=True AllReady/);
+  await apply({ targetSelector: { matchExpressions: [] } });
+  await until(/Stalled=True NotAccepted/);
+  await fleet.fleetctl("$K deployment undo web");
+  await until(/Ready=True AllReady/);
+  assertEquals(workloads.history, ["+web"]);
+
+  await apply({ allowedGroups: ["Edge"] });
+  const [acknowledgedHold] = /removal-\d+/.exec(await until(/RemovalPending/)) ?? [];
+  await apply({ allowedGroups: ["Edge"], acknowledgedHold });
+  await world.untilTold("d1", []);
+});
+
 test("an unreadable deployment says why, keeps its containers, is exported, and can be overwritten", async (server) => {
   await using fleet = await clusterFleet(server);
   const { world } = fleet;

@@ -201,6 +201,15 @@ fires("DeploymentFailing", 16, "containers do not start", async (fleet) => {
   await fleet.world.untilDeployment("web", { failed: 3 });
 });
 
+fires("RemovalPending", 2, "a misspelt group leaves a running deployment without targets", async (fleet) => {
+  for (const { id } of await fleet.addIdleDevices(1)) fleet.world.workloads(id);
+  await fleet.world.deployment("web");
+  await fleet.startOperator();
+  await fleet.world.untilDeployment("web", { ready: 1 });
+  await fleet.world.deployment("web", { allowedGroups: ["Edge"] });
+  await fleet.until({ 'unhealthy_resource{resource="deployment/web",finding="RemovalPending"}': 1 });
+});
+
 fires("RebootsOverdue", 21, "devices do not come back", async (fleet) => {
   const devices = await fleet.addIdleDevices(6);
   await fleet.startOperator();

@@ -4,6 +4,7 @@
  * @module
  */
 import { place } from "../../../contracts/placement.ts";
+import { removalId } from "../../../fleet/removal.ts";
 import type { ScriptedWorkloads } from "../../../testing/scripted/scripted_workloads.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
@@ -56,7 +57,10 @@ export class DeploymentChurn {
       case 1:
       case 2: {
         const image = `registry.example/app:${Math.floor(this.#random() * 3)}`;
+        const stored = await this.#world.store.get("FleetDeployment", name);
         await this.#world.deployment(name, {
+          // An edit that leaves no target would otherwise wait for an hour.
+          acknowledgedHold: removalId((stored?.metadata.generation ?? 0) + 1),
           allowedGroups: [this.#pick(GROUPS)],
           targetSelector: this.#random() < 0.5 ? {} : { matchLabels: { site: this.#pick(SITES) } },
           soakSeconds: 0,

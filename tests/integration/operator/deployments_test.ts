@@ -56,7 +56,7 @@ testOnNats("a deployment reaches the devices that it is placed on, and is counte
 });
 
 testOnNats(
-  "failures are counted with the latest error, and an unsupported selector places nothing",
+  "failures are counted with the latest error, and an unsupported selector removes nothing",
   async (world) => {
     await world.operator();
     for (const id of ["d1", "d2"]) {
@@ -79,8 +79,10 @@ testOnNats(
       "Held False NotHeld",
     ]);
     await world.deployment("web", { targetSelector: { matchExpressions: [] } });
-    await world.untilTold("d1", []);
     await world.untilDeployment("web", { targets: 0, ready: 0, failed: 0 });
+    await world.groups("d2", []);
+    await world.untilTold("d2", []);
+    await world.untilTold("d1", ["web 1"]);
     const closed = await world.until("FleetDeployment", "web", ({ status }) => status?.observedGeneration === 2);
     assertEquals(closed.status?.conditions?.[0]?.reason, "MatchExpressionsUnsupported");
   },

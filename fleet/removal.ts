@@ -1,0 +1,114 @@
+/**
+ * Decides when an edit of a deployment's targets takes effect on the devices that it leaves out.
+ *
+ * One wrong letter in a group matches no device. So an edit that leaves a running deployment without any target waits for
+ * an hour, unless somebody confirms it, and a spec that is not accepted never takes effect. Meanwhile the devices of the
+ * earlier placement *retain* what they run. The status holds that placement and the deadline, so that any operator can
+ * carry on.
+ *
+ * @module
+ */
+import { defined } from "../contracts/defined.ts";
+import type { FleetDeployment } from "../contracts/fleet_deployment.ts";
+import { labelsMatch, place, type PlacementRule, type PlacementSubject } from "../contracts/placement.ts";
+import type { AppliedPlacement, RetainedDevices } from "../contracts/removal.ts";
+import { resourceIdentity } from "../contracts/resource_identity.ts";
+import { conditionOf, isRefusal } from "./conditions.ts";
+import { isSamePlacement } from "./placement.ts";
+
+/** Long enough for a page to reach somebody, and for a revert to pass through a pipeline. In ms. */
+export const REMOVAL_DELAY_MS = 3_600_000;
+
+export interface RemovalVerdict {
+  /** Undefined if none is on record, as when the spec was edited before this release's operator first saw it. */
+  readonly placement: AppliedPlacement | undefined;
+  readonly retained?: RetainedDevices | undefined;
+  /** Why the spec's own placement is not in force. `undecided` means that some devices' groups are yet to be looked up. */
+  readonly reason?: "notAccepted" | "noTargets" | "undecided";
+}
+
+export interface RemovalFacts {
+  /** The placement that was in force before. See {@link recordedPlacement}. */
+  readonly earlier: AppliedPlacement | undefined;
+  readonly nowMs: number;
+  readonly hasSeenAllDevices: boolean;
+  /** These two scan the fleet, and are called only while the spec differs from the earlier placement. */
+  readonly hasTarget: () => boolean;
+  readonly countRunning: (isCounted: (subject: PlacementSubject) => boolean) => number;
+}
+
+export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts): RemovalVerdict {
+  const { metadata, spec, status } = deployment;
+  const { earlier: placement, hasSeenAllDevices, nowMs } = facts;
+  const { generation } = resourceIdentity(metadata);
+  const count = (reason: "notAccepted" | "noTargets") =>
+    facts.countRunning((subject) => retains({ placement, reason }, subject) && !place(spec, subject).placed);
+  if (!isAccepted(spec)) {
+    const devices = hasSeenAllDevices ? count("notAccepted") : status?.retained?.devices ?? 0;
+    return { placement, reason: "notAccepted", retained: devices > 0 ? { devices, generation } : undefined };
+  }
+  const inForce = { placement: placementOf(deployment) };
+  if (placement !== undefined && isSamePlacement(ruleOf(placement), spec)) return inForce;
+  if (isConfirmed(deployment, placement)) return inForce;
+  // A spec that could not be read has interrupted the wait, which starts over.
+  const waiting = status && !isRefusal(status) && status.retained?.removeAt ? status.retained : undefined;
+  const removeAtMs = waiting?.removeAt ? Date.parse(waiting.removeAt) : nowMs + REMOVAL_DELAY_MS;
+  // Devices get a new label one by one. The first to match must not take the deployment off all the others.
+  const isSameEdit = waiting?.generation === generation;
+  if (nowMs >= removeAtMs || (!isSameEdit && facts.hasTarget())) return inForce;
+  if (!hasSeenAllDevices) return { placement, reason: "undecided", retained: waiting };
+  const devices = count("noTargets");
+  if (devices === 0) return inForce;
+  const removeAt = new Date(removeAtMs).toISOString();
+  return { placement, reason: "noTargets", retained: { devices, generation, removeAt } };
+}
+
+/** Whether a device that the spec does not target keeps the deployment, if it has it. A retired device has no groups. */
+export function retains({ placement, reason }: RemovalVerdict, { groups, labels }: PlacementSubject): boolean {
+  if (reason === undefined) return false;
+  if (placement === undefined) return groups.length > 0;
+  if (!placement.allowedGroups.some((group) => groups.includes(group))) return false;
+  return reason === "notAccepted" || labelsMatch(placement, labels);
+}
+
+/** The placement that was last in force, as far as the resource tells. */
+export function recordedPlacement(deployment: FleetDeployment): AppliedPlacement | undefined {
+  const { metadata: { generation }, spec, status } = deployment;
+  if (status?.placement !== undefined) return status.placement;
+  // An earlier operator records none, but has put in force whatever it has finished placing.
+  const wasPlaced = status?.observedGeneration === generation && status.retained === undefined && !isRefusal(status) &&
+    conditionOf(deployment, "Ready")?.reason !== "Placing";
+  return isAccepted(spec) && (generation === 1 || wasPlaced) ? placementOf(deployment) : undefined;
+}
+
+export function isAccepted({ targetSelector }: PlacementRule): boolean {
+  return targetSelector.matchExpressions === undefined;
+}
+
+export function placementOf({ metadata, spec }: Pick<FleetDeployment, "metadata" | "spec">): AppliedPlacement {
+  const { allowedGroups, targetSelector: { matchLabels } } = spec;
+  return defined({ allowedGroups, matchLabels, generation: resourceIdentity(metadata).generation });
+}
+
+export function ruleOf({ allowedGroups, matchLabels }: AppliedPlacement) {
+  return { allowedGroups, targetSelector: defined({ matchLabels }) };
+}
+
+/** The value of `spec.acknowledgedHold` that confirms the edit of a generation. */
+export function removalId(generation: number): string {
+  return `removal-${generation}`;
+}
+
+/** A confirmation stays in the spec. It counts only for an edit since the earlier placement, and so not for the next. */
+export function isConfirmed({ metadata, spec }: FleetDeployment, earlier: AppliedPlacement | undefined): boolean {
+  const confirmed = Number(/^removal-(\d+)$/.exec(spec.acknowledgedHold ?? "")?.[1]);
+  return confirmed > (earlier?.generation ?? 0) && confirmed <= resourceIdentity(metadata).generation;
+}
+
+/** The removal that waits, according to the status. */
+export function pendingRemoval({ status }: Pick<FleetDeployment, "status">): Required<RetainedDevices> | undefined {
+  const { removeAt } = status?.retained ?? {};
+  return status?.retained && removeAt !== undefined && !isRefusal(status)
+    ? { ...status.retained, removeAt }
+    : undefined;
+}

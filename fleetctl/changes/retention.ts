@@ -1,0 +1,79 @@
+/**
+ * Predicts which devices retain a deployment that no longer targets them, by the operator's rule in `fleet/removal.ts`.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { isPlacedOn, isSamePlacement, placementSubject } from "../../fleet/placement.ts";
+import { decideRemoval, recordedPlacement, type RemovalVerdict, retains } from "../../fleet/removal.ts";
+import type { UnreadableResource } from "../../fleet/resource_store.ts";
+import { byName, type FleetState, ofKind } from "./plan.ts";
+
+/** The devices of the earlier placement are taken to run it. */
+export function predictRemoval(
+  deployment: FleetDeployment,
+  devices: readonly Device[],
+  nowMs: number,
+  earlier = recordedPlacement(deployment),
+): RemovalVerdict {
+  return decideRemoval(deployment, {
+    earlier,
+    nowMs,
+    hasSeenAllDevices: true,
+    hasTarget: () => devices.some((device) => isPlacedOn(deployment, device)),
+    countRunning: (isCounted) => devices.filter((device) => isCounted(placementSubject(device))).length,
+  });
+}
+
+/** For a stored deployment. Its status knows better whether any device runs it. */
+export function presentRemoval(deployment: FleetDeployment, devices: readonly Device[], nowMs: number): RemovalVerdict {
+  const { metadata, status } = deployment;
+  const isUnobserved = status?.placement !== undefined && status.observedGeneration !== metadata.generation;
+  if (isUnobserved || status?.retained !== undefined) return predictRemoval(deployment, devices, nowMs);
+  return { placement: recordedPlacement(deployment) };
+}
+
+/** A deployment that cannot be read, as one whose spec is not accepted. Empty if it has never been placed. */
+export function standIn(
+  { apiVersion, kind, metadata, status }: UnreadableResource<"FleetDeployment">,
+): FleetDeployment[] {
+  if (status?.placement === undefined) return [];
+  const { allowedGroups, generation } = status.placement;
+  const spec = { allowedGroups, targetSelector: { matchExpressions: [] }, podmanV0: { containers: [] } };
+  return [{
+    apiVersion,
+    kind,
+    metadata,
+    spec,
+    status: { retained: { devices: status.targets, generation }, ...status },
+  }];
+}
+
+/** The names of the deployments that a device would retain if it had them. */
+type Retained = (device: Device) => string[];
+
+/** An edit that begins a wait counts as the removal that it leads to. A wait that goes on is no effect of the change. */
+export function retainedAround(before: FleetState, after: FleetState, nowMs: number): [Retained, Retained] {
+  const [formerDevices, devices] = [ofKind(before, "Device"), ofKind(after, "Device")];
+  const former = byName(ofKind(before, "FleetDeployment"));
+  const was = new Map(former.entries().map(([name, one]) => [name, presentRemoval(one, formerDevices, nowMs)]));
+  const will = new Map<string, RemovalVerdict>();
+  for (const [name, deployment] of byName(ofKind(after, "FleetDeployment"))) {
+    const [stored, earlier] = [former.get(name), was.get(name)];
+    if (stored === undefined || earlier === undefined) continue;
+    const verdict = predictRemoval(deployment, devices, nowMs, earlier.placement);
+    const goesOn = earlier.reason === verdict.reason && isSamePlacement(stored.spec, deployment.spec);
+    if (goesOn || verdict.reason === "notAccepted") will.set(name, verdict);
+  }
+  // A device that has the group but not the labels never had the deployment, whatever the reason.
+  const had = new Map<string, RemovalVerdict>();
+  for (const [name, { placement, reason }] of was) if (reason) had.set(name, { placement, reason: "noTargets" });
+  return [retainedBy(had), retainedBy(will)];
+}
+
+function retainedBy(verdicts: ReadonlyMap<string, RemovalVerdict>): Retained {
+  const retaining = [...verdicts].filter(([, { reason }]) => reason !== undefined);
+  return (device) =>
+    retaining.filter(([, verdict]) => retains(verdict, placementSubject(device))).map(([name]) => name);
+}

@@ -1,0 +1,71 @@
+/**
+ * Keeps each deployment's verdict of `fleet/removal.ts` in the cache, where the plans of devices find it.
+ *
+ * @module
+ */
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { place, type PlacementSubject } from "../../contracts/placement.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { decideRemoval, recordedPlacement } from "../../fleet/removal.ts";
+import type { UnreadableResource } from "../../fleet/resource_store.ts";
+import type { DeploymentCache } from "../cache/deployment_cache.ts";
+import type { OperatorContext } from "../controller/context.ts";
+
+interface RemovalsContext extends OperatorContext {
+  readonly hasSeenAll: () => boolean;
+  readonly enqueueDevice: (id: string) => void;
+}
+
+export class Removals {
+  readonly #context: RemovalsContext;
+  readonly #cache: DeploymentCache;
+
+  constructor(context: RemovalsContext, cache: DeploymentCache) {
+    this.#context = context;
+    this.#cache = cache;
+  }
+
+  /** Decides anew, and enqueues the devices that may not retain the deployment any more. @returns when to repeat, in ms */
+  review(resource: FleetDeployment): number | null {
+    const { enqueueDevice, fleet, hasSeenAll, statusWriteIntervalMs, time } = this.#context;
+    const { metadata, metadata: { name }, spec, status } = resource;
+    const { uid } = resourceIdentity(metadata);
+    const before = this.#cache.removals.get(name);
+    // Two edits may come faster than the status is written.
+    const isAhead = before?.seen?.uid === metadata.uid && before.seen.generation > (status?.observedGeneration ?? 0);
+    const nowMs = time.nowMs();
+    const passes = (id: string, test: (subject: PlacementSubject) => boolean) => {
+      const { device, groups } = fleet.device(id) ?? {};
+      return Boolean(device && groups && test({ groups, labels: device.metadata.labels ?? {} }));
+    };
+    const verdict = decideRemoval(resource, {
+      earlier: isAhead ? before.placement : recordedPlacement(resource),
+      nowMs,
+      hasSeenAllDevices: hasSeenAll(),
+      hasTarget: () =>
+        fleet.devicesIn(spec.allowedGroups).values().some((id) => passes(id, (one) => place(spec, one).placed)),
+      countRunning: (isCounted) => this.#running(uid).filter((id) => passes(id, isCounted)).length,
+    });
+    this.#cache.removals.set(name, { ...verdict, seen: metadata });
+    // A spec that is not accepted is also retained by devices whose labels have changed.
+    const mayRetainFewer = verdict.reason === undefined || before?.reason === "notAccepted";
+    if (before?.reason !== undefined && before.reason !== verdict.reason && mayRetainFewer) {
+      for (const id of this.#running(uid)) enqueueDevice(id);
+    }
+    if (verdict.reason !== undefined && !hasSeenAll()) return statusWriteIntervalMs;
+    const { removeAt } = verdict.retained ?? {};
+    return removeAt === undefined ? null : Date.parse(removeAt) - nowMs;
+  }
+
+  /** @param remains Of a deployment that is stored, but cannot be read. Its spec is not accepted either */
+  onGone(name: string, remains?: UnreadableResource<"FleetDeployment">): void {
+    if (remains === undefined) this.#cache.removals.delete(name);
+    else this.#cache.removals.set(name, { placement: remains.status?.placement, reason: "notAccepted" });
+  }
+
+  /** After a restore a device has no entry, and only its report shows what it runs. */
+  #running(uid: string): string[] {
+    const cache = this.#cache;
+    return [...cache.deviceIds].filter((id) => cache.held(id).entries.has(uid) || cache.reports(id).has(uid));
+  }
+}

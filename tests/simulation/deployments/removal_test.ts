@@ -1,0 +1,225 @@
+/** An edit that would take a deployment off every device, against whole operators. */
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import type { FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
+import type { StatusReport } from "../../../fleet/status/report.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { resourceKey } from "../../../fleet/stores/resource_document.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { type ContainerFleet, containerTest, image, WEB } from "./container_fleet.ts";
+
+const TYPO = { allowedGroups: ["Edge"] };
+const EXPRESSIONS = { targetSelector: { matchExpressions: [{ key: "site", operator: "Exists" }] } };
+const [KEPT, REMOVED] = [{ a: 3 }, { "a -": 3 }];
+
+/** Returns all that it printed and asked. */
+async function fleetctl(world: ContainerFleet, line: string, input?: object, answer: boolean | null = null) {
+  const { broker, clock } = world;
+  const terminal = Object.assign(new MemoryTerminal(), { answer });
+  await runLine(await MemoryFleet.open(), line, {
+    terminal,
+    openFleet(_, onMalformed) {
+      const store = new EmbeddedStore(world.bucket(BUCKETS.resources), { onMalformed });
+      return Promise.resolve(busFleet(broker.connect(), store, () => clock.nowMs()));
+    },
+    readInput: () => Promise.resolve(bytesOf(input)),
+  });
+  return terminal.stdout + terminal.stderr + terminal.questions.join();
+}
+
+async function apply(world: ContainerFleet, edit: Partial<FleetDeploymentSpec>, flags = "", answer?: boolean) {
+  const { apiVersion, kind, spec: { acknowledgedHold: _, ...spec } } = await world.deployment();
+  const manifest = { apiVersion, kind, metadata: { name: WEB }, spec: { ...spec, ...edit } };
+  return await fleetctl(world, `apply -f web.json ${flags}`, manifest, answer);
+}
+
+/** Three devices run the image `a`. */
+function removalTest(title: string, body: (world: ContainerFleet, stop: () => Promise<void>) => Promise<void>): void {
+  containerTest(title, async (world) => {
+    await world.addMany(3);
+    await world.deploy({ ...image("a"), soakSeconds: 0 });
+    const { stop } = await world.operator();
+    await world.untilCondition("Ready AllReady");
+    await body(world, stop);
+  });
+}
+
+async function pastsSoon(world: ContainerFleet) {
+  await world.run(10);
+  return world.pasts;
+}
+
+async function startWait(world: ContainerFleet, edit: Partial<FleetDeploymentSpec> = TYPO): Promise<void> {
+  await world.deploy(edit);
+  await world.untilCondition("Stalled RemovalPending");
+}
+
+removalTest("the removal waits one hour from the first edit, whichever operators run", async (world, stop) => {
+  await startWait(world);
+  const { removeAt = "" } = (await world.deployment()).status?.retained ?? {};
+  const { findings }: StatusReport = JSON.parse(await fleetctl(world, "status -o json"));
+  assertEquals(findings.map(({ code, command, urgent }) => [code, urgent, command]), [
+    ["RemovalPending", true, "fleetctl deployment undo web"],
+  ]);
+  assertEquals(Math.round((Date.parse(removeAt) - world.clock.nowMs()) / 60_000), 60);
+  await stop();
+  await world.clock.advance(REMOVAL_DELAY_MS - 60_000);
+  await world.operator();
+  await world.operator();
+  await startWait(world, { allowedGroups: ["egde"] });
+  await world.run(Math.floor((Date.parse(removeAt) - world.clock.nowMs()) / 1_000) - 1);
+  assertEquals(world.pasts, KEPT);
+  assertEquals(await pastsSoon(world), REMOVED);
+  assertEquals((await world.deployment()).status?.retained, undefined);
+  assertStringIncludes(await fleetctl(world, "deployment status web"), "NoTargets");
+});
+
+removalTest("an edit that no operator saw waits too, and its revert restarts nothing", async (world, stop) => {
+  await stop();
+  await world.deploy({ targetSelector: { matchLabels: { site: "nowhere" } } });
+  await world.operator();
+  await world.untilCondition("Stalled RemovalPending");
+  await world.deploy({ targetSelector: {} });
+  await world.untilCondition("Ready AllReady");
+  assertEquals([world.pasts, (await world.deployment()).status?.retained], [KEPT, undefined]);
+});
+
+removalTest("a script is told and its removal waits, until it repeats the apply with --yes", async (world) => {
+  assertStringIncludes(await apply(world, TYPO, "--dry-run"), "its containers stay for an hour");
+  const said = await apply(world, TYPO);
+  for (const text of ["remove containers from 3 devices", "stay for an hour"]) assertStringIncludes(said, text);
+  assertEquals(await pastsSoon(world), KEPT);
+  assertStringIncludes(await fleetctl(world, "delete deployment web --dry-run"), "remove containers from 3 devices");
+  for (const unrelated of ["deployment pause web", "label device d0 a=b"]) {
+    assertStringIncludes(await fleetctl(world, `${unrelated} --dry-run`), "change no containers");
+  }
+  assertStringIncludes(await apply(world, TYPO, "--yes"), "remove containers from 3 devices");
+  assertEquals(await pastsSoon(world), REMOVED);
+});
+
+const CONFIRMATIONS: Readonly<Record<string, (world: ContainerFleet) => Promise<string>>> = {
+  "the question": (world) => apply(world, TYPO, "", true),
+  "--yes": (world) => apply(world, TYPO, "--yes"),
+  "proceed": async (world) => {
+    await startWait(world);
+    return await fleetctl(world, "deployment proceed web");
+  },
+  "import --yes": async (world) => {
+    const exported = JSON.parse(await fleetctl(world, "export"));
+    Object.assign(exported.items.at(-1).spec, TYPO);
+    return await fleetctl(world, "import -f fleet.json --yes", exported);
+  },
+};
+
+for (const [how, confirm] of Object.entries(CONFIRMATIONS)) {
+  removalTest(`${how} removes at once, and does not confirm the next such edit`, async (world) => {
+    assertStringIncludes(await confirm(world), "remove containers from 3 devices");
+    assertEquals(await pastsSoon(world), REMOVED);
+    await world.deploy({ allowedGroups: ["edge"] });
+    await world.untilCondition("Ready AllReady");
+    await startWait(world);
+    assertEquals(await pastsSoon(world), { "a - a": 3 });
+  });
+}
+
+removalTest("undo brings the targets back, and the workload only if the same edit changed it", async (world) => {
+  await world.deploy(image("b"));
+  await world.untilCondition("Ready AllReady");
+  const { spec } = await world.deployment();
+  for (const [edit, waitS] of [[TYPO, 5], [TYPO, 0], [EXPRESSIONS, 5], [{ ...TYPO, ...image("c") }, 5]] as const) {
+    await world.deploy(edit);
+    await world.run(waitS);
+    assertStringIncludes(await fleetctl(world, "deployment undo web"), "goes back to the targets of generation");
+    await world.untilCondition("Ready AllReady");
+    assertEquals([(await world.deployment()).spec, world.pasts], [spec, { "a b": 3 }]);
+  }
+});
+
+removalTest("a workload that came with the misspelt group still goes to the canaries first", async (world) => {
+  await world.add("c0");
+  await world.run(10);
+  await startWait(world, { ...TYPO, ...image("missing") });
+  await world.run(400);
+  await world.deploy({ allowedGroups: ["edge"] });
+  await world.untilCondition("Held CanaryFailed");
+  assertEquals(world.pasts, { ...KEPT, "a missing": 1 });
+});
+
+removalTest("narrowing, losing the last device, and deletion remove at once", async (world) => {
+  await world.deploy({ targetSelector: { matchLabels: { "device-id": "d0" } } });
+  assertEquals(await pastsSoon(world), { "a": 1, "a -": 2 });
+  await world.edit("d0", {}, ["other"]);
+  assertEquals(await pastsSoon(world), REMOVED);
+  await world.deploy({ targetSelector: {} });
+  await world.untilCondition("Ready AllReady");
+  await startWait(world);
+  assertStringIncludes(await fleetctl(world, "delete deployment web"), "remove containers from 2 devices");
+  assertEquals(await pastsSoon(world), { "a -": 1, "a - a -": 2 });
+});
+
+removalTest("devices that get the new label one by one keep their containers", async (world) => {
+  await startWait(world, { targetSelector: { matchLabels: { site: "lab" } } });
+  for (const { id } of world.devices) {
+    await world.edit(id, { site: "lab" });
+    assertEquals(await pastsSoon(world), KEPT);
+  }
+  assertStringIncludes(await fleetctl(world, "status"), "Nothing needs you now");
+});
+
+removalTest("devices keep the deployment if their desired state is lost during the wait", async (world, stop) => {
+  await startWait(world);
+  await stop();
+  await world.lose(BUCKETS.desiredState);
+  await world.operator();
+  assertEquals(await pastsSoon(world), KEPT);
+  assertEquals((await world.deployment()).status?.retained?.devices, 3);
+});
+
+removalTest("correcting a selector that was not accepted asks about no removal", async (world) => {
+  const lab = { targetSelector: { matchLabels: { "device-id": "d0" } } };
+  await world.deploy(lab);
+  await world.run(5);
+  await world.deploy(EXPRESSIONS);
+  await world.untilCondition("Stalled NotAccepted");
+  assertEquals(await apply(world, lab, "", false), "fleetdeployment/web configured\n");
+});
+
+const REFUSALS: Readonly<Record<string, (world: ContainerFleet) => Promise<void>>> = {
+  "an unsupported selector": async (world) => {
+    assert(!(await apply(world, EXPRESSIONS, "--yes")).includes("remove containers"));
+  },
+  "an unreadable spec": async (world) => {
+    const [bucket, key] = [world.bucket(BUCKETS.resources), resourceKey("FleetDeployment", WEB)];
+    const stored = JSON.parse(new TextDecoder().decode((await bucket.get(key))?.value));
+    stored.metadata.generation++;
+    stored.spec.soakSeconds = -1;
+    await bucket.put(key, bytesOf(stored));
+  },
+};
+
+for (const [what, refuse] of Object.entries(REFUSALS)) {
+  removalTest(
+    `${what} adds no device, and removes only those that are retired or lose their group`,
+    async (world, stop) => {
+      await refuse(world);
+      await world.run(5);
+      await stop();
+      await world.clock.advance(2 * REMOVAL_DELAY_MS);
+      await world.operator();
+      await world.add("new");
+      assertEquals(await pastsSoon(world), { ...KEPT, "": 1 });
+      for (const flags of ["--dry-run", ""]) {
+        assertStringIncludes(await fleetctl(world, `device retire d0 ${flags}`), "remove containers from 1 device");
+      }
+      await world.edit("d1", {}, ["other"]);
+      await world.edit("d2", { site: "hall" });
+      await world.run(10);
+      assertEquals(world.devices.map(({ id }) => world.pastOf(id)), ["a -", "a -", "a", ""]);
+    },
+  );
+}
