@@ -63,7 +63,7 @@ usage() {
   cat <<'EOF'
 usage: install.sh [--from DIR|URL] --join FILE [OPTIONS]                          set up or repair a device
        install.sh [--from DIR|URL] --device-id ID --nats-server URL [OPTIONS]     the same, with a login of its own
-       install.sh [--from DIR|URL] [OPTIONS]                                      upgrade the updater
+       install.sh [--from DIR|URL] [OPTIONS]                                      change settings, or upgrade the updater
        install.sh --uninstall [--purge]                                           remove programs and units
        install.sh --control-plane --host NAME [OPTIONS]                           set up or upgrade the control plane
 
@@ -78,21 +78,22 @@ release:
   --deno FILE                Deno for script builds (default: the release's, then the installed one, then PATH)
   --switch-agent             replace the device's current agent with this release's
 
-configuration (any of these rewrites the whole configuration; omit them all to keep it):
+configuration (each option changes only its own setting, and a login replaces the previous one):
   --join FILE                join with the file of fleetctl token create; --nats-server and --ca-file override it
   --device-id ID             name of a device that does not join
-  --nats-server URL          tls://host:4222, wss://host/path or nats://host:4222; may be repeated
+  --nats-server URL          tls://host:4222, wss://host/path or nats://host:4222; repeat it to list all servers
   --nats-user NAME           log in as this user, with --nats-password-file FILE
   --token-file FILE          log in with a token
   --creds-file FILE          log in with a NATS credentials file
   --zitadel-key FILE         log in with a service user's key, with --zitadel-url URL and --zitadel-project ID
   --oidc-key FILE            log in at another OpenID issuer, with --oidc-issuer URL; --oidc-scope SCOPE may be repeated
-  --ca-file FILE             extra CA certificates (PEM) for NATS
-  --artifact-ca-file FILE    extra CA certificates (PEM) for artifact hosts
-  --podman                   let the agent run deployments with rootless Podman
-  --no-logs                  do not let fleetctl logs read this device
+  --ca-file FILE             extra CA certificates (PEM) for NATS, or none
+  --artifact-ca-file FILE    extra CA certificates (PEM) for artifact hosts, or none
+  --podman, --no-podman      whether the agent runs deployments with rootless Podman (at first: no)
+  --logs, --no-logs          whether fleetctl logs may read this device (at first: yes)
   --agent-config FILE        a complete agent.json, instead of the NATS and Podman options
   --updater-config FILE      a complete updater.json
+  --reset-config             forget agent.json and updater.json, and write them from this run's options alone
 
 what containers may use (remembered; the configuration stays as it is):
   --allow-device PATH|CLASS  a path below /dev, or serial, usb, gpio, i2c, spi, video, sound or input; may be repeated,
@@ -102,7 +103,7 @@ what containers may use (remembered; the configuration stays as it is):
 proxy for agent, updater, apt and Podman (remembered; the configuration stays as it is):
   --proxy URL                http://[user:password@]host:port, or none; the agent needs a wss:// server to use it
   --proxy-file FILE          the same URL from a file, which keeps a password out of the process list and sudo's log
-  --no-proxy LIST            with either: hosts, .domains and address ranges to reach directly, separated by commas
+  --no-proxy LIST            all hosts, .domains and address ranges to reach directly, separated by commas, or none
 
 control plane (NATS, operator and auth callout on this machine; options are remembered):
   --host NAME                name or address at which devices reach this machine
@@ -120,7 +121,7 @@ other:
   --dry-run                  show what would change, without changing it
   --no-start                 do not start or restart services
   --root DIR                 install into a system image at DIR; its first boot sets up the user and Podman
-  --arch x86_64|aarch64      architecture of that image (default: this machine's)
+  --arch x86_64|aarch64      architecture of that image (default: the one installed there, then this machine's)
   --live                     with --root: treat DIR as a running system (for tests)
   --uninstall                stop and remove programs, links and units; keep configuration and data
   --purge                    with --uninstall: also remove configuration, data and the user
@@ -152,7 +153,7 @@ parse() {
   root='' from='' sums_sha256='' form=auto deno_given='' arch='' action=install
   switch_agent=no dry=no start=yes live=no purge=no interrupted=no
   device_id='' servers='' user='' password_file='' token_file='' creds_file='' ca_file='' artifact_ca_file=''
-  podman='' no_logs='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
+  podman='' logs='' reset='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port=''
   proxy='' proxy_exceptions=''
@@ -163,8 +164,11 @@ parse() {
       --no-start) start=no ;;
       --live) live=yes ;;
       --switch-agent) switch_agent=yes ;;
-      --podman) podman=yes ;;
-      --no-logs) no_logs=yes ;;
+      --podman) podman=true ;;
+      --no-podman) podman=false ;;
+      --logs) logs=true ;;
+      --no-logs) logs=false ;;
+      --reset-config) reset=yes ;;
       --uninstall) action=uninstall ;;
       --control-plane) control=yes ;;
       --allow-lockout | --no-viewers) init_options=$(printf '%s\n' "$init_options" "$1") ;;
@@ -303,12 +307,12 @@ check_command_line() {
     [ -n "$root" ] || live=yes
   fi
   configured=no
-  [ -z "$device_id$servers$user$password_file$token_file$creds_file$ca_file$artifact_ca_file$podman$no_logs" ] || configured=yes
-  [ -z "$agent_config$updater_config$zitadel_key$oidc_key$join_file" ] || configured=yes
+  [ -z "$device_id$servers$user$password_file$token_file$creds_file$ca_file$artifact_ca_file$podman$logs" ] || configured=yes
+  [ -z "$agent_config$updater_config$zitadel_key$oidc_key$join_file$reset" ] || configured=yes
   [ "$allowed_devices$lowest_port/$keep_devices" = /yes ] || [ "$control/$action" = no/install ] ||
     usage_error '--allow-device and --lowest-port cannot be combined with --control-plane or --uninstall'
-  [ -z "$proxy" ] || [ "$control/$action" = no/install ] || usage_error '--proxy cannot be combined with --control-plane or --uninstall'
-  [ -z "$proxy_exceptions" ] || [ "${proxy:-none}" != none ] || usage_error '--no-proxy needs a proxy: repeat --proxy or --proxy-file'
+  [ -z "$proxy$proxy_exceptions" ] || [ "$control/$action" = no/install ] ||
+    usage_error '--proxy and --no-proxy cannot be combined with --control-plane or --uninstall'
   if [ "$control" = yes ]; then
     [ "$configured/$switch_agent/$live" = no/no/yes ] || usage_error "--control-plane cannot be combined with --root or a device's options"
     for_init --zitadel-url "$zitadel_url"
@@ -318,61 +322,53 @@ check_command_line() {
     return 0
   fi
   [ -z "$nats_binary$init_options" ] || usage_error "the control plane's options require --control-plane"
-  [ -z "$zitadel_url$zitadel_project" ] || [ -n "$zitadel_key" ] || usage_error '--zitadel-url and --zitadel-project need --zitadel-key'
-  [ -z "$oidc_issuer$oidc_scopes" ] || [ -n "$oidc_key" ] || usage_error '--oidc-issuer and --oidc-scope need --oidc-key'
+  choose_login
+  [ -z "$login" ] || configured=yes
   [ "$configured" = no ] || check_configuration
 }
 
+# Sets login to the kind that the options are about, if any.
+choose_login() {
+  login=''
+  [ -z "$user$password_file" ] || login=password
+  [ -z "$token_file" ] || login="$login token"
+  [ -z "$creds_file" ] || login="$login creds"
+  [ -z "$zitadel_key$zitadel_url$zitadel_project" ] || login="$login zitadel"
+  [ -z "$oidc_key$oidc_issuer$oidc_scopes" ] || login="$login oidc"
+  login=${login# }
+}
+
+# Checks the options by themselves. Whether they are enough depends on what the device has: see plan_configuration.
 check_configuration() {
-  for check_file in "$password_file" "$token_file" "$creds_file" "$ca_file" "$artifact_ca_file" "$agent_config" \
-    "$updater_config" "$zitadel_key" "$oidc_key" "$join_file"; do
-    [ -z "$check_file" ] || { [ -r "$check_file" ] && [ ! -d "$check_file" ]; } || die "cannot read $check_file"
+  for check_file in "$password_file" "$token_file" "$creds_file" "$agent_config" "$updater_config" "$zitadel_key" \
+    "$oidc_key" "$join_file"; do
+    check_readable "$check_file"
   done
+  for check_file in "$ca_file" "$artifact_ca_file"; do [ "$check_file" = none ] || check_readable "$check_file"; done
   if [ -n "$join_file" ]; then
-    [ -z "$device_id$user$password_file$token_file$creds_file$zitadel_key$oidc_key$agent_config" ] ||
-      usage_error '--join cannot be combined with --device-id, --agent-config or another login'
+    [ -z "$device_id$login$agent_config" ] || usage_error '--join cannot be combined with --device-id, --agent-config or another login'
     read_join_file
     return 0
   fi
-  if [ -z "$agent_config" ] || [ -z "$updater_config" ]; then
-    [ -n "$device_id" ] || usage_error 'the configuration needs --device-id, or --join'
-    matches "$device_id" '[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?' ||
-      usage_error "--device-id: \"$device_id\" must be 1 to 63 of a-z, 0-9 and -, with a letter or digit at both ends"
-  fi
-  if [ -n "$agent_config" ]; then
-    [ -z "$servers$user$password_file$token_file$creds_file$ca_file$podman$no_logs$zitadel_key$oidc_key" ] ||
-      usage_error '--agent-config cannot be combined with the NATS and Podman options, or --no-logs'
-    return 0
-  fi
-  [ -n "$servers" ] || usage_error 'the configuration needs --nats-server'
+  [ -z "$device_id" ] || matches "$device_id" '[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?' ||
+    usage_error "--device-id: \"$device_id\" must be 1 to 63 of a-z, 0-9 and -, with a letter or digit at both ends"
+  [ -z "$agent_config" ] || [ -z "$servers$login$ca_file$podman$logs" ] ||
+    usage_error '--agent-config cannot be combined with the NATS and Podman options, --logs or --no-logs'
   [ -z "$user" ] || matches "$user" '[A-Za-z0-9._@-]{1,128}' || usage_error '--nats-user: must be 1 to 128 of A-Z a-z 0-9 . _ @ -'
-  check_logins=0
-  [ -z "$user$password_file" ] || check_logins=$((check_logins + 1))
-  [ -z "$token_file" ] || check_logins=$((check_logins + 1))
-  [ -z "$creds_file" ] || check_logins=$((check_logins + 1))
-  [ "$check_logins" -le 1 ] || usage_error 'more than one login: use only one of --nats-user, --token-file and --creds-file'
-  if [ -n "$user" ]; then
-    [ -n "$password_file" ] || usage_error '--nats-user needs --nats-password-file'
-  else
-    [ -z "$password_file" ] || usage_error '--nats-password-file needs --nats-user'
-  fi
-  [ -z "$zitadel_key" ] || [ -z "$oidc_key" ] || usage_error '--zitadel-key cannot be combined with --oidc-key'
-  [ -z "$oidc_key" ] || check_issuer --oidc-key --oidc-issuer "$oidc_issuer"
-  if [ -n "$zitadel_key" ]; then
-    check_issuer --zitadel-key --zitadel-url "$zitadel_url"
-    matches "$zitadel_project" '[A-Za-z0-9._-]{1,63}' || usage_error "--zitadel-key needs --zitadel-project with the project's ID"
-  fi
-  check_file=$zitadel_key$oidc_key
-  # Without NUL bytes, UTF-16 matches too.
-  [ -z "$check_file" ] || tr -d '\000' <"$check_file" | grep -q '"userId"' ||
-    die "cannot use $check_file: it is not a service user's JSON key${oidc_key:+; use the oidc-key.json that fleetctl device enroll wrote}"
+  [ "$login" = "${login% *}" ] ||
+    usage_error 'more than one login: --nats-user, --token-file, --creds-file, --zitadel-key and --oidc-key cannot be combined'
+  check_issuer --zitadel-url "$zitadel_url"
+  check_issuer --oidc-issuer "$oidc_issuer"
+  [ -z "$zitadel_project" ] || matches "$zitadel_project" '[A-Za-z0-9._-]{1,63}' ||
+    usage_error "--zitadel-project: must be the project's ID, 1 to 63 of A-Z a-z 0-9 . _ -"
 }
 
-# check_issuer KEY_OPTION URL_OPTION URL
+check_readable() { [ -z "$1" ] || { [ -r "$1" ] && [ ! -d "$1" ]; } || die "cannot read $1"; }
+
+# check_issuer OPTION URL
 check_issuer() {
-  [ "$check_logins" = 0 ] || usage_error "$1 cannot be combined with --nats-user, --token-file or --creds-file"
-  matches "$3" '(https://[A-Za-z0-9._-]+|http://(127\.0\.0\.1|localhost))(:[0-9]{1,5})?(/[A-Za-z0-9._~%/-]*)?' ||
-    usage_error "$1 needs $2, such as https://id.example.com"
+  [ -z "$2" ] || matches "$2" '(https://[A-Za-z0-9._-]+|http://(127\.0\.0\.1|localhost))(:[0-9]{1,5})?(/[A-Za-z0-9._~%/-]*)?' ||
+    usage_error "$1: must be a URL such as https://id.example.com"
 }
 
 # Sets fleet_id, join_token, and unless options have, join_ca and servers. No program of the release can read the file
@@ -400,12 +396,229 @@ read_join_file() {
 
 join_field() { printf '%s\n' "$join_text" | sed -n 's/.*"'"$1"'" *: *"\([^"]*\)".*/\1/p'; }
 
+# ---- JSON ----
+#
+# A device may have no JSON tool, and an image's programs may be of another architecture. So a document is handled as its
+# members, one per line: a name such as nats.servers, a tab, and the value as JSON.
+
+# json_members [with-lists]: prints the members of the object on standard input, or fails. A list is one value, unless
+# its items are asked for, as in checks.1.name.
+json_members() {
+  # Drops the NUL bytes of UTF-16 and a byte order mark, and then puts each token on a line.
+  tr -d '\000' | sed '1s/^[^ -~]*//' | grep -aoE '"([^"\\]|\\.)*"|[-+.0-9A-Za-z]+|[^[:space:]]' | awk -v lists="${1:-}" '
+    function advance() { if ((getline token) <= 0) token = "" }
+    function take(wanted) { if (token != wanted) exit 1; advance() }
+    function scalar(pattern, text) { text = token; if (text !~ pattern || text ~ /\t/) exit 1; advance(); return text }
+    # Reads one value and returns its text. Its members are collected unless name is empty.
+    function value(name, text, key, count) {
+      if (token == "{") {
+        for (advance(); token != "}"; count++) {
+          if (count) take(",")
+          key = scalar("^\".*\"$")
+          take(":")
+          text = text (count ? ", " : "") key ": " value(name == "" ? "" : name "." escaped(key))
+        }
+        advance()
+        if (count) return "{ " text " }"
+        text = "{}"
+      } else if (token == "[") {
+        for (advance(); token != "]"; count++) {
+          if (count) take(",")
+          text = text (count ? ", " : "") value(lists == "" ? "" : name "." (count + 1))
+        }
+        advance()
+        text = "[" text "]"
+      } else {
+        text = scalar("^(\".*\"|-?[0-9][-+.0-9eE]*|true|false|null)$")
+      }
+      if (length(name) > 1) found[++total] = substr(name, 3) "\t" text
+      return text
+    }
+    # A dot within a key must not look like one between keys.
+    function escaped(key, at) {
+      while ((at = index(key, ".")) > 0) key = substr(key, 1, at - 1) "\\u002e" substr(key, at + 1)
+      return substr(key, 2, length(key) - 2)
+    }
+    BEGIN {
+      advance()
+      if (token != "{") exit 1
+      value("$")
+      if (token != "") exit 1
+      for (i = 1; i <= total; i++) print found[i]
+    }'
+}
+
+# Prints the document whose members are on standard input. Of two with one name, the later counts.
+json_text() {
+  awk -F '\t' '
+    function text(name, indent, i, result, child) {
+      if (!(name in size)) return value[name]
+      for (i = 1; i <= size[name]; i++) {
+        child = children[name, i]
+        result = result (i > 1 ? "," : "") "\n  " indent "\"" child "\": " text(name "." child, indent "  ")
+      }
+      return "{" result "\n" indent "}"
+    }
+    NF == 2 {
+      name = "$"
+      depth = split($1, keys, ".")
+      for (level = 1; level <= depth; level++) {
+        if (!((name "." keys[level]) in value)) children[name, ++size[name]] = keys[level]
+        name = name "." keys[level]
+        value[name] = $2
+      }
+    }
+    END { print text("$", "") }'
+}
+
+# These read and change the document in $members.
+member() { printf '%s\n' "$members" | awk -F '\t' -v name="$1" '$1 == name { value = $2 } END { print value }'; }
+has_member() { [ -n "$(member "$1")" ]; }
+
+# drop_members NAME...: also drops what is below them.
+drop_members() {
+  for drop_name in "$@"; do
+    members=$(printf '%s\n' "$members" | awk -F '\t' -v name="$drop_name" 'NF && index($1 ".", name ".") != 1')
+  done
+}
+
+# set_member NAME JSON: does nothing if the value is empty.
+set_member() {
+  [ -n "$2" ] || return 0
+  members=$(printf '%s\n' "$members" | VALUE=$2 awk -F '\t' -v name="$1" '
+    $1 == name { $0 = name "\t" ENVIRON["VALUE"]; found = 1 }
+    NF { print }
+    END { if (!found) print name "\t" ENVIRON["VALUE"] }')
+}
+
+# All values were validated, so none needs escaping.
+set_text() { set_member "$1" "${2:+\"$2\"}"; }
+set_list() { set_member "$1" "$(printf '%s\n' "$2" | awk 'NF { $1 = $1; gsub(/ /, "\", \""); print "[\"" $0 "\"]" }')"; }
+
+# set_path NAME GIVEN-FILE INSTALLED-NAME
+set_path() { set_text "$1" "${2:+$CONFIG/$3}"; }
+set_ca() { if [ "$2" = none ]; then drop_members "$1"; else set_path "$@"; fi; }
+
+# ---- The configuration ----
+
+# Applies the options to what the device has, and sets agent_members and updater_members. Changes nothing.
+plan_configuration() {
+  if [ -n "$agent_config" ]; then members=$(json_members <"$agent_config") || members=''; else plan_agent; fi
+  agent_members=$members updater_members=''
+  [ -z "$updater_config" ] || return 0
+  set_text deviceId "$device_id"
+  require_id
+  plan_id=$(member deviceId)
+  read_members updater.json
+  if [ -z "$members" ]; then
+    set_member deviceId "$plan_id"
+    set_text services.kind systemd
+    set_text agentUser "$ACCOUNT"
+    set_text socketGroup "$ACCOUNT"
+  elif [ -n "$device_id$join_file$agent_config" ]; then
+    if [ -n "$plan_id" ]; then set_member deviceId "$plan_id"; else drop_members deviceId; fi
+  fi
+  set_ca tls.caFile "$artifact_ca_file" artifact-ca.pem
+  updater_members=$members
+}
+
+require_id() { has_member deviceId || has_member join.fleetId || usage_error 'the configuration needs --device-id, or --join'; }
+
+# read_members NAME: sets members from the device's file. Options that are enough for a new device repair a damaged one.
+read_members() {
+  members=''
+  [ -z "$reset" ] && [ -e "$root$CONFIG/$1" ] || return 0
+  ! members=$(json_members <"$root$CONFIG/$1") || return 0
+  read_problem="cannot keep the settings of $CONFIG/$1: it is not standard JSON, which has no comments or trailing commas"
+  [ -n "$join_file$agent_config" ] || { [ -n "$device_id" ] && [ -n "$servers" ]; } ||
+    die "$read_problem; correct it, or give all options again"
+  warn "$read_problem; writing it anew"
+}
+
+plan_agent() {
+  read_members agent.json
+  if [ -n "$join_file" ]; then
+    [ "$(member join.fleetId)" = "\"$fleet_id\"" ] || drop_members nats.caFile
+    drop_members deviceId
+    drop_other_logins
+    set_text join.fleetId "$fleet_id"
+  elif [ -n "$device_id$login" ] && has_member join.fleetId; then
+    { [ -n "$device_id" ] && [ -n "$login$servers" ]; } ||
+      usage_error 'this device has its id and login from --join: to replace them, give both --device-id and a login'
+    drop_members join
+  fi
+  set_text deviceId "$device_id"
+  require_id
+  set_list nats.servers "$servers"
+  has_member nats.servers || usage_error 'the configuration needs --nats-server'
+  [ -z "$login" ] || plan_login
+  set_ca nats.caFile "${ca_file:-$join_ca}" ca.pem
+  set_member podman.enabled "$podman"
+  set_member logs.enabled "$logs"
+}
+
+drop_other_logins() {
+  [ "$login" = password ] || drop_members nats.user nats.passwordFile
+  [ "$login" = token ] || drop_members nats.tokenFile
+  [ "$login" = creds ] || drop_members nats.credentialsFile
+  case $login in
+    zitadel) has_member identity.projectId || drop_issuer ;;
+    oidc) [ "$(member identity.grant)" = '"client-credentials"' ] || drop_issuer ;;
+    *) drop_members identity ;;
+  esac
+}
+
+# The CA stays, since no option could bring it back.
+drop_issuer() { drop_members identity.issuer identity.keyFile identity.projectId identity.scopes identity.grant identity.tokenUrl; }
+
+set_issuer() {
+  [ -z "$1" ] || [ "$(member identity.issuer)" = "\"$1\"" ] || drop_members identity.tokenUrl
+  set_text identity.issuer "$1"
+}
+
+plan_login() {
+  drop_other_logins
+  case $login in
+    password)
+      set_text nats.user "$user"
+      set_path nats.passwordFile "$password_file" nats-password
+      has_member nats.user || usage_error '--nats-password-file needs --nats-user'
+      has_member nats.passwordFile || usage_error '--nats-user needs --nats-password-file'
+      ;;
+    token) set_path nats.tokenFile "$token_file" nats-token ;;
+    creds) set_path nats.credentialsFile "$creds_file" nats.creds ;;
+    zitadel)
+      set_issuer "$zitadel_url"
+      set_text identity.projectId "$zitadel_project"
+      set_path identity.keyFile "$zitadel_key" zitadel-key.json
+      has_member identity.keyFile || usage_error '--zitadel-url and --zitadel-project need --zitadel-key'
+      has_member identity.issuer || usage_error '--zitadel-key needs --zitadel-url, such as https://id.example.com'
+      has_member identity.projectId || usage_error "--zitadel-key needs --zitadel-project with the project's ID"
+      ;;
+    oidc)
+      set_issuer "$oidc_issuer"
+      set_text identity.grant client-credentials
+      [ -z "$oidc_scopes" ] || drop_members identity.projectId
+      has_member identity.scopes || has_member identity.projectId || set_list identity.scopes openid
+      set_list identity.scopes "$oidc_scopes"
+      set_path identity.keyFile "$oidc_key" oidc-key.json
+      has_member identity.keyFile || usage_error '--oidc-issuer and --oidc-scope need --oidc-key'
+      has_member identity.issuer || usage_error '--oidc-key needs --oidc-issuer, such as https://id.example.com'
+      ;;
+  esac
+  check_file=$zitadel_key$oidc_key
+  # Without NUL bytes, UTF-16 matches too.
+  [ -z "$check_file" ] || tr -d '\000' <"$check_file" | grep -q '"userId"' ||
+    die "cannot use $check_file: it is not a service user's JSON key${oidc_key:+; use the oidc-key.json that fleetctl device enroll wrote}"
+}
+
 # ---- The system ----
 
 check_system() {
   [ "$(uname -s)" = Linux ] || die "cannot install on $(uname -s): Harmony Fleet runs on Linux"
   machine=$(uname -m)
   [ "$machine" != arm64 ] || machine=aarch64
+  [ -n "$arch" ] || [ "$live" = yes ] || find_image_arch
   arch=${arch:-$machine}
   case $arch in
     x86_64 | aarch64) ;;
@@ -421,6 +634,14 @@ check_system() {
     [ "$(id -u)" = 0 ] || [ "$dry" = yes ] || die 'cannot install: must run as root'
     { [ -d "$root/run/systemd/system" ] && has systemctl; } || die 'cannot install: this system is not running systemd'
   fi
+}
+
+# Sets arch to that of the programs which an earlier run has put into the image, if there are any.
+find_image_arch() {
+  for image_program in "$(installed_updater)" "$root$DENO"; do
+    for arch in x86_64 aarch64; do ! is_program "$image_program" || return 0; done
+  done
+  arch=''
 }
 
 # The runtime needs glibc 2.27; musl has no such variable.
@@ -587,7 +808,7 @@ detect_form() {
       say "The compiled build does not run on this machine: $trial_failure"
       return 0
     fi
-  elif [ "$arch" = aarch64 ]; then
+  elif [ "$arch" = aarch64 ] && ! is_program "$3"; then
     # We cannot try anything on the kernel that will boot the image, and scripts run with every page size.
     if can_use_scripts "$1" || ! in_release "$LARGE_PAGES"; then
       choose_hint='; --form compiled may crash with 16 KiB pages, as on a Raspberry Pi 5'
@@ -857,6 +1078,8 @@ require_idle() {
 
 install() {
   check_systemd
+  [ "$configured" = no ] || plan_configuration
+  complete_proxy
   fetch_through_proxy
   open_release
   check_package
@@ -1083,15 +1306,16 @@ put_configuration() {
   put_secret "$zitadel_key" zitadel-key.json
   put_secret "$oidc_key" oidc-key.json
   put_joining
-  [ -z "$ca_file" ] || put_setting "$ca_file" ca.pem agent
-  [ -z "$artifact_ca_file" ] || put_setting "$artifact_ca_file" artifact-ca.pem updater
-  put_document "$agent_config" agent.json agent agent_document
-  put_document "$updater_config" updater.json updater updater_document
+  [ "${ca_file:-none}" = none ] || put_setting "$ca_file" ca.pem agent
+  [ "${artifact_ca_file:-none}" = none ] || put_setting "$artifact_ca_file" artifact-ca.pem updater
+  put_document "$agent_config" agent.json agent "$agent_members"
+  put_document "$updater_config" updater.json updater "$updater_members"
+  [ "$podman" != false ] || say 'Note: with --no-podman, containers that exist keep running, and nothing manages them'
 }
 
 put_joining() {
   if [ -z "$join_file" ]; then
-    [ -n "$agent_config" ] || remove "$JOIN_TOKEN"
+    [ -z "$device_id" ] || [ -n "$agent_config" ] || remove "$JOIN_TOKEN"
     return 0
   fi
   if [ -n "$join_ca" ]; then
@@ -1162,10 +1386,14 @@ accept_proven_settings() {
   ! key_works || accept_settings
 }
 
-# READY does not prove a key, because the agent may still hold a token from the previous one. The self-test gets its own.
+# READY does not prove a key, because the agent may still hold a token from the previous one. The test gets its own.
 key_works() {
   [ -n "$(settings_on_trial)" ] && grep -qs '"identity"' "$root$CONFIG/agent.json" || return 0
-  with_progress 'testing the login' self_test || ! grep -q '"name":"nats","result":"failed"' "$work/output"
+  key_code=0
+  with_progress 'testing the login' test_agent --test-login || key_code=$?
+  [ "$key_code" = "$EXIT_USAGE" ] || return "$key_code"
+  # An older agent lacks that option. Its self-test also fails for other causes, which only the report tells apart.
+  with_progress 'testing the login' test_agent --self-test || ! failed_checks | grep -q '^nats: '
 }
 
 restore_settings() {
@@ -1220,55 +1448,18 @@ try_previous_settings() {
   warn "the previous configuration does not work either, so the new one stays; the old files are $CONFIG/*.previous"
 }
 
-# put_document FILE-OR-NOTHING NAME MARKS WRITER: installs the given JSON file, or the writer's output.
+# put_document FILE-OR-NOTHING NAME MARKS MEMBERS: installs the given JSON file, or one with these members. A file that
+# has them already stays as its author wrote it.
 put_document() {
-  put_source=$1
-  if [ -z "$put_source" ]; then
-    put_source=$work/$2
-    "$4" >"$put_source"
+  put_source=${1:-$work/$2}
+  if [ -z "$1" ]; then
+    if [ -f "$root$CONFIG/$2" ] && [ "$(json_members <"$root$CONFIG/$2" | sort)" = "$(printf '%s\n' "$4" | sort)" ]; then
+      cat -- "$root$CONFIG/$2" >"$put_source"
+    else
+      printf '%s\n' "$4" | json_text >"$put_source"
+    fi
   fi
   put_setting "$put_source" "$2" "$3"
-}
-
-# All values were validated, so none needs JSON escaping.
-agent_document() {
-  if [ -n "$join_file" ]; then
-    printf '{\n  "join": { "fleetId": "%s" },' "$fleet_id"
-  else
-    printf '{\n  "deviceId": "%s",' "$device_id"
-  fi
-  printf '\n  "nats": {\n    "servers": ['
-  document_separator=''
-  # Do not glob IPv6 addresses in brackets.
-  set -f
-  for document_server in $servers; do
-    printf '%s"%s"' "$document_separator" "$document_server"
-    document_separator=', '
-  done
-  set +f
-  printf ']'
-  [ -z "$user" ] || printf ',\n    "user": "%s",\n    "passwordFile": "%s"' "$user" "$CONFIG/nats-password"
-  [ -z "$token_file" ] || printf ',\n    "tokenFile": "%s"' "$CONFIG/nats-token"
-  [ -z "$creds_file" ] || printf ',\n    "credentialsFile": "%s"' "$CONFIG/nats.creds"
-  [ -z "$ca_file" ] || printf ',\n    "caFile": "%s"' "$CONFIG/ca.pem"
-  printf '\n  }'
-  [ -z "$zitadel_key" ] || printf ',\n  "identity": { "issuer": "%s", "projectId": "%s", "keyFile": "%s" }' \
-    "$zitadel_url" "$zitadel_project" "$CONFIG/zitadel-key.json"
-  [ -z "$oidc_key" ] ||
-    printf ',\n  "identity": { "issuer": "%s", "grant": "client-credentials", "scopes": ["%s"], "keyFile": "%s" }' \
-      "$oidc_issuer" "$(printf '%s' "${oidc_scopes:- openid}" | sed 's/^ //; s/ /", "/g')" "$CONFIG/oidc-key.json"
-  [ -z "$podman" ] || printf ',\n  "podman": { "enabled": true }'
-  [ -z "$no_logs" ] || printf ',\n  "logs": { "enabled": false }'
-  printf '\n}\n'
-}
-
-updater_document() {
-  printf '{\n'
-  [ -z "$device_id" ] || printf '  "deviceId": "%s",\n' "$device_id"
-  printf '  "services": { "kind": "systemd" },\n'
-  printf '  "agentUser": "%s",\n  "socketGroup": "%s"' "$ACCOUNT" "$ACCOUNT"
-  [ -z "$artifact_ca_file" ] || printf ',\n  "tls": { "caFile": "%s" }' "$CONFIG/artifact-ca.pem"
-  printf '\n}\n'
 }
 
 put_units() {
@@ -1386,7 +1577,7 @@ image_has() { [ -e "$root/usr/bin/$1" ] || [ -e "$root/usr/local/bin/$1" ]; }
 # The same for an image. Subordinate IDs go by name, so they need no user yet. systemd-tmpfiles does the rest before
 # logind starts, and at every boot, so a power cut during the first one does no harm.
 put_image_podman() {
-  [ -n "$podman" ] || image_has podman || return 0
+  [ "$podman" = true ] || image_has podman || return 0
   image_has podman || warn 'the image has no Podman: install it there, or the agent will not become READY'
   ! image_has podman || check_podman_network
   image_has newuidmap || warn 'the image has no newuidmap: install the uidmap package there for rootless containers'
@@ -1536,6 +1727,17 @@ proxy_document() {
 
 stored_proxy() { sed -n "s/^$1=//p" "$root$PROXY_FILE" 2>/dev/null || :; }
 
+# --proxy keeps the stored exceptions, and --no-proxy the stored proxy.
+complete_proxy() {
+  if [ -n "$proxy_exceptions" ]; then
+    proxy=${proxy:-$(stored_proxy https_proxy)}
+    [ "${proxy:-none}" != none ] || usage_error '--no-proxy needs a proxy: give --proxy or --proxy-file'
+    [ "$proxy_exceptions" != ,none ] || proxy_exceptions=''
+  elif [ -n "$proxy" ]; then
+    proxy_exceptions=$(stored_proxy no_proxy | sed 's/^localhost,127\.0\.0\.1,::1//; s/^[^,]/,&/')
+  fi
+}
+
 # An image is prepared on another network than the one that it will boot in.
 fetch_through_proxy() {
   [ "$live" = yes ] || return 0
@@ -1551,7 +1753,8 @@ put_proxy() {
   if [ -n "$proxy" ]; then
     # An empty file stands for no proxy, so that a device can fall back on that too.
     [ -f "$root$PROXY_FILE" ] || [ ! -L "$root$AGENT_LINK" ] || put_file /dev/null "$PROXY_FILE" 640 "root:$ACCOUNT" ''
-    put_document '' proxy.env 'updater agent' proxy_document
+    proxy_document >"$work/proxy.env"
+    put_setting "$work/proxy.env" proxy.env 'updater agent'
     [ "$proxy" = none ] || grep -qs '"wss://' "$work/agent.json" "$root$CONFIG/agent.json" ||
       say 'Note: only wss:// goes through the proxy, and this device has no such server; it connects to NATS directly'
   fi
@@ -1688,7 +1891,7 @@ put_agent() {
     [ ! -e "$root$DENO.previous" ] || undo=revert_agent
     if [ "$agent_before" != "$agent_path" ]; then
       agent_failure=''
-      with_progress "testing fleet-agent $version" self_test || agent_failure=$(self_test_failure)
+      with_progress "testing fleet-agent $version" test_agent --self-test || agent_failure=$(self_test_failure)
       # An upgrade may have started during the self-test, and we must not undo it.
       agent_undo=$undo undo=revert_settings
       agent_is_free || return 0
@@ -1701,16 +1904,26 @@ put_agent() {
   put_link "$agent_path" "$AGENT_LINK" agent
 }
 
-# Runs the same self-test as the updater, while the current agent keeps running. The last line of output is the report,
-# or the error of a program that failed earlier.
-self_test() {
+# test_agent --self-test|--test-login: runs beside the current agent. The last line of output is the report, or the error
+# of a program that failed earlier.
+test_agent() {
   # NATS and the token issuer may be reachable only through the agent's proxy.
   test_environment=$(property_of fleet-agent.service Environment | grep -i _proxy= || :)
   as_agent --property=EnvironmentFile="-$root$PROXY_FILE" ${test_environment:+"--property=Environment=$test_environment"} -- \
-    "$root$agent_path" --self-test --config "$root$CONFIG/agent.json"
+    "$root$agent_path" "$1" --config "$root$CONFIG/agent.json"
 }
-self_test_failure() {
-  tail -n 1 "$work/output" | sed 's/.*"name":"\([^"]*\)","result":"failed","reason":"\([^"]*\).*/\1: \2/' | printable
+self_test_failure() { { failed_checks | grep . || tail -n 1 "$work/output"; } | sed -n 1p | printable; }
+
+# Prints "NAME: REASON" for each check that the report calls failed.
+failed_checks() {
+  tail -n 1 "$work/output" | json_members with-lists | awk -F '\t' '
+    function text(name) { return substr(value[name], 2, length(value[name]) - 2) }
+    { value[$1] = $2 }
+    END {
+      for (i = 1; ("checks." i ".name") in value; i++) {
+        if (text("checks." i ".result") == "failed") print text("checks." i ".name") ": " text("checks." i ".reason")
+      }
+    }'
 }
 
 revert_agent() {

@@ -10,24 +10,26 @@ import { usageError } from "../lib/program.ts";
 export type Invocation =
   | { readonly kind: "run"; readonly configPath: string }
   | { readonly kind: "self-test"; readonly configPath: string }
+  | { readonly kind: "test-login"; readonly configPath: string }
   | { readonly kind: "version" }
   | { readonly kind: "help" };
 
 const DEFAULT_CONFIG_PATH = managedPaths().agentConfig;
 
 export const HELP_TEXT = `usage: fleet-agent [--config FILE]
-       fleet-agent --self-test [--config FILE]
+       fleet-agent --self-test|--test-login [--config FILE]
 
 Runs a device's agent, which applies the desired state from NATS and forwards upgrade attempts to the updater.
 
   --config FILE  configuration file (default ${DEFAULT_CONFIG_PATH})
   --self-test    run the startup checks and print a JSON report, without changing anything
+  --test-login   the same, but only read the configuration and log in to NATS
   --version      print the version
   --help         print this help
 
 exit codes:
-  0   drained after a signal, or the self-test passed
-  1   wrong version for the upgrade in progress, or the self-test failed
+  0   drained after a signal, or the test passed
+  1   wrong version for the upgrade in progress, or the test failed
   64  invalid command line
   70  internal error
   75  temporary failure: NATS not reached in time, another agent is running, or the disk is full
@@ -36,7 +38,13 @@ exit codes:
 
 /** @throws {FleetError} `E_USAGE` */
 export function parseCommandLine(args: readonly string[]): Invocation {
-  let values: { config?: string | undefined; "self-test"?: boolean; version?: boolean; help?: boolean };
+  let values: {
+    config?: string | undefined;
+    "self-test"?: boolean;
+    "test-login"?: boolean;
+    version?: boolean;
+    help?: boolean;
+  };
   try {
     ({ values } = parseArgs({
       args: [...args],
@@ -45,6 +53,7 @@ export function parseCommandLine(args: readonly string[]): Invocation {
       options: {
         config: { type: "string" },
         "self-test": { type: "boolean" },
+        "test-login": { type: "boolean" },
         version: { type: "boolean" },
         help: { type: "boolean" },
       },
@@ -56,5 +65,6 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   if (values.version === true) return { kind: "version" };
   const configPath = values.config ?? DEFAULT_CONFIG_PATH;
   if (configPath === "") throw usageError("fleet-agent", "--config needs a file");
-  return { kind: values["self-test"] === true ? "self-test" : "run", configPath };
+  if (values["self-test"] === true) return { kind: "self-test", configPath };
+  return { kind: values["test-login"] === true ? "test-login" : "run", configPath };
 }

@@ -6,6 +6,7 @@ Deno.test("parseCommandLine() parses every invocation", () => {
   assertEquals(parseCommandLine([]), { kind: "run", configPath: "/etc/harmony-fleet/agent.json" });
   assertEquals(parseCommandLine(["--config", "/a"]), { kind: "run", configPath: "/a" });
   assertEquals(parseCommandLine(["--self-test", "--config=/a"]), { kind: "self-test", configPath: "/a" });
+  assertEquals(parseCommandLine(["--test-login", "--config=/a"]), { kind: "test-login", configPath: "/a" });
   assertEquals(parseCommandLine(["--version"]), { kind: "version" });
   assertEquals(parseCommandLine(["--version", "--help"]), { kind: "help" });
 });

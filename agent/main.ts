@@ -149,7 +149,7 @@ function print(text: string): Promise<void> {
 }
 
 async function runSelfTest(
-  configPath: string,
+  { configPath, kind }: Extract<Invocation, { kind: "self-test" | "test-login" }>,
   facts: DeviceFacts,
   startLog: Logger,
   signal: AbortSignal,
@@ -158,6 +158,7 @@ async function runSelfTest(
   let config: Settings;
   const report = await selfTestRun({
     facts,
+    isLoginOnly: kind === "test-login",
     clock: systemClock,
     loadConfig: async () => {
       config = await loadSettings(configPath, startLog);
@@ -266,10 +267,9 @@ async function main(invocation: Invocation, startLog: Logger, signal: AbortSigna
     await print(`fleet-agent ${facts.version} (${facts.arch}, ${facts.form})\n`);
     return EXIT_CODES.ok;
   }
-  const { configPath } = invocation;
-  return invocation.kind === "self-test"
-    ? await runSelfTest(configPath, facts, startLog, signal)
-    : await run(configPath, facts, startLog, signal);
+  return invocation.kind === "run"
+    ? await run(invocation.configPath, facts, startLog, signal)
+    : await runSelfTest(invocation, facts, startLog, signal);
 }
 
 if (import.meta.main) {

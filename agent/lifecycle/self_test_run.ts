@@ -23,6 +23,8 @@ import { ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
 
 interface SelfTestPorts {
   readonly facts: Pick<DeviceFacts, "version" | "arch" | "form">;
+  /** Runs only {@link LOGIN_CHECKS}, so that the result says whether the device can log in. */
+  readonly isLoginOnly?: boolean;
   readonly clock: Clock;
   readonly loadConfig: () => Promise<AgentConfig>;
   readonly connector: (config: AgentConfig) => Connector;
@@ -100,6 +102,8 @@ const CHECKS: readonly Check[] = [
   },
   { name: "snapshot", needs: ["buckets"], run: checkSnapshot },
 ];
+
+const LOGIN_CHECKS = CHECKS.filter(({ name }) => name === "config" || name === "nats");
 
 async function checkNats(context: Context, ports: SelfTestPorts, signal: AbortSignal): Promise<void> {
   const config = need(context.config);
@@ -186,13 +190,13 @@ async function runCheck(
   }
 }
 
-/** Runs all checks, skipping those whose prerequisites failed. */
+/** Runs the checks, skipping those whose prerequisites failed. */
 export async function selfTestRun(ports: SelfTestPorts, signal: AbortSignal): Promise<SelfTestReport> {
   const context: Context = {};
   const checks: SelfTestCheck[] = [];
   const missing = new Set<string>();
   try {
-    for (const check of CHECKS) {
+    for (const check of ports.isLoginOnly ? LOGIN_CHECKS : CHECKS) {
       const done = await runCheck(check, context, missing, ports, signal);
       checks.push(done);
       if (done.result === "failed" || (done.result === "skipped" && check.needs.some((name) => missing.has(name)))) {

@@ -197,7 +197,9 @@ export const BAD_LINK: Scenario = {
     await using apt = await AptLab.start(lab, APP);
     const { port } = lab.fleet.server;
     await using link = await startSlowLink(port, LINK);
-    const installed = await lab.installAgain(`${lab.configuration.replace(`:${port} `, `:${link.port} `)} --podman`);
+    const installed = await lab.installAgain(
+      `${lab.configuration.replace(`:${port} `, `:${link.port} `)} --podman --reset-config`,
+    );
     assertEquals(installed.code, 0, installed.stdout + installed.stderr);
     await waitUntil("the agent to use the link", () => link.connections > 0);
     using breaks = new Breaks(link, note);

@@ -56,7 +56,8 @@ const brokenUpdater: Scenario = {
 
 const installAgain: Scenario = {
   name: "install-again",
-  title: "repeating device setup changes and restarts nothing; uninstalling keeps configuration and data",
+  title:
+    "repeating device setup changes and restarts nothing; one more option, or uninstalling, keeps the configuration",
   async run(lab) {
     const { device, paths } = lab;
     await upgradeAndBack(lab, "2.0.0");
@@ -68,6 +69,10 @@ const installAgain: Scenario = {
     assertEquals(again.code, 0, again.stderr);
     assertEquals([await device.property(AGENT, "MainPID"), await device.property(UPDATER, "MainPID")], pids);
     await assertSound(lab, "1.0.0");
+    const config = async () => JSON.parse(await device.sh(`cat ${paths.agentConfig}`));
+    const before = await config();
+    const changed = await lab.installAgain("--no-logs");
+    assertEquals([changed.code, await config()], [0, { ...before, logs: { enabled: false } }], changed.stderr);
     const removed = await lab.installAgain("--uninstall");
     assertEquals(removed.code, 0, removed.stderr);
     for (const unit of [AGENT, UPDATER]) assertEquals(await device.property(unit, "LoadState"), "not-found", unit);

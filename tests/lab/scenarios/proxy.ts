@@ -69,7 +69,7 @@ export const BEHIND_A_PROXY: Scenario = {
 
     const configuration = lab.configuration.replace(/nats:\S+/, `wss://${HOST}:${natsPort}`);
     const installed = await lab.installAgain(
-      `${configuration} --ca-file ${CA_FILE} --artifact-ca-file ${CA_FILE} --proxy-file /root/proxy`,
+      `--reset-config ${configuration} --ca-file ${CA_FILE} --artifact-ca-file ${CA_FILE} --proxy-file /root/proxy`,
     );
     assertEquals(installed.code, 0, installed.stdout + installed.stderr);
     await assertEnd(lab, await lab.upgrade("2.0.0", { ...agent, url }), { version: "2.0.0", phase: "complete" });
