@@ -198,7 +198,7 @@ export interface FleetAccess {
   ticks(name?: string): Promise<History<TickRecord>>;
   readonly pastTicks: PastTicks;
   /** Leaves out buckets that do not exist. */
-  bucketUsage(): Promise<Listing<ReadonlyMap<BucketName, BucketUsage>>>;
+  bucketUsage(buckets?: readonly BucketName[]): Promise<Listing<ReadonlyMap<BucketName, BucketUsage>>>;
   /** @param hasDevices Whether the caller has found any device in the store */
   controlPlane(hasDevices: boolean): Promise<Listing<ControlPlane>>;
   /** Whether an operator says that it waits for a restore to end. Takes one read, which every login may make. */

@@ -103,7 +103,7 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   E_BUS_FULL: [
     EXIT.error,
     "the bucket is full; raise fleetSize in fleet-operator's configuration and restart it",
-    "until then, a cluster may refuse even changes and deletions",
+    "undo and delete enlarge it by themselves, if your login may update streams and the server has room",
   ],
 
   E_TAG_TAKEN: [EXIT.conflict, "use another tag; --force moves this one, but breaks every release that refers to it"],

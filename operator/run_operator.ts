@@ -166,7 +166,12 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   monitor.bus = bus;
   // A scheduled run's deadline counts from its creation time, which must not depend on this machine's clock.
   const time = new BrokerTime(bus, systemClock, bounds.staleAfterMs);
-  const store = await untilDone("open the resource store", () => openOperatorStore(bus, time, options), log, signal);
+  const store = await untilDone(
+    "open the resource store",
+    () => openOperatorStore(bus, admin, time, options),
+    log,
+    signal,
+  );
   using _store = { [Symbol.dispose]: () => store.close?.() };
   const joins = observe === undefined ? joinsOn(bus, admin, store, log) : undefined;
   const operator = new Operator({
@@ -218,9 +223,15 @@ async function recordVersion(bus: Bus): Promise<void> {
   await bucket.put(OPERATOR_INFO_KEY, new TextEncoder().encode(text));
 }
 
-function openOperatorStore(bus: Bus, time: BrokerTime, { cluster, log, observe }: RunOptions): Promise<ResourceStore> {
+function openOperatorStore(
+  bus: Bus,
+  { space }: BusAdmin,
+  time: BrokerTime,
+  { cluster, log, observe }: RunOptions,
+): Promise<ResourceStore> {
   return openStore({
     bus,
+    space,
     nowMs: () => time.nowMs(),
     cluster,
     role: observe === undefined ? "operator" : "observer",

@@ -60,8 +60,9 @@ export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<F
   const activeStore = await readActiveStore(bus);
   const contact = new ClusterContact();
   const clusterOptions = { requestTimeoutMs: timeoutMs, onWatchState: contact.report };
-  const store = await openStore({ bus, cluster, clusterOptions, onMalformed, nowMs });
-  const fleet = busFleet(bus, store, nowMs, new NatsBucketSpace(bus.core), holdReader(bus.core));
+  const space = new NatsBucketSpace(bus.core);
+  const store = await openStore({ bus, space, cluster, clusterOptions, onMalformed, nowMs });
+  const fleet = busFleet(bus, store, nowMs, space, holdReader(bus.core));
   const isOther = (active: typeof activeStore) => (active ?? store).namespace !== store.namespace;
   return {
     ...fleet,
@@ -152,7 +153,7 @@ export function busFleet(
       const reading = bus.bucket(BUCKETS.taskHistory).then((history) => history.get(OPERATOR_HEARTBEAT_KEY));
       return orUnavailable(reading.then((entry) => ({ found: entry?.receivedAtMs })), { found: undefined });
     },
-    bucketUsage: () => orUnavailable(readBucketUsage(space), { found: new Map() }),
+    bucketUsage: (buckets) => orUnavailable(readBucketUsage(space, buckets), { found: new Map() }),
     controlPlane: (hasDevices) => {
       const reading = readControlPlane({ bus, store, nowMs: brokerNowMs, hold }, hasDevices);
       return orUnavailable(reading.then((found) => ({ found })), { found: {} });

@@ -10,7 +10,8 @@ import { isFleetError } from "../../contracts/errors.ts";
 import { resourceName } from "../../contracts/formats.ts";
 import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import type { Bus } from "../../lib/bus/port.ts";
+import { BucketRoom } from "../../lib/bus/bucket_room.ts";
+import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import type { ResourceStore } from "../resource_store.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../stores/embedded.ts";
 import { LEDGER_KINDS, positionKey, WITNESS_KEY } from "../stores/kubernetes/deletion_ledger.ts";
@@ -21,6 +22,8 @@ import { kindFilter } from "../stores/resource_document.ts";
 /** Where the fleet's resources are stored. */
 export interface StoreConfig extends EmbeddedStoreOptions {
   readonly bus: Pick<Bus, "bucket">;
+  /** With it, resources can be changed and deleted although their bucket is full. */
+  readonly space?: BucketSpace | undefined;
   /** Selects the Kubernetes store. Default the embedded one. */
   readonly cluster?: ClusterAccess | undefined;
   readonly clusterOptions?: Partial<KubernetesStoreOptions>;
@@ -34,15 +37,16 @@ export interface StoreConfig extends EmbeddedStoreOptions {
  * @throws {FleetError} `E_BUS_*`; `E_BUS_NO_BUCKET` if the operator has never run
  */
 export async function openStore(config: StoreConfig): Promise<ResourceStore> {
-  const { bus, cluster, clusterOptions, role = "client", ...options } = config;
+  const { bus, cluster, clusterOptions, role = "client", space, ...options } = config;
+  const resources = async () => new BucketRoom(space).around(await bus.bucket(BUCKETS.resources));
   if (cluster !== undefined) {
     const identity = role === "client" ? { fieldManager: "fleetctl", yieldsFields: true } : {
       fieldManager: "fleet-operator",
-      ledger: { bucket: await bus.bucket(BUCKETS.resources), readOnly: role === "observer" },
+      ledger: { bucket: await resources(), readOnly: role === "observer" },
     };
     return new KubernetesStore(cluster, { onMalformed: options.onMalformed, ...identity, ...clusterOptions });
   }
-  return new EmbeddedStore(await bus.bucket(BUCKETS.resources), options);
+  return new EmbeddedStore(await resources(), options);
 }
 
 type Buckets = Pick<Bus, "bucket">;

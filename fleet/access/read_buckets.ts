@@ -287,10 +287,13 @@ export async function readHistory<T>(bus: Bus, filter: string, decoder: Decoder<
   return { found, unreadable: unreadable.sort() };
 }
 
-export async function readBucketUsage(space: BucketSpace | undefined): Promise<Listing<Map<BucketName, BucketUsage>>> {
+export async function readBucketUsage(
+  space: BucketSpace | undefined,
+  buckets: readonly BucketName[] = Object.values(BUCKETS),
+): Promise<Listing<Map<BucketName, BucketUsage>>> {
   const found = new Map<BucketName, BucketUsage>();
   if (space === undefined) return { found };
-  for (const name of Object.values(BUCKETS)) {
+  for (const name of buckets) {
     try {
       found.set(name, await space.usage(name));
     } catch (error) {

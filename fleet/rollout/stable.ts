@@ -11,7 +11,7 @@ import { holdRule } from "./holds.ts";
 import { isStable } from "./transitions.ts";
 
 /** A list keeps more than two versions only within this size, because all resources share one bucket. */
-const LIST_MAX_BYTES = 128 * 1_024;
+export const LIST_MAX_BYTES = 128 * 1_024;
 
 /** Undefined leaves the last verdict as it is. */
 export type Verdict = "good" | "bad" | undefined;

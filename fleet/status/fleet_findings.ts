@@ -220,9 +220,12 @@ function* fullBuckets({ buckets }: FleetView): Iterable<Finding> {
       urgent: true,
       subject: `bucket/${name}`,
       what: `${byteSize(usedBytes)} of ${byteSize(maxBytes)} are in use`,
-      why: ["Its size follows fleetSize in the operator's configuration; raise that, then restart the operator"],
+      why: [
+        "Its size follows fleetSize in the operator's configuration; raise that, then restart the operator",
+        "On a single server, install.sh --control-plane --fleet-size N does both",
+      ],
       since: undefined,
-      next: "NATS refuses writes to a full bucket, so changes and reports stop getting through",
+      next: "A full bucket stops new deployments and reports, but no undo or removal",
       command: shell`systemctl restart fleet-operator`,
     };
   }

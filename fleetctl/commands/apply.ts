@@ -31,6 +31,7 @@ import {
 import { planAll, previewApply, renderPreview, whyNothingStarts } from "../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
 import { readRolloutSources } from "../changes/rollout_targets.ts";
+import { checkSpace } from "../changes/space.ts";
 import { unsetSecretWarnings } from "../changes/unset_secrets.ts";
 import { applyInput } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -53,7 +54,7 @@ Examples:
 All documents are validated before any is applied, and devices are applied first. A document replaces the whole
 spec, except that fields set by commands (such as paused or suspend) and metadata.labels keep their stored values if
 omitted. New tasks need confirmation, and on a terminal so does taking containers off devices. Everything else takes
-effect immediately, so preview it with --dry-run.
+effect immediately, so preview it with --dry-run. A deployment that would not fit into NATS's buckets is refused.
 
 Example manifests:
 ${indented(EXAMPLES.join("\n---\n"))}`;
@@ -176,9 +177,13 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   return { results, groups, impact, tasks, schedules };
 }
 
-async function predictApply(inputs: readonly ManifestInput[], before: FleetState, { fleet }: CommandContext) {
+/** @throws {FleetError} `E_STATE` if a deployment would not fit into the buckets */
+async function predictApply(inputs: readonly ManifestInput[], before: FleetState, context: CommandContext) {
+  const { fleet } = context;
+  const change = { before, after: planAll(inputs, before).after };
+  await checkSpace(change, context);
   const named = inputs.filter(isStagedInput).map(({ kind, name }) => qualifiedName(kind, name));
-  const sources = await readRolloutSources(fleet, { before, after: planAll(inputs, before).after }, named);
+  const sources = await readRolloutSources(fleet, change, named);
   return previewApply(inputs, before, fleet.nowMs(), sources);
 }
 

@@ -1,5 +1,5 @@
 /**
- * Measures buckets and purges single entries through the stream API, which the leader answers even for a full bucket.
+ * Measures and enlarges buckets, and purges single entries, through the stream API, which the leader answers even for a full bucket.
  *
  * @module
  */
@@ -47,6 +47,15 @@ export class NatsBucketSpace implements BucketSpace {
     // The server purges only below `seq`, which spares a value written since the read.
     const { purged } = await this.#core.apiCall(apiSubject("PURGE", bucket), { filter, seq: revision + 1 }, what);
     return Number(purged) > 0;
+  }
+
+  async enlarge(bucket: BucketName, maxBytes: number): Promise<void> {
+    const what = `enlarge bucket ${bucket}`;
+    const info = await this.#core.apiCall(apiSubject("INFO", bucket), null, what);
+    const { config } = info as { config: { max_bytes: number } };
+    // The server would drop the oldest values to fit a smaller size.
+    if (config.max_bytes <= 0 || config.max_bytes >= maxBytes) return;
+    await this.#core.apiCall(apiSubject("UPDATE", bucket), { ...config, max_bytes: maxBytes }, what);
   }
 }
 

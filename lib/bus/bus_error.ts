@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { BucketName } from "../../contracts/buckets.ts";
 import { FleetError, type RetryClass } from "../../contracts/errors.ts";
 
 /** Explained in `port.ts`. */
@@ -91,13 +92,21 @@ export function apiError(error: ApiError, what: string): FleetError {
   return busError("E_BUS_REJECTED", text);
 }
 
-/**
- * A bucket could not store a write. The message omits the key, so that it is logged once. It does not suggest deleting,
- * which a full replicated bucket may refuse too.
- */
-export function storeError(bucket: string, description = "the server cannot store it"): FleetError {
+/** A bucket has reached its size. The message omits the key, so that it is logged once. */
+export class BucketFullError extends FleetError {
+  readonly bucket: BucketName;
+
+  constructor(bucket: BucketName) {
+    const message = `Cannot write ${bucket}: the bucket is full; raise the operator's fleetSize`;
+    super(message, { code: "E_BUS_FULL", retry: "transient", failureClass: "environment" });
+    this.bucket = bucket;
+  }
+}
+
+/** A bucket could not store a write. */
+export function storeError(bucket: BucketName, description = "the server cannot store it"): FleetError {
   if (!description.includes("maximum bytes")) return new ServerStorageError(`write ${bucket}`, description);
-  return busError("E_BUS_FULL", `Cannot write ${bucket}: the bucket is full; raise the operator's fleetSize`);
+  return new BucketFullError(bucket);
 }
 
 /** The steps of connecting, in order. Only `wss://` has `websocket`, and may have `proxy` for `dns` and `network`. */

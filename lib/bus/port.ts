@@ -173,7 +173,7 @@ export interface BucketUsage {
 /** Identifies a value or a marker. The time tells it from one with the same revision in a recreated bucket. */
 export type EntryVersion = Pick<BusEntry, "key" | "revision"> & { readonly receivedAtMs?: number };
 
-/** Measures and frees the space in buckets. */
+/** Measures, frees and adds space in buckets. */
 export interface BucketSpace {
   usage(bucket: BucketName): Promise<BucketUsage>;
   /**
@@ -182,6 +182,12 @@ export interface BucketSpace {
    * @returns false, having removed nothing, if the entry was replaced or is gone, or if its key has a wildcard
    */
   purge(bucket: BucketName, entry: EntryVersion): Promise<boolean>;
+  /**
+   * Raises a bucket's size, unless it is as large already. `ensureBuckets` takes that back once the bucket has room.
+   *
+   * @throws `E_BUS_FULL` if the server has no room for it
+   */
+  enlarge(bucket: BucketName, maxBytes: number): Promise<void>;
 }
 
 /** Whether a restore holds operators back: `restoring` until it has finished, then `restored` until someone resumes. */

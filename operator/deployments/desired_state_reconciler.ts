@@ -35,10 +35,13 @@ import { sameJson } from "../../fleet/same_json.ts";
 import { type Recipient, refsFor } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { getOrSalvage, isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
+import { BucketRoom } from "../../lib/bus/bucket_room.ts";
+import { BucketFullError } from "../../lib/bus/bus_error.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { type DeploymentCache, type KnownDeployment } from "../cache/deployment_cache.ts";
 import type { HeldEntry } from "../cache/deployment_documents.ts";
+import { isEssentialEntry } from "../cache/essential_entries.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore } from "../cache/stored_device.ts";
 import type { OperatorContext } from "../controller/context.ts";
@@ -67,6 +70,7 @@ export class DesiredStateReconciler {
   readonly #context: Context;
   readonly #cache: DeploymentCache;
   readonly #staging: Staging;
+  readonly #room: BucketRoom;
   readonly #onChange: (id: string, uid: string) => void;
   readonly #deployments: RecentReads<MaybeReadable<"FleetDeployment"> | null>;
 
@@ -75,6 +79,7 @@ export class DesiredStateReconciler {
     const { clock, store } = this.#context = context;
     this.#cache = cache;
     this.#staging = staging;
+    this.#room = new BucketRoom(context.space);
     this.#onChange = onChange;
     this.#deployments = new RecentReads(
       (name) => getOrSalvage(store, "FleetDeployment", name),
@@ -105,13 +110,20 @@ export class DesiredStateReconciler {
     const [hold] = device ? activeHolds(device, time.nowMs()) : [];
     if (hold !== undefined) return holdWaitMs(hold, time.nowMs());
     this.#warn(id, plan);
-    const hasChanged = plan.puts.length + plan.deletes.length > 0;
+    const writes = plan.puts.length + plan.deletes.length;
+    // Entries that find no space hold up neither the device's other entries nor its removals.
+    const unfit = new Map<KnownDeployment, BucketFullError>();
     try {
       if (!await this.#rolloutsMatchBucket(reliance)) throw LOST_RACE;
-      const isStored = !hasChanged || await this.#writeEntries(id, subject, plan);
-      if (isStored) await this.#writeGeneration(id, hasChanged, plan);
+      const isStored = writes === 0 || await this.#writeEntries(id, subject, plan, unfit);
+      const hasChanged = writes > unfit.size;
+      if (isStored) await this.#writeGeneration(id, hasChanged, [...plan.withheld, ...unfit.keys()]);
       if (subject === null) await this.#deleteReports(id);
-      if (isStored && this.#context.secrets.concerns(id)) await this.#syncSecrets(id, subject, hasChanged);
+      if (isStored && this.#context.secrets.concerns(id) && (hasChanged || unfit.size === 0)) {
+        await this.#room.essential(() => this.#syncSecrets(id, subject, hasChanged));
+      }
+      const [full] = unfit.values();
+      if (full !== undefined) throw full;
       return null;
     } catch (error) {
       if (error === LOST_RACE) return LOST_RACE_PAUSE_MS;
@@ -139,20 +151,18 @@ export class DesiredStateReconciler {
   }
 
   /** @returns false in observe mode, which stores no entries for a generation to count */
-  async #writeEntries(id: string, subject: PlacementSubject | null, plan: DesiredPlan): Promise<boolean> {
+  async #writeEntries(
+    id: string,
+    subject: PlacementSubject | null,
+    plan: DesiredPlan,
+    unfit: Map<KnownDeployment, BucketFullError>,
+  ): Promise<boolean> {
     const { bucket, fleet, secrets, time } = this.#context;
     const device = fleet.device(id)?.device ?? null;
     if (!await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
     if (!await this.#deploymentsMatchStore(plan)) throw LOST_RACE;
     const recipient = { id, groups: subject?.groups ?? [] };
     if (!await this.#secretsMatchBucket(recipient, plan)) throw LOST_RACE;
-    if (secrets.concerns(id)) {
-      await secrets.deliver(
-        recipient,
-        plan.puts.map(({ entry }) => entry),
-        this.#documentsOf(id),
-      );
-    }
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
     const { generation } = this.#cache.held(id);
@@ -160,9 +170,19 @@ export class DesiredStateReconciler {
       const uncache = () => this.#cache.putGeneration(id, null);
       isStored = await this.#delete(BUCKETS.desiredState, generationKey(id), generation.revision, uncache);
     }
-    for (const { deployment: { uid, name }, entry, revision } of plan.puts) {
+    for (const { deployment, deployment: { uid, name, resource }, entry, revision } of plan.puts) {
       const { bytes, content } = this.#encoded(entry);
-      const written = await compareAndSet(desired, desiredEntryKey(id, uid), bytes, revision);
+      const write = async () => {
+        if (secrets.concerns(id)) await secrets.deliver(recipient, [entry], this.#documentsOf(id));
+        return await compareAndSet(desired, desiredEntryKey(id, uid), bytes, revision);
+      };
+      const isEssential = () => isEssentialEntry(this.#cache, id, entry, this.#staging.staged(resource).stable);
+      const written = await this.#room.write(desired.name, write, isEssential).catch((error) => {
+        // Without this entry, the next generation would remove containers that the device runs.
+        if (!(error instanceof BucketFullError) || (revision === null && isEssential())) throw error;
+        unfit.set(deployment, error);
+      });
+      if (written === undefined) continue;
       if (stored(written)) {
         this.#cacheEntry(id, uid, { name, content, revision: written.revision, receivedAtMs: time.nowMs() });
       } else isStored = false;
@@ -238,20 +258,21 @@ export class DesiredStateReconciler {
     return true;
   }
 
-  async #writeGeneration(id: string, hasChanged: boolean, plan: DesiredPlan): Promise<void> {
+  async #writeGeneration(id: string, hasChanged: boolean, withheld: DesiredPlan["withheld"]): Promise<void> {
     const { bucket, clock, time } = this.#context;
     const held = this.#cache.held(id);
-    if (held.generation === null && !this.#isFirstGenerationDue(id, held, plan)) return;
+    if (held.generation === null && !this.#isFirstGenerationDue(id, held, withheld)) return;
     const next = nextGeneration(held, hasChanged, time.nowMs());
     if (next === null) return;
     const revision = held.generation?.revision ?? null;
     const updatedAt = new Date(clock.nowMs()).toISOString();
     const bytes = documentBytes({ schema: GENERATION_SCHEMA, ...next, updatedAt } satisfies DesiredGeneration);
-    const written = await compareAndSet(await bucket(BUCKETS.desiredState), generationKey(id), bytes, revision);
+    const desired = await bucket(BUCKETS.desiredState);
+    const written = await this.#room.essential(() => compareAndSet(desired, generationKey(id), bytes, revision));
     if (stored(written)) this.#cache.putGeneration(id, { revision: written.revision, value: next });
   }
 
-  #isFirstGenerationDue(id: string, held: HeldDesired, { withheld }: DesiredPlan): boolean {
+  #isFirstGenerationDue(id: string, held: HeldDesired, withheld: DesiredPlan["withheld"]): boolean {
     const { log } = this.#context;
     const first = firstGeneration(held, this.#cache.reports(id), this.#cache, withheld);
     if (first === "wait" && withheld.length === 0) {

@@ -8,6 +8,7 @@ import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { resourceName } from "../../contracts/formats.ts";
 import { ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
+import { BucketRoom } from "../../lib/bus/bucket_room.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
@@ -38,12 +39,14 @@ export class SharedDocuments<T> {
   readonly #enqueue: (name: string) => void;
   readonly #stored = new Map<string, Stored<T>>();
   readonly #outdated = new Set<string>();
+  readonly #room: BucketRoom;
   readonly #recent: RecentReads<BusEntry | null>;
 
   /** @param prefix Comes before each name. It begins with `_`, which no name does, or is empty */
   constructor(context: OperatorContext, prefix: string, decoder: Decoder<T>, enqueue: (name: string) => void) {
     const { bucket, clock, inform, malformed, time } = this.#context = context;
     this.#prefix = prefix;
+    this.#room = new BucketRoom(context.space);
     this.#decoder = decoder;
     this.#enqueue = enqueue;
     this.#recent = new RecentReads((name) => this.#get(name), RELEASE_REREAD_MS, clock);
@@ -109,11 +112,9 @@ export class SharedDocuments<T> {
     const revision = this.#stored.get(name)?.revision ?? null;
     // Whatever the outcome, the next load reads it again.
     this.#outdated.add(name);
-    const result = await compareAndSet(
-      await this.#context.bucket(BUCKET),
-      this.#prefix + name,
-      documentBytes(value),
-      revision,
+    const bucket = await this.#context.bucket(BUCKET);
+    const result = await this.#room.essential(() =>
+      compareAndSet(bucket, this.#prefix + name, documentBytes(value), revision)
     );
     if (!result.ok && !wasObserved(result)) return false;
     // Observe mode carries on as if it had written, to show the attempts that would follow.
@@ -128,7 +129,7 @@ export class SharedDocuments<T> {
     const entry = await this.#get(name);
     // The resource may be too new for our cache.
     if (entry === null || await this.#context.store.get(kind, name) !== null) return;
-    await (await this.#context.bucket(BUCKET)).delete(this.#prefix + name, entry.revision);
+    await this.#room.around(await this.#context.bucket(BUCKET)).delete(this.#prefix + name, entry.revision);
   }
 
   #cache(name: string, stored: Stored<T>): Stored<T> {

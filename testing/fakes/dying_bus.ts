@@ -17,6 +17,7 @@ export class DyingBus implements Bus, BusAdmin {
   readonly space: BucketSpace = {
     usage: (name) => this.#alive(() => this.#bus.space.usage(name)),
     purge: (name, entry) => this.#write(name, entry.key, () => this.#bus.space.purge(name, entry)),
+    enlarge: (name, maxBytes) => this.#alive(() => this.#bus.space.enlarge(name, maxBytes)),
   };
   readonly #bus: Bus & BusAdmin;
   readonly #nth: number;

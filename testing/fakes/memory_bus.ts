@@ -76,6 +76,11 @@ export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
       }),
     purge: (name, entry) =>
       this.answer(`purge ${name}`, "write", () => this.stream(name, `purge ${name}`).purge(entry)),
+    enlarge: (name, maxBytes) =>
+      this.answer(`enlarge bucket ${name}`, "write", () => {
+        const stream = this.stream(name, `enlarge bucket ${name}`);
+        stream.resize(Math.max(stream.maxBytes, maxBytes));
+      }),
   };
   /** As if the broker were another machine without TLS. */
   loginInClear = false;

@@ -23,7 +23,7 @@ export interface StreamListener {
 export class MemoryStream {
   readonly storage: BucketSpec["storage"];
   maxBytes: number;
-  readonly #name: string;
+  readonly #name: BucketSpec["name"];
   readonly #nowMs: () => number;
   readonly #entries = new Map<string, BusEntry>();
   readonly #listeners = new Set<StreamListener>();

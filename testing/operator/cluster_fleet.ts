@@ -95,6 +95,7 @@ export async function clusterFleet(server: ApiServer) {
     async operator(where: "cluster" | "embedded" = "cluster", changes: Partial<OperatorOptions> = {}) {
       const store = await openStore({
         bus: world.bus,
+        space: world.bus.space,
         role: "operator",
         cluster: where === "cluster" ? account.access : undefined,
         clusterOptions: { retryMaxMs: 500, onWatchState: (_, error) => error && failures.push(error.message) },

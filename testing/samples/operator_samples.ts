@@ -75,3 +75,9 @@ export function deviceWith(name: string, status: DeviceStatus): Device {
   const { metadata } = release({ name });
   return { apiVersion: API_VERSION, kind: "Device", metadata, spec: { groups: ["edge"] }, status };
 }
+
+/** A workload of about this size as JSON. */
+export function workloadOfSize(sizeKiB: number, tag: number): FleetDeploymentSpec["podmanV0"] {
+  const files = [{ target: "/etc/app.conf", content: "x".repeat(sizeKiB * 1_024) }];
+  return { containers: [{ name: "app", image: `registry.example/app:${tag}`, files }] };
+}

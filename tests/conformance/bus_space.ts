@@ -1,5 +1,5 @@
 /**
- * The part of the bus's conformance suite that measures and purges.
+ * The part of the bus's conformance suite that measures, enlarges and purges.
  *
  * @module
  */
@@ -16,6 +16,17 @@ export function testBusSpace(test: RegisterTest): void {
     const before = await bus.space.usage(name);
     await bus.ensureBuckets([SMALL_BUCKET], 1, 1);
     assertEquals(await bus.space.usage(name), before);
+  });
+
+  test("enlarge() only raises a bucket's size, and ensureBuckets() takes that back", async ({ bus }) => {
+    await bus.ensureBuckets([SMALL_BUCKET], 1, 1);
+    const bucket = await bus.bucket(name);
+    await bucket.put("a", bytes("kept"));
+    const before = await bus.space.usage(name);
+    for (const maxBytes of [before.maxBytes + 1_000, 1]) await bus.space.enlarge(name, maxBytes);
+    assertEquals(await bus.space.usage(name), { ...before, maxBytes: before.maxBytes + 1_000 });
+    await bus.ensureBuckets([SMALL_BUCKET], 1, 1);
+    assertEquals([await bus.space.usage(name), text(await bucket.get("a"))], [before, "kept"]);
   });
 
   test("purge() frees a value or a marker without disturbing or notifying watches", async ({ bus }) => {

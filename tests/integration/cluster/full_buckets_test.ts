@@ -80,9 +80,6 @@ testWithCluster("two operators recover full replicated buckets", async (t) => {
     await untilEntries(1);
     for (const size of [2_000, 1]) await fill((uid) => desired.put(`other.${uid}`, new Uint8Array(size)));
     await store.delete("FleetDeployment", "web");
-    await eventually("the entry's removal", async () => (await snapshotMap(desired, "d1.>")).size === 1);
-    // nats-server 2.10 takes the marker, and the generation fits only after a sweep. A new operator sweeps at once.
-    await using _third = await startSweeper(cluster);
     await untilEntries(0);
   });
 });

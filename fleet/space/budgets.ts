@@ -1,0 +1,54 @@
+/**
+ * How much of each bucket the deployments need once they have reached all their targets.
+ *
+ * @module
+ */
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import { STABLE_VERSIONS_MAX } from "../../contracts/stable_versions.ts";
+import { LIST_MAX_BYTES } from "../rollout/stable.ts";
+
+/** What an entry has besides its workload, with its key, its headers and its share of the device's generation. */
+const ENTRY_BYTES = 768;
+/** A device's report on a deployment, and its part for each container. */
+const REPORT_BYTES = 512;
+const CONTAINER_REPORT_BYTES = 192;
+/** A rollout's record, which also lists the devices of its waves of 10, 100 and 1,000. */
+const RECORD_BYTES = 1_024;
+const LISTED_DEVICE_BYTES = 32;
+const LISTED_DEVICES_MAX = 1_110;
+/** Growth of a workload that needs no space of its own, such as that from a longer tag or one more variable. */
+const SLIGHT_GROWTH_BYTES = 1_024;
+
+export function jsonBytes(value: unknown): number {
+  return new TextEncoder().encode(JSON.stringify(value)).length;
+}
+
+/** Whether a workload needs noticeably more space than the one that it replaces. */
+export function isLarger(workload: PodmanV0, before: PodmanV0): boolean {
+  return jsonBytes(workload) > jsonBytes(before) + SLIGHT_GROWTH_BYTES;
+}
+
+/** The buckets whose use grows with a deployment's targets. */
+export const DEPLOYMENT_BUCKETS = [BUCKETS.desiredState, BUCKETS.deploymentStatus, BUCKETS.releaseRollout] as const;
+
+/** In bytes. The list of stable versions is counted as it will be after a few changes. */
+export function deploymentNeeds(
+  workload: PodmanV0,
+  targets: number,
+): Record<typeof DEPLOYMENT_BUCKETS[number], number> {
+  const workloadBytes = jsonBytes(workload);
+  const stableBytes = Math.max(2 * workloadBytes, Math.min(STABLE_VERSIONS_MAX * workloadBytes, LIST_MAX_BYTES));
+  const rolloutBytes = stableBytes + LISTED_DEVICE_BYTES * Math.min(targets, LISTED_DEVICES_MAX);
+  return {
+    [BUCKETS.desiredState]: targets * (workloadBytes + ENTRY_BYTES),
+    [BUCKETS.deploymentStatus]: targets * (REPORT_BYTES + CONTAINER_REPORT_BYTES * workload.containers.length),
+    [BUCKETS.releaseRollout]: RECORD_BYTES + (targets === 0 ? 0 : rolloutBytes),
+  };
+}
+
+/** The smallest `fleetSize` that gives a bucket this size. */
+export function fleetSizeFor(bucket: BucketName, maxBytes: number): number {
+  const { baseBytes = 0, bytesPerDevice = 1 } = BUCKET_SPECS.find(({ name }) => name === bucket) ?? {};
+  return Math.max(1, Math.ceil((maxBytes - baseBytes) / bytesPerDevice));
+}

@@ -1,0 +1,103 @@
+/**
+ * Lets essential writes, such as those of an undo or a removal, enlarge a full bucket.
+ *
+ * A full replicated bucket refuses even deletions and smaller values, and no fixed reserve would hold an undo to a larger
+ * workload. See docs/decisions/0024-bounded-growth.md.
+ *
+ * @module
+ */
+import type { BucketName } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { BucketFullError } from "./bus_error.ts";
+import type { BucketSpace, KvBucket } from "./port.ts";
+
+/** The free space that an enlargement leaves: a share of the bucket, and at least twice the largest document. */
+const STEP_PERCENT = 5;
+const STEP_MIN_BYTES = 1_024 * 1_024;
+/** Other writes that are under way may use up the new space first. */
+const ENLARGEMENTS_PER_WRITE_MAX = 8;
+
+export class BucketRoom {
+  readonly #space: BucketSpace | undefined;
+  /** The sizes of buckets before this program enlarged them. Only essential writes may use the space above. */
+  readonly #ceilings = new Map<BucketName, number>();
+  readonly #enlarging = new Map<BucketName, Promise<void>>();
+
+  /** @param space Without it, nothing is enlarged */
+  constructor(space: BucketSpace | undefined) {
+    this.#space = space;
+  }
+
+  /**
+   * Repeats a write after enlarging each bucket that it finds full.
+   *
+   * @throws {BucketFullError} if the login may not enlarge the bucket, or the server has no room for that
+   */
+  async essential<T>(write: () => Promise<T>): Promise<T> {
+    for (let enlargements = 0;; enlargements++) {
+      try {
+        return await write();
+      } catch (error) {
+        if (!(error instanceof BucketFullError) || enlargements === ENLARGEMENTS_PER_WRITE_MAX) throw error;
+        if (!await this.#enlarge(error.bucket)) throw error;
+      }
+    }
+  }
+
+  /**
+   * Makes a write that is essential only on a condition, which is checked only if the bucket is full.
+   *
+   * @throws {BucketFullError} also if the only space left is that of an enlargement
+   */
+  async write<T>(bucket: BucketName, write: () => Promise<T>, isEssential: () => boolean): Promise<T> {
+    try {
+      if (this.#ceilings.has(bucket)) await this.#requireRoom(bucket);
+      return await write();
+    } catch (error) {
+      if (!(error instanceof BucketFullError) || !isEssential()) throw error;
+      return await this.essential(write);
+    }
+  }
+
+  /** The bucket, with every write essential but `create`. */
+  around(bucket: KvBucket): KvBucket {
+    return {
+      name: bucket.name,
+      get: (key) => bucket.get(key),
+      snapshot: (...args) => bucket.snapshot(...args),
+      watch: (...args) => bucket.watch(...args),
+      ...bucket.last && { last: bucket.last.bind(bucket) },
+      create: (...args) => this.write(bucket.name, () => bucket.create(...args), () => false),
+      put: (...args) => this.essential(() => bucket.put(...args)),
+      update: (...args) => this.essential(() => bucket.update(...args)),
+      delete: (...args) => this.essential(() => bucket.delete(...args)),
+    };
+  }
+
+  async #requireRoom(bucket: BucketName): Promise<void> {
+    const usedBytes = (await this.#space?.usage(bucket))?.usedBytes ?? 0;
+    if (usedBytes >= (this.#ceilings.get(bucket) ?? Infinity)) throw new BucketFullError(bucket);
+  }
+
+  /** @returns false if that is refused */
+  async #enlarge(bucket: BucketName): Promise<boolean> {
+    if (this.#space === undefined) return false;
+    const enlarging = this.#enlarging.get(bucket) ??
+      this.#makeRoom(this.#space, bucket).finally(() => this.#enlarging.delete(bucket));
+    this.#enlarging.set(bucket, enlarging);
+    try {
+      await enlarging;
+      return true;
+    } catch (error) {
+      if (isFleetError(error, "E_BUS_AUTH") || isFleetError(error, "E_BUS_FULL")) return false;
+      throw error;
+    }
+  }
+
+  /** Counts from what is used, so that two programs that find the bucket full enlarge it only once. */
+  async #makeRoom(space: BucketSpace, bucket: BucketName): Promise<void> {
+    const { maxBytes, usedBytes } = await space.usage(bucket);
+    if (!this.#ceilings.has(bucket)) this.#ceilings.set(bucket, maxBytes);
+    await space.enlarge(bucket, usedBytes + Math.max(STEP_MIN_BYTES, Math.ceil(usedBytes * STEP_PERCENT / 100)));
+  }
+}

@@ -1,0 +1,27 @@
+/**
+ * Decides which entries of a device's desired state are written although their bucket is full.
+ *
+ * @module
+ */
+import type { StagedEntry } from "../../contracts/deployment_rollout.ts";
+import type { StableVersion } from "../../contracts/stable_versions.ts";
+import { isLarger } from "../../fleet/space/budgets.ts";
+import type { DeploymentCache } from "./deployment_cache.ts";
+
+/** An entry may wait for space only if it gives the device a further deployment, or a larger workload that is unproven. */
+export function isEssentialEntry(
+  cache: Pick<DeploymentCache, "held" | "reports">,
+  id: string,
+  { deploymentId, name, podmanV0, version }: StagedEntry,
+  stable: readonly Pick<StableVersion, "digest">[],
+): boolean {
+  const { entries } = cache.held(id);
+  const held = entries.get(deploymentId);
+  if (held === undefined) {
+    // The entry was lost, or the deployment was created again. A generation without it would remove running containers.
+    const reports = cache.reports(id);
+    return reports.has(deploymentId) || [...entries.values(), ...reports.values()].some((one) => one.name === name);
+  }
+  const isUndo = stable.some(({ digest }) => digest === version);
+  return isUndo || held.content === undefined || !isLarger(podmanV0, held.content.document.podmanV0);
+}
