@@ -69,10 +69,14 @@ function namesOf({ deployments, device, id, onDevice, secrets }: Facts): string[
     if (found !== undefined) return found.entry === undefined;
     return inService !== null && isPlacedOn(deployment, inService);
   });
+  const own = secrets.filter((secret) => secret.device === id && secret.versions.length > 0);
+  // `device replace` has copied these to its successor, where the same values are still in use.
+  const successor = { id: device?.spec.retired?.replacedBy ?? "", groups: [] };
+  const copies = own.flatMap(({ name, type }) => catalog.candidates(type, name, successor));
   const names = [
     ...onDevice.flatMap(({ entry }) => entry === undefined ? [] : namesIn(entry.document, recipient, catalog)),
     ...withoutEntry.flatMap(({ spec: { podmanV0 } }) => namesIn({ podmanV0 }, recipient, catalog)),
-    ...secrets.filter((secret) => secret.device === id && secret.versions.length > 0).map(secretText),
+    ...[...own, ...copies].map(secretText),
   ];
   return [...new Set(names)].sort();
 }

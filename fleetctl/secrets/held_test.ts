@@ -66,3 +66,11 @@ Deno.test("a store or bucket that cannot be read is named, beside what the other
   fleet.lose(BUCKETS.desiredState);
   assertMatch(await advice(), /cannot tell whether it had others: .*desired-state/);
 });
+
+Deno.test("a device that was replaced before its revocation knows the secrets of its successor too", async () => {
+  const { advice, run } = await open();
+  await run("secret set till-key --device d1");
+  await run("secret set other --device d9");
+  await run("device replace d1 d9");
+  assertMatch(await advice(), /had: secret till-key of device d1, secret till-key of device d9\n/);
+});
