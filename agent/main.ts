@@ -41,6 +41,7 @@ import { podmanUserFiles } from "./podman/podman_user_files.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
+import { FormerIds } from "./workloads/former_ids.ts";
 
 /** The configuration, and the server addresses that the device has adopted since root wrote it. */
 interface Settings extends AgentConfig {
@@ -132,6 +133,13 @@ function engineOf(config: AgentConfig, log: Logger, lastWords?: LastWords): Cont
   return new PodmanEngine(socket, { ...config.podman, lastWords, downloads });
 }
 
+function formerIdsOf({ deviceId, paths, podman, root }: AgentConfig, log: Logger): Promise<FormerIds> {
+  // Simulated devices may share a Podman, and so may agents that are given a socket.
+  const isOnlyAgent = root === "" && podman?.socket === undefined;
+  const path = `${paths.agentStateDirectory}/device-ids.json`;
+  return FormerIds.open({ deviceId, isOnlyAgent, fileSystem: osFileSystem, path, log });
+}
+
 function startsFrom(text: string | undefined): number | undefined {
   return text !== undefined && /^[1-9][0-9]{0,8}$/.test(text) ? Number(text) : undefined;
 }
@@ -141,7 +149,7 @@ function print(text: string): Promise<void> {
 }
 
 async function runSelfTest(
-  configPath: string,
+  { configPath, kind }: Extract<Invocation, { kind: "self-test" | "test-login" }>,
   facts: DeviceFacts,
   startLog: Logger,
   signal: AbortSignal,
@@ -150,6 +158,7 @@ async function runSelfTest(
   let config: Settings;
   const report = await selfTestRun({
     facts,
+    isLoginOnly: kind === "test-login",
     clock: systemClock,
     loadConfig: async () => {
       config = await loadSettings(configPath, startLog);
@@ -223,7 +232,8 @@ async function runWithId(
   signal: AbortSignal,
 ): Promise<void> {
   const { config } = options;
-  const { log, ...logs } = deviceLogs(config, podmanSocket(config), host);
+  const formerIds = await formerIdsOf(config, host.log);
+  const { log, ...logs } = deviceLogs(config, podmanSocket(config), host, formerIds);
   using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
   const login = joining && memberAuth(joining.member);
   const auth = login ? { ...login, source: joining } : configuredAuth(config, tokens);
@@ -239,6 +249,7 @@ async function runWithId(
     },
     tokens,
     engine: engineOf(config, log, logs.lastWords),
+    formerIds,
     logs: logs.service,
     random: Math.random,
     restarts: startsFrom(Deno.env.get("FLEET_AGENT_STARTS")),
@@ -256,10 +267,9 @@ async function main(invocation: Invocation, startLog: Logger, signal: AbortSigna
     await print(`fleet-agent ${facts.version} (${facts.arch}, ${facts.form})\n`);
     return EXIT_CODES.ok;
   }
-  const { configPath } = invocation;
-  return invocation.kind === "self-test"
-    ? await runSelfTest(configPath, facts, startLog, signal)
-    : await run(configPath, facts, startLog, signal);
+  return invocation.kind === "run"
+    ? await run(invocation.configPath, facts, startLog, signal)
+    : await runSelfTest(invocation, facts, startLog, signal);
 }
 
 if (import.meta.main) {

@@ -17,6 +17,7 @@ import {
   SERVER_MOVE_KEY,
   systemUpgradeFilter,
 } from "./buckets.ts";
+import { flowControlSubjects } from "./flow_control.ts";
 import { deviceId as deviceIdFormat } from "./formats.ts";
 
 /**
@@ -163,8 +164,9 @@ function deviceServices(device: string): string[] {
     const stream = streamName(bucket);
     const subject = keySubject(bucket, keys);
     subjects.push(`${DEVICE_API_PREFIX}.DIRECT.GET.${stream}.${subject}`);
-    // The second is for replies to the server's flow control.
-    if (watch) subjects.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`, `$JS.FC.${stream}.*.*`);
+    if (watch) {
+      subjects.push(`${DEVICE_API_PREFIX}.CONSUMER.CREATE.${stream}.*.${subject}`, ...flowControlSubjects(stream));
+    }
     if (write) subjects.push(subject);
   }
   return subjects;

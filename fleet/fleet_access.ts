@@ -162,6 +162,8 @@ export interface FleetAccess {
   heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, Heard>>>;
   upgradeStatus(deviceId: string): Promise<Reported<AgentUpgradeStatus>>;
   upgradeIntent(deviceId: string): Promise<Reported<AgentUpgradeAttempt>>;
+  /** When the device was revoked, if it is. Its Device says so only once `fleetctl device revoke` has finished. */
+  revokedAt(deviceId: string): Promise<Listing<string | undefined>>;
   /** By device id, for every device with a readable info. */
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
   /** Sorted by device, then by deployment UID. */
@@ -196,7 +198,7 @@ export interface FleetAccess {
   ticks(name?: string): Promise<History<TickRecord>>;
   readonly pastTicks: PastTicks;
   /** Leaves out buckets that do not exist. */
-  bucketUsage(): Promise<Listing<ReadonlyMap<BucketName, BucketUsage>>>;
+  bucketUsage(buckets?: readonly BucketName[]): Promise<Listing<ReadonlyMap<BucketName, BucketUsage>>>;
   /** @param hasDevices Whether the caller has found any device in the store */
   controlPlane(hasDevices: boolean): Promise<Listing<ControlPlane>>;
   /** Whether an operator says that it waits for a restore to end. Takes one read, which every login may make. */

@@ -145,7 +145,9 @@ Deno.test("liveness follows the announced interval while no operator judges it",
     return overdueLiveness(status, { atMs: START, heartbeatIntervalMs: 900_000 }, START + nowMs);
   };
   assertEquals([judged("Online", 0, 1_012_000), judged("Online", 0, 1_012_001)], [undefined, "Stale"]);
-  assertEquals([judged("Stale", START - 1, 540_000), judged("Stale", START + 1, 540_000)], ["Online", undefined]);
+  // An operator that lags may find a device silent up to one interval after its heartbeat.
+  const knownMs = START + 30_000;
+  assertEquals([judged("Stale", knownMs - 1, 540_000), judged("Stale", knownMs + 1, 540_000)], ["Online", undefined]);
 });
 
 Deno.test("times that lie ahead after a step back neither delay Lost nor keep a quiet device Stale", () => {

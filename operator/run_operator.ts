@@ -18,7 +18,7 @@ import type { Logger } from "../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./cache/group_source.ts";
 import type { OperatorConfig } from "./config.ts";
 import { type AlarmContext, ignoreOutage, keepAlarm } from "./control_plane/alarms.ts";
-import { certificateCheck, diskCheck, lossCheck, replicaCheck } from "./control_plane/checks.ts";
+import { calloutCheck, certificateCheck, diskCheck, lossCheck, replicaCheck } from "./control_plane/checks.ts";
 import { type Role, takeRole, untilHeld, waitOutHold } from "./control_plane/role.ts";
 import { SettingsClaim } from "./control_plane/shared_settings.ts";
 import { Joins } from "./devices/joins.ts";
@@ -150,6 +150,8 @@ function* checkServers(alarms: AlarmContext, admin: BusAdmin, monitor: Monitor, 
   yield keepAlarm(alarms, "disk", diskCheck(bus, clock), signal);
   if (servers === undefined) return;
   yield keepAlarm(alarms, "replicas", replicaCheck(servers, clock), signal);
+  const expectsCallout = () => servers.expectsCallout && !unavailable?.has(BUCKETS.logins);
+  yield keepAlarm(alarms, "callout", calloutCheck(bus, clock, expectsCallout), signal);
   const onExpiry = (atMs: number | undefined) => monitor.certificateExpiresAtMs = atMs;
   yield keepAlarm(alarms, "certificate", certificateCheck(servers, clock, onExpiry, signal), signal)
     .finally(() => onExpiry(undefined));
@@ -164,7 +166,12 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   monitor.bus = bus;
   // A scheduled run's deadline counts from its creation time, which must not depend on this machine's clock.
   const time = new BrokerTime(bus, systemClock, bounds.staleAfterMs);
-  const store = await untilDone("open the resource store", () => openOperatorStore(bus, time, options), log, signal);
+  const store = await untilDone(
+    "open the resource store",
+    () => openOperatorStore(bus, admin, time, options),
+    log,
+    signal,
+  );
   using _store = { [Symbol.dispose]: () => store.close?.() };
   const joins = observe === undefined ? joinsOn(bus, admin, store, log) : undefined;
   const operator = new Operator({
@@ -216,9 +223,15 @@ async function recordVersion(bus: Bus): Promise<void> {
   await bucket.put(OPERATOR_INFO_KEY, new TextEncoder().encode(text));
 }
 
-function openOperatorStore(bus: Bus, time: BrokerTime, { cluster, log, observe }: RunOptions): Promise<ResourceStore> {
+function openOperatorStore(
+  bus: Bus,
+  { space }: BusAdmin,
+  time: BrokerTime,
+  { cluster, log, observe }: RunOptions,
+): Promise<ResourceStore> {
   return openStore({
     bus,
+    space,
     nowMs: () => time.nowMs(),
     cluster,
     role: observe === undefined ? "operator" : "observer",

@@ -76,6 +76,18 @@ groups:
           command: "journalctl -u fleet-nats"
           runbook: docs/troubleshooting/alerts.md#serverdiskfull
 
+      - alert: HarmonyFleetCalloutDown
+        expr: |
+          max by (job) (harmony_fleet_callout_down) == 1
+          unless max by (job) (harmony_fleet_nats_disk_full) == 1
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "No auth callout answers, so devices cannot log in"
+          command: "journalctl -u fleet-callout"
+          runbook: docs/troubleshooting/alerts.md#calloutdown
+
       - alert: HarmonyFleetServerCertificateExpires
         expr: min by (job) (harmony_fleet_nats_certificate_expire_timestamp_seconds) - time() < 2 * 86400
         for: 2m
@@ -149,6 +161,17 @@ groups:
           summary: "Devices die after they take release {{ $labels.release }} ({{ $labels.reason }})"
           command: "fleetctl release undo {{ $labels.release }}"
           runbook: docs/troubleshooting/alerts.md#releasedying
+
+      - alert: HarmonyFleetRemovalPending
+        expr: max by (job, resource) (harmony_fleet_unhealthy_resource{finding="RemovalPending"})
+        # The containers go after an hour.
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "An edit left {{ $labels.resource }} without targets; devices remove it within an hour"
+          command: "fleetctl describe {{ $labels.resource }}"
+          runbook: docs/troubleshooting/alerts.md#removalpending
 
       - alert: HarmonyFleetDeploymentDying
         expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason=~"DevicesSilent|DevicesRestarting"})
@@ -326,7 +349,7 @@ groups:
           runbook: docs/troubleshooting/alerts.md#devicesunhealthy
 
       - alert: HarmonyFleetResourceUnhealthy
-        expr: max by (job, resource, finding) (harmony_fleet_unhealthy_resource{finding!~"ReleaseHeld|DeploymentHeld|RunFailed"})
+        expr: max by (job, resource, finding) (harmony_fleet_unhealthy_resource{finding!~"ReleaseHeld|DeploymentHeld|RunFailed|RemovalPending"})
         for: 1h
         keep_firing_for: 5m
         labels: { severity: ticket }

@@ -15,6 +15,8 @@ import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import { decodeEntry, type FleetAccess } from "../fleet_access.ts";
+import { REVOCATIONS } from "../logins/records.ts";
+import { revokedSince } from "../logins/revocations.ts";
 import type { OnMalformed, ResourceStore } from "../resource_store.ts";
 import { pastTicksIn } from "../schedules/past_ticks.ts";
 import { SecretStore } from "../secrets/secret_store.ts";
@@ -58,8 +60,9 @@ export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<F
   const activeStore = await readActiveStore(bus);
   const contact = new ClusterContact();
   const clusterOptions = { requestTimeoutMs: timeoutMs, onWatchState: contact.report };
-  const store = await openStore({ bus, cluster, clusterOptions, onMalformed, nowMs });
-  const fleet = busFleet(bus, store, nowMs, new NatsBucketSpace(bus.core), holdReader(bus.core));
+  const space = new NatsBucketSpace(bus.core);
+  const store = await openStore({ bus, space, cluster, clusterOptions, onMalformed, nowMs });
+  const fleet = busFleet(bus, store, nowMs, space, holdReader(bus.core));
   const isOther = (active: typeof activeStore) => (active ?? store).namespace !== store.namespace;
   return {
     ...fleet,
@@ -113,6 +116,10 @@ export function busFleet(
     heartbeat: deviceDocument(BUCKETS.deviceHeartbeat, heartbeat, DEVICE_DOCUMENT_MAX_BYTES),
     upgradeStatus: deviceDocument(BUCKETS.upgradeStatus, agentUpgradeStatus, STATUS_MAX_BYTES),
     upgradeIntent: deviceDocument(BUCKETS.upgradeIntent, agentUpgradeAttempt, ATTEMPT_MAX_BYTES),
+    revokedAt: (deviceId) => {
+      const reading = bus.bucket(BUCKETS.logins).then((logins) => REVOCATIONS.get(logins, deviceId));
+      return orUnavailable(reading.then((stored) => ({ found: revokedSince(stored?.record) })), { found: undefined });
+    },
     heartbeatTimes: (deviceIds) => orUnavailable(readHeartbeatTimes(bus, deviceIds), { found: new Map() }),
     deviceReports: () => orUnavailable(readDeviceReports(bus), { found: new Map() }),
     deployments: (scope) => orUnavailable(readDeployments(bus, scope), { found: [] }),
@@ -146,7 +153,7 @@ export function busFleet(
       const reading = bus.bucket(BUCKETS.taskHistory).then((history) => history.get(OPERATOR_HEARTBEAT_KEY));
       return orUnavailable(reading.then((entry) => ({ found: entry?.receivedAtMs })), { found: undefined });
     },
-    bucketUsage: () => orUnavailable(readBucketUsage(space), { found: new Map() }),
+    bucketUsage: (buckets) => orUnavailable(readBucketUsage(space, buckets), { found: new Map() }),
     controlPlane: (hasDevices) => {
       const reading = readControlPlane({ bus, store, nowMs: brokerNowMs, hold }, hasDevices);
       return orUnavailable(reading.then((found) => ({ found })), { found: {} });

@@ -49,6 +49,9 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
+import { procBindWarnings } from "../proc_bind.ts";
+import { pendingRemoval } from "../removal.ts";
+import { removalAdvice } from "../removal_advice.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText } from "../secrets/catalog.ts";
 import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";
@@ -72,7 +75,8 @@ spec:
     defined({ revision: stored?.revision, paused: stored?.paused, acknowledgedHold: stored?.acknowledgedHold }),
   specProblems: ({ podmanV0 }, path) =>
     [workloadProblems, packedFileProblems].flatMap((find) => find(podmanV0, `${path}.podmanV0`)),
-  applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings("deployment", spec, stored)],
+  applyWarnings: (spec, stored) =>
+    [placementWarnings(spec), revisionWarnings("deployment", spec, stored), procBindWarnings(spec.podmanV0)].flat(),
 
   singular: "deployment",
   plural: "deployments",
@@ -103,6 +107,7 @@ spec:
 export function deploymentState(deployment: FleetDeployment) {
   const { failed = 0, ready = 0, waiting = 0 } = deployment.status ?? {};
   const state = rolloutState(deployment, ready, deployment.spec.paused === true && waiting > 0);
+  if (state !== "New" && state !== "Placing" && pendingRemoval(deployment)) return "RemovalPending";
   if (state !== undefined && state !== "Canaries") return state;
   return failed > 0 ? "Degraded" : state ?? "Pending";
 }
@@ -111,7 +116,7 @@ export function deploymentProgress(deployment: FleetDeployment): Progress {
   const state = deploymentState(deployment);
   if (state === "Ready") return "done";
   if (state === "Degraded") return deployment.status?.pending ? "unfinished" : "blocked";
-  return ["NotAccepted", "NoTargets", "Paused", "Held"].includes(state) ? "blocked" : "unfinished";
+  return ["NotAccepted", "NoTargets", "RemovalPending", "Paused", "Held"].includes(state) ? "blocked" : "unfinished";
 }
 
 const DEFAULT_SOAK = "three heartbeats";
@@ -216,6 +221,8 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
       return [NO_STATUS_ADVICE];
     case "NotAccepted":
       return [NOT_ACCEPTED_ADVICE];
+    case "RemovalPending":
+      return removalAdvice(deployment);
     case "NoTargets":
       return [{
         code: "NoTargets",

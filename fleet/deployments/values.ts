@@ -22,15 +22,13 @@ import { deploymentChange, isStableVersion, type StagedDeployment } from "./roll
 /** Every device asks, and a secret may be set for thousands of groups. */
 const setOf = memoized((versions: readonly string[]) => new Set(versions));
 
-export type Values = Readonly<Record<"latest" | "stable", DeviceValues | undefined>>;
-
 /** What a device gets with a workload when its turn comes, and what it gets until then. */
 export function valuesFor(
   { records }: StagedDeployment,
   source: ValueSource | undefined,
   workload: PodmanV0,
   held: DesiredDeployment | undefined,
-): Values {
+): Readonly<Record<"latest" | "stable", DeviceValues | undefined>> {
   const { labels, secrets } = namedBy(workload);
   if (labels.length + secrets.length === 0) return { latest: undefined, stable: undefined };
   if (source === undefined) return { latest: held?.values, stable: held?.values };

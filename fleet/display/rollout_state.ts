@@ -20,6 +20,7 @@ const TONES = {
   Ready: "good",
   NotAccepted: "bad",
   Conflict: "bad",
+  RemovalPending: "bad",
   Held: "bad",
   Dying: "bad",
   Degraded: "bad",

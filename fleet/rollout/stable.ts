@@ -10,7 +10,7 @@ import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/stable_
 import { isBlamed, isStable } from "./transitions.ts";
 
 /** A list keeps more than two versions only within this size, because all resources share one bucket. */
-const LIST_MAX_BYTES = 128 * 1_024;
+export const LIST_MAX_BYTES = 128 * 1_024;
 
 /** Undefined leaves the last verdict as it is. */
 export type Verdict = "good" | "bad" | undefined;

@@ -15,10 +15,12 @@ import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
+import { emptiedBy, reviewRemovals, waitText } from "../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../changes/batch.ts";
-import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "../changes/confirm.ts";
+import { confirmTasks, readFleet } from "../changes/confirm.ts";
 import {
   type ApplyResult,
+  byName,
   type FleetState,
   inWriteOrder,
   mustFollow,
@@ -27,7 +29,9 @@ import {
   whyOutdated,
 } from "../changes/plan.ts";
 import { planAll, previewApply, renderPreview, whyNothingStarts } from "../changes/preview.ts";
+import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
 import { readRolloutSources } from "../changes/rollout_targets.ts";
+import { checkSpace } from "../changes/space.ts";
 import { unsetSecretWarnings } from "../changes/unset_secrets.ts";
 import { applyInput } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -49,7 +53,8 @@ Examples:
 
 All documents are validated before any is applied, and devices are applied first. A document replaces the whole
 spec, except that fields set by commands (such as paused or suspend) and metadata.labels keep their stored values if
-omitted. Only new tasks need confirmation; everything else takes effect immediately, so preview it with --dry-run.
+omitted. New tasks need confirmation, and on a terminal so does taking containers off devices. Everything else takes
+effect immediately, so preview it with --dry-run. A deployment that would not fit into NATS's buckets is refused.
 
 Example manifests:
 ${indented(EXAMPLES.join("\n---\n"))}`;
@@ -104,8 +109,9 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
   if (request.dryRun) await printPreview(request, context);
   else {
     const stopped = await checkRollouts(request, context);
+    const inputs = await reviewRemovals(request.inputs, request, context);
     await confirmNewTasks(request, context);
-    await applyAll(request, context);
+    await applyAll({ ...request, inputs }, context);
     for (const [name, why] of stopped) await note(context.terminal, `${name}: nothing will start: ${why}`);
   }
   return EXIT.ok;
@@ -161,16 +167,23 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
     const placed = "template" in spec ? spec.template : spec;
     return "allowedGroups" in placed ? misspelledGroups(placed.allowedGroups, groups) : [];
   });
+  const emptied = byName(emptiedBy(wanted, before));
   const results = preview.results.map((planned, index) => {
     const result = mended[index]?.result ?? planned;
-    return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...unset[index] ?? []] };
+    const stored = result.kind === "FleetDeployment" ? emptied.get(result.name) : undefined;
+    const wait = stored === undefined ? [] : [waitText(stored)];
+    return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...wait, ...unset[index] ?? []] };
   });
   return { results, groups, impact, tasks, schedules };
 }
 
-async function predictApply(inputs: readonly ManifestInput[], before: FleetState, { fleet }: CommandContext) {
+/** @throws {FleetError} `E_STATE` if a deployment would not fit into the buckets */
+async function predictApply(inputs: readonly ManifestInput[], before: FleetState, context: CommandContext) {
+  const { fleet } = context;
+  const change = { before, after: planAll(inputs, before).after };
+  await checkSpace(change, context);
   const named = inputs.filter(isStagedInput).map(({ kind, name }) => qualifiedName(kind, name));
-  const sources = await readRolloutSources(fleet, { before, after: planAll(inputs, before).after }, named);
+  const sources = await readRolloutSources(fleet, change, named);
   return previewApply(inputs, before, fleet.nowMs(), sources);
 }
 

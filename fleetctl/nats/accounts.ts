@@ -5,6 +5,7 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import { flowControlSubjects } from "../../contracts/flow_control.ts";
 import {
   API_PREFIX,
   deviceAccount,
@@ -92,7 +93,7 @@ function readSubjects(api: string, bucket: BucketName): string[] {
     `${api}.STREAM.INFO.${stream}`,
     `${api}.CONSUMER.CREATE.${stream}.>`,
     `${api}.CONSUMER.DELETE.${stream}.*`,
-    `$JS.FC.${stream}.*.*`,
+    ...flowControlSubjects(stream),
   ];
 }
 

@@ -13,8 +13,16 @@ import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
-import { type RevocationRecord, REVOCATIONS, type Stored } from "../../fleet/logins/records.ts";
-import { keepRevocations } from "../../fleet/logins/revocations.ts";
+import { counted, joined } from "../../fleet/display/format.ts";
+import {
+  CALLOUT_HEARTBEAT_KEY,
+  type KeyRecord,
+  KEYS,
+  type RevocationRecord,
+  REVOCATIONS,
+  type Stored,
+} from "../../fleet/logins/records.ts";
+import { keepReplacedKeys, keepRevocations } from "../../fleet/logins/revocations.ts";
 import { distrustTokens } from "../../fleet/logins/tokens.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
@@ -105,6 +113,18 @@ export interface RestoreOptions {
   readonly withIntents?: boolean;
 }
 
+/** What a restore would destroy. Completes "This would …"; undefined on an empty server, unless devices act on it. */
+export async function restoreEffect(core: BusCore, folder: Folder, options: RestoreOptions) {
+  const { createdAt } = await verifiedManifest(folder);
+  const existing = await bucketsToDelete(core, options);
+  const reporting = Number(existing.get(BUCKETS.deviceInfo)?.state.messages ?? 0);
+  const devices = reporting > 0 ? `up to ${counted(reporting, "device")}` : "every device";
+  const deletion = `delete the server's data and lock out the devices that have joined since ${createdAt}`;
+  const removal = `remove the containers that are newer than the backup from ${devices}`;
+  const isDeleting = options.replace && existing.size > 0;
+  return joined([isDeleting ? deletion : undefined, options.withIntents ? removal : undefined], ", and ");
+}
+
 /** Rehearses the whole restore before it deletes anything, and leaves operators on hold. @returns the backup's time */
 export async function restore(
   core: BusCore,
@@ -130,7 +150,7 @@ export async function restore(
   }
   // Again, because an operator may have started during the rehearsal.
   const existing = await bucketsToDelete(core, options);
-  const revoked = existing.has(BUCKETS.logins) ? await revocationsIn(core, warn) : [];
+  const { keys, revoked } = existing.has(BUCKETS.logins) ? await lockedOutIn(core, warn) : NOBODY;
   await setRestoreHold(core, "restoring", replicas);
   for (const name of existing.keys()) {
     await core.apiCall(`${API_PREFIX}.STREAM.DELETE.${streamName(name)}`, null, `delete bucket ${name}`);
@@ -145,7 +165,7 @@ export async function restore(
     }
   }
   if (buckets.some(({ name }) => name === BUCKETS.logins)) {
-    await secureLogins(core, revoked, warn);
+    await secureLogins(core, { keys, revoked }, warn);
   } else if (revoked.length > 0) {
     await warn(`this backup forgets all revocations; revoke again: ${revoked.map(({ name }) => name).join(" ")}`);
   }
@@ -153,9 +173,16 @@ export async function restore(
   return createdAt;
 }
 
+/** What keeps devices out: the revocations, and the keys, of which some may have been replaced. */
+interface LockedOut {
+  readonly revoked: readonly Stored<RevocationRecord>[];
+  readonly keys: readonly Stored<KeyRecord>[];
+}
+const NOBODY: LockedOut = { revoked: [], keys: [] };
+
 async function secureLogins(
   core: BusCore,
-  revoked: readonly Stored<RevocationRecord>[],
+  { keys, revoked }: LockedOut,
   warn: (text: string) => Promise<void>,
 ): Promise<void> {
   let logins: KvBucket;
@@ -167,18 +194,20 @@ async function secureLogins(
       `this login may not use ${BUCKETS.logins}, so the backup's join tokens work without confirmation`,
     );
   }
+  await keepReplacedKeys(logins, keys);
   const kept = await keepRevocations(logins, revoked);
   if (kept.length > 0) await warn(`revoked since the backup, and still so; revoke again to retire: ${kept.join(" ")}`);
   await distrustTokens(logins, Date.now());
 }
 
 /** A broken bucket must not stop the restore that replaces it. */
-async function revocationsIn(core: BusCore, warn: (text: string) => Promise<void>) {
+async function lockedOutIn(core: BusCore, warn: (text: string) => Promise<void>): Promise<LockedOut> {
   try {
-    return await REVOCATIONS.list(await new NatsBus(core).bucket(BUCKETS.logins));
+    const logins = await new NatsBus(core).bucket(BUCKETS.logins);
+    return { revoked: await REVOCATIONS.list(logins), keys: await KEYS.list(logins) };
   } catch (error) {
     await warn(`revocations since the backup will be forgotten: ${errorText(error)}`);
-    return [];
+    return NOBODY;
   }
 }
 
@@ -210,7 +239,7 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
   for (const { name } of BUCKET_SPECS) {
     const found = await streamFacts(core, streamName(name));
     if (found === null) continue;
-    if (found.state.messages !== await versionRecords(core, name) && !replace) {
+    if (found.state.messages !== await signsOfLife(core, name) && !replace) {
       throw conflict(
         `Cannot restore: ${name} has ${entries(found.state.messages)}; --replace deletes all current data`,
       );
@@ -226,10 +255,16 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
   return existing;
 }
 
-/** An operator that has started on a new server leaves its version there, which is no data to protect. */
-async function versionRecords(core: BusCore, bucket: BucketName): Promise<number> {
-  if (bucket !== BUCKETS.resources) return 0;
-  const filter = { subjects_filter: keySubject(bucket, OPERATOR_INFO_KEY) };
+/** On a new server, an operator leaves its version and a callout its heartbeat. Neither is data to protect. */
+const SIGNS_OF_LIFE: Partial<Record<BucketName, string>> = {
+  [BUCKETS.resources]: OPERATOR_INFO_KEY,
+  [BUCKETS.logins]: CALLOUT_HEARTBEAT_KEY,
+};
+
+async function signsOfLife(core: BusCore, bucket: BucketName): Promise<number> {
+  const key = SIGNS_OF_LIFE[bucket];
+  if (key === undefined) return 0;
+  const filter = { subjects_filter: keySubject(bucket, key) };
   const { state } = await core.apiCall(`${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`, filter, `read ${bucket}`);
   return Object.keys((state as { subjects?: object }).subjects ?? {}).length;
 }

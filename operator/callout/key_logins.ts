@@ -5,7 +5,7 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
 import { type JoinAnswer, type JoinRefusal, parseCredential, publicKey, signedText } from "../../contracts/joining.ts";
 import {
   type KeyRecord,
@@ -16,11 +16,12 @@ import {
   tokenRefusal,
   TOKENS,
 } from "../../fleet/logins/records.ts";
+import { recordRefusal } from "../../fleet/logins/refusals.ts";
 import { isSignedBy } from "../../lib/bus/device_key.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Answer, LoginRequest } from "./login_protocol.ts";
-import type { Membership, Receipts } from "./receipts.ts";
+import { claimedMembership, type Membership, type Receipts } from "./receipts.ts";
 import type { Registry } from "./registry.ts";
 import type { RefusalReason, Verdict } from "./verify_token.ts";
 
@@ -68,15 +69,21 @@ export class KeyLogins {
     if (fleetId !== undefined && !isSignedBy(key, signedText(purpose, fleetId, nonce), signature)) {
       return refuse("BadSignature", key);
     }
+    const standing = purpose === "join" && this.#yieldsTo(known, token?.tokenId) ? undefined : known;
     const record = receipt !== null && isForgotten(receipt, known)
       ? await this.#takeBack(request, receipt)
-      : known ?? (token && await this.#queueJoin(request, token.tokenId));
+      : standing ?? (token && await this.#inTurn(() => this.#join(request, token.tokenId)));
     if (record === null) return refuse(purpose === "join" ? "UnknownJoinToken" : "UnknownDevice", key);
+    if (token !== null && (record === "TokenExpired" || record === "TokenUsedUp")) {
+      await this.#countRefusal(token.tokenId, key);
+    }
     // A new receipt must name the fleet id that the device signs with. After the loss of the bucket, a new token has
     // another id than the key's record.
     const answer = this.#answer(key, typeof record === "string" ? record : { ...record, ...defined({ fleetId }) });
-    if (purpose !== "device") return { key, answer };
+    if (credential.purpose !== "device") return { key, answer };
     if (answer.state !== "admitted") return refuse(answer.state === "waiting" ? "NotApproved" : "Revoked", key);
+    // The device would use the subjects of its former id. After a refusal it asks why, and so learns the new id.
+    if (claimedMembership(credential.receipt).deviceId === known?.formerId) return refuse("Renamed", key);
     return {
       admitted: true,
       deviceId: answer.deviceId,
@@ -92,6 +99,20 @@ export class KeyLogins {
     }
     if (needsApproval(record)) return { state: "waiting", deviceId };
     return { state: "admitted", deviceId, receipt: this.#receipts.issue(key, record) };
+  }
+
+  /** Whether a key that waits with one token starts over with another. A revocation outlasts any token. */
+  #yieldsTo(record: KeyRecord | undefined, tokenId: string | undefined): boolean {
+    return record?.state === "waiting" && record.tokenId !== tokenId && !this.#registry.isRevoked(record.deviceId);
+  }
+
+  /** The device gets its answer even if this fails. */
+  async #countRefusal(tokenId: string, key: string): Promise<void> {
+    try {
+      await this.#inTurn(() => recordRefusal(this.#registry.bucket, tokenId, key, this.#clock.nowMs()));
+    } catch (error) {
+      this.#log.state("refusals", "cannot count a refused device", { error: errorText(error) }, "warn");
+    }
   }
 
   async #read(key: string): Promise<KeyRecord | undefined> {
@@ -111,17 +132,22 @@ export class KeyLogins {
     const { bucket } = this.#registry;
     const stored = await KEYS.get(bucket, key);
     if (stored !== null && !isForgotten(receipt, stored.record)) return stored.record;
-    const record: KeyRecord = { ...receipt, state: "returning", since: this.#now(), address: client.address };
+    const record: KeyRecord = {
+      ...receipt,
+      state: "returning",
+      since: this.#now(),
+      ...defined({ address: addressOf(client) }),
+    };
     if (await KEYS.write(bucket, key, record, stored?.revision)) {
       this.#log.warn("a forgotten device asks for approval", logFields(key, record));
     }
     return record;
   }
 
-  #queueJoin(request: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
-    const join = this.#lastJoin.then(() => this.#join(request, tokenId));
-    this.#lastJoin = join.catch(() => {});
-    return join;
+  #inTurn<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#lastJoin.then(step);
+    this.#lastJoin = result.catch(() => {});
+    return result;
   }
 
   /**
@@ -134,9 +160,10 @@ export class KeyLogins {
       const stored = await TOKENS.get(bucket, tokenId);
       // Read after the token, so that a use spent on this key shows in one of the two records, and so that we use no
       // token that a restore has yet to mark as unconfirmed.
-      const [known, isRestoring] = await Promise.all([this.#read(key), this.#registry.isRestoring()]);
+      const [known, isRestoring] = await Promise.all([KEYS.get(bucket, key), this.#registry.isRestoring()]);
       if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
-      if (known !== undefined || stored === null) return known ?? null;
+      if (known !== null && !this.#yieldsTo(known.record, tokenId)) return known.record;
+      if (stored === null) return null;
       const { record: token, revision } = stored;
       if (token.revokedAt !== undefined) return "TokenRevoked";
       if (token.lastKey !== key) {
@@ -148,12 +175,19 @@ export class KeyLogins {
         }
         if (!await TOKENS.write(bucket, tokenId, { ...token, used: token.used + 1, lastKey: key }, revision)) continue;
       }
-      return await this.#register(key, tokenId, token, client.address) ?? await this.#read(key) ?? null;
+      const registered = await this.#register(key, tokenId, token, addressOf(client), known?.revision);
+      return registered ?? await this.#read(key) ?? null;
     }
   }
 
-  /** Undefined if the key has a record already. */
-  async #register(key: string, tokenId: string, token: TokenRecord, address?: string): Promise<KeyRecord | undefined> {
+  /** Undefined if the key has a record already, other than the one at `replacedRevision`. */
+  async #register(
+    key: string,
+    tokenId: string,
+    token: TokenRecord,
+    address?: string,
+    replacedRevision?: number,
+  ): Promise<KeyRecord | undefined> {
     const record: KeyRecord = {
       fleetId: token.fleetId,
       deviceId: this.#receipts.deviceId(token.prefix, key),
@@ -162,7 +196,7 @@ export class KeyLogins {
       since: this.#now(),
       ...defined({ address }),
     };
-    if (!await KEYS.write(this.#registry.bucket, key, record)) return undefined;
+    if (!await KEYS.write(this.#registry.bucket, key, record, replacedRevision)) return undefined;
     this.#log.info(mustWait(token) ? "a new device asks for approval" : "device joined", logFields(key, record));
     return record;
   }
@@ -170,6 +204,11 @@ export class KeyLogins {
   #now(): string {
     return new Date(this.#clock.nowMs()).toISOString();
   }
+}
+
+/** For a WebSocket the server reports the header `X-Forwarded-For`, which any client can send. */
+function addressOf({ address, isWebSocket }: KeyRequest["client"]): string | undefined {
+  return isWebSocket ? undefined : address;
 }
 
 /** The log would redact a field that is named after a token. */
@@ -184,5 +223,6 @@ function mustWait({ requiresApproval, unconfirmed }: TokenRecord): boolean {
 /** Whether the registry lacks an admission that the receipt proves. A backup may have the key from before its approval. */
 function isForgotten(receipt: Membership, record: KeyRecord | undefined): boolean {
   if (record === undefined) return true;
-  return record.state === "waiting" || (record.state !== "revoked" && record.deviceId !== receipt.deviceId);
+  const isKnownId = receipt.deviceId === record.deviceId || receipt.deviceId === record.formerId;
+  return record.state === "waiting" || (record.state !== "revoked" && !isKnownId);
 }

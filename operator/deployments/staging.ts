@@ -198,15 +198,17 @@ export class Staging {
     const deployment = this.staged(resource);
     const { values } = deployment.records;
     const digests = deployment.stable.map(({ digest }) => digest);
+    const removal = this.#cache.removals.get(name)?.reason;
     for (const id of polled) this.standings.touch(name, id);
     const standings = await this.standings.refresh(name, {
-      basis: [uid, generation, digests, values?.identity, isStable(values), areValuesHeld(deployment)].join(),
+      basis: [uid, generation, digests, values?.identity, isStable(values), areValuesHeld(deployment), removal].join(),
       reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
       standingOf: (id) => {
         const { device, groups } = fleet.device(id) ?? {};
         if (device && groups && isPlaced(resource, device, groups)) {
           return this.#standing(deployment, this.#view(resource, device, groups));
         }
+        if (device && groups && this.#cache.retains(name, { groups, labels: device.metadata.labels ?? {} })) return;
         const held = this.#cache.held(id).entries.get(uid);
         const isLeaving = Boolean(device && !isOnHold(device, time.nowMs()));
         return held && { ...workloadStanding(resource, held.content, this.#cache.reports(id).get(uid)), isLeaving };

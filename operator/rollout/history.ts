@@ -47,15 +47,10 @@ export interface HistorySource {
   count(names: readonly string[]): RolloutCount[];
 }
 
-/** Each kind's records, and the names of its queues. */
+/** Each kind's records, and what the names of their keys and queues begin with. */
 const KINDS = {
-  AgentRelease: { type: "rollout", decoder: rolloutHistoryRecord, queue: "history", changes: "change" },
-  FleetDeployment: {
-    type: "deployment-rollout",
-    decoder: deploymentRolloutRecord,
-    queue: "deployment-history",
-    changes: "deployment-change",
-  },
+  AgentRelease: { prefix: "", decoder: rolloutHistoryRecord },
+  FleetDeployment: { prefix: "deployment-", decoder: deploymentRolloutRecord },
 } as const;
 
 // Keys of the queue, beside the names of resources.
@@ -81,13 +76,13 @@ export class RolloutHistory {
   constructor(context: OperatorContext, source: HistorySource) {
     this.#context = context;
     this.#source = source;
-    this.#queue = context.queue(KINDS[source.kind].queue, (key) => {
+    this.#queue = context.queue(`${KINDS[source.kind].prefix}history`, (key) => {
       if (key !== TAKE_SNAPSHOTS) return key === CHECK_ALL ? this.#checkAll() : this.#reconcile(key);
       this.#takeSnapshots();
       return Promise.resolve(null);
     });
     this.#queue.add(CHECK_ALL);
-    this.record = recorder(context, KINDS[source.kind].changes);
+    this.record = recorder(context, `${KINDS[source.kind].prefix}change`);
     if (source.kind === "FleetDeployment") this.#writeWorkload = workloadWriter(context, "workload-history");
   }
 
@@ -160,7 +155,7 @@ export class RolloutHistory {
       snapshots: [...taken.values()],
     });
     for (const record of records) {
-      const key = rolloutHistoryKey(record, KINDS[this.#source.kind].type);
+      const key = rolloutHistoryKey(record, `${KINDS[this.#source.kind].prefix}rollout`);
       const known = stored.get(key);
       const next = withoutWorkload(record);
       if (known?.value !== undefined && sameJson(withoutWorkload(known.value), next)) continue;
@@ -183,8 +178,8 @@ export class RolloutHistory {
 
   async #read(name?: string) {
     const { bucket, malformed } = this.#context;
-    const { decoder, type } = KINDS[this.#source.kind];
-    const entries = await snapshotMap(await bucket(BUCKETS.taskHistory), historyFilter(type, name));
+    const { decoder, prefix } = KINDS[this.#source.kind];
+    const entries = await snapshotMap(await bucket(BUCKETS.taskHistory), historyFilter(`${prefix}rollout`, name));
     return new Map(Array.from(entries, ([key, entry]) => {
       const stored = storedRecord(decoder, entry);
       malformed.report(BUCKETS.taskHistory, key, stored.problem);

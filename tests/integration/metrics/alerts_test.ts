@@ -81,6 +81,7 @@ for (
     ["OperatorStandingBy", 15, "standby", { reason: "it differs", remedy: "Stop it", since: inDays(0) }],
     ["StoreLost", 2, "lost", { devices: { count: 1, names: ["d1"] }, deployments: { count: 0, names: [] } }],
     ["ServerDiskFull", 2, "disk", { problem: "no space left on device", since: inDays(0) }],
+    ["CalloutDown", 2, "callout", { lastSeenAt: inDays(0) }],
     ["ServerCertificateExpires", 2, "certificate", { server: "tls://n1", expiresAt: inDays(1.5) }],
     ["ServerCertificateExpiresSoon", 60, "certificate", { server: "tls://n1", expiresAt: inDays(10) }],
     ["ReplicaBehind", 5, "replicas", { servers: [{ ...REPLICA, isOffline: false }] }],
@@ -198,6 +199,15 @@ fires("DeploymentFailing", 16, "containers do not start", async (fleet) => {
   await fleet.world.deployment("web");
   await fleet.startOperator();
   await fleet.world.untilDeployment("web", { failed: 3 });
+});
+
+fires("RemovalPending", 2, "a misspelt group leaves a running deployment without targets", async (fleet) => {
+  for (const { id } of await fleet.addIdleDevices(1)) fleet.world.workloads(id);
+  await fleet.world.deployment("web");
+  await fleet.startOperator();
+  await fleet.world.untilDeployment("web", { ready: 1 });
+  await fleet.world.deployment("web", { allowedGroups: ["Edge"] });
+  await fleet.until({ 'unhealthy_resource{resource="deployment/web",finding="RemovalPending"}': 1 });
 });
 
 fires("RebootsOverdue", 21, "devices do not come back", async (fleet) => {
