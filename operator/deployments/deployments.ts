@@ -146,6 +146,8 @@ export class Deployments {
     const deployment = this.#staging.staged(resource);
     const record = deployment.records[survey.shown ?? "version"];
     if (record === undefined) return null;
+    // `secret set --wait` learns from a new start that the operator has seen the edit, whichever rollout is shown.
+    const startedAt = Object.values(deployment.records).map((one) => one?.startedAt ?? "").sort().at(-1) ?? "";
     const status = nextDeploymentStatus(resource.status, {
       ...survey,
       nowMs: this.#context.time.nowMs(),
@@ -154,7 +156,7 @@ export class Deployments {
       placing,
       placement,
       retained,
-      rollout: { ...rolloutSummary(record), identity },
+      rollout: { ...rolloutSummary(record), identity, startedAt },
       workloadGeneration,
       lastGoodGeneration: deployment.stable[0]?.generation,
       valueChange: record.round?.change,

@@ -449,3 +449,17 @@ containerTest(
     assertEquals(world.pasts, { "a+one a+two": 5, "a+one a+typo": 5, "a+one": 44 });
   },
 );
+
+containerTest(
+  "a secret that is set while the status shows a workload's rollout still gives it a new start",
+  async (world) => {
+    await running(world, 3);
+    await world.deploy({ ...workload("b"), soakSeconds: 600 });
+    await world.run(5);
+    const before = (await world.deployment()).status?.rollout?.startedAt ?? "";
+    await set(world, "two");
+    await world.run(5);
+    const { rollout, valueChange } = (await world.deployment()).status ?? {};
+    assertEquals([valueChange, (rollout?.startedAt ?? "") > before], [undefined, true]);
+  },
+);
