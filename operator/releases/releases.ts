@@ -117,7 +117,12 @@ export class Releases {
   async reconcile(name: string): Promise<number | null> {
     const { fleet } = this.#context;
     const release = fleet.release(name);
-    if (release !== undefined) return soonest(await this.rollouts.step(release), await this.#writeStatus(name));
+    if (release !== undefined) {
+      const before = this.rollouts.stepOf(release);
+      const stepMs = await this.rollouts.step(release);
+      // Counts that are ahead of the rollout would call a version complete before it is listed as stable.
+      return this.rollouts.stepOf(release) === before ? stepMs : soonest(stepMs, await this.#writeStatus(name));
+    }
     if (fleet.unreadableReleases.has(name)) return null;
     this.#standings.forget(name);
     await this.rollouts.remove("AgentRelease", name);

@@ -13,6 +13,7 @@ import { startControlPlane } from "../../../testing/servers/nats/control_plane.t
 import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard } from "./built_dashboards.ts";
+import { isStable } from "../../../fleet/rollout/transitions.ts";
 
 browserTest("one's own dashboard", async (page, t) => {
   await using plane = await startControlPlane();
@@ -134,7 +135,11 @@ browserTest("one's own dashboard", async (page, t) => {
   await t.step("undoes a release", async () => {
     for (const [version, digit] of [["1.1.0", "a"], ["1.2.0", "b"]] as const) {
       await world.release("shop", { ...shop, version, artifacts: [{ ...ARTIFACT, sha256: digest(digit) }] });
-      await world.until("AgentRelease", "shop", (release) => releaseProgress(release) === "done");
+      await world.until(
+        "AgentRelease",
+        "shop",
+        (release) => releaseProgress(release) === "done" && isStable(release.status?.rollout),
+      );
     }
     await open("/releases/shop");
     await press("Undo", "would go back to version 1.1.0");
