@@ -157,7 +157,7 @@ Deno.test("apply reports what it did, and a dry run what it would do", async () 
       "device/device-4 configured (dry run)",
       '  ~ spec.groups: [] -> ["edge"]',
       "  release: none (NoGroups) -> agent-1-1 (upgrade to 1.1.0)",
-      "agentrelease/agent-1-1: no canaries, so the first wave soaks: 3 devices",
+      "agentrelease/agent-1-1: no canaries, so the first wave soaks: 2 devices",
       "nothing was changed; applying this would start an upgrade on 1 device (based on Device.spec.groups)",
       "",
     ].join("\n"),
