@@ -116,6 +116,10 @@ export class Records<T> {
     return this.#prefix + name;
   }
 
+  includes(key: string): boolean {
+    return key.startsWith(this.#prefix);
+  }
+
   nameOf(key: string): string {
     return key.slice(this.#prefix.length);
   }
@@ -167,6 +171,9 @@ export const REVOCATIONS = new Records("revoked", revocationRecord);
 
 /** By token id. */
 export const REFUSALS = new Records("refused", refusalsRecord);
+
+/** What a callout watches: all records. Nobody else uses this filter, so such a watch shows that a callout runs. */
+export const CALLOUT_FILTER = "*.*";
 
 /** Every callout that answers logins writes this key again and again. Its value is an empty object. */
 export const CALLOUT_HEARTBEAT_KEY = "callout.heartbeat";

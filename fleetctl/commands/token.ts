@@ -19,6 +19,7 @@ import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf, counted, someNames } from "../../fleet/display/format.ts";
 import { labelPairs, type Labels } from "../../fleet/kind.ts";
 import {
+  CALLOUT_FILTER,
   idPrefix,
   KEYS,
   REFUSALS,
@@ -241,13 +242,13 @@ async function createCommand(core: BusCore, options: CreateOptions, { settings, 
   }
 }
 
-/** Only a callout watches the revocations. False if the login may not ask. */
+/** Knows a callout by its watch, which in an earlier release had only the revocations. False if the login may not ask. */
 async function lacksCallout(core: BusCore): Promise<boolean> {
   const subject = `${API_PREFIX}.CONSUMER.LIST.${streamName(BUCKETS.logins)}`;
   const { consumers } = await core.apiCall(subject, null, "look for a callout").catch(() => ({ consumers: null }));
-  const revocations = keySubject(BUCKETS.logins, REVOCATIONS.filter);
+  const subjects = [CALLOUT_FILTER, REVOCATIONS.filter].map((filter) => keySubject(BUCKETS.logins, filter));
   return Array.isArray(consumers) &&
-    !consumers.some((each) => each.push_bound && each.config.filter_subject === revocations);
+    !consumers.some((each) => each.push_bound && subjects.includes(each.config.filter_subject));
 }
 
 async function saveSecret(path: string, text: string): Promise<void> {

@@ -40,6 +40,7 @@ export async function evict(registry: Registry, system: NatsSettings, log: Logge
     log,
   );
   registry.onRevocation = (deviceId, record) => evictions.add(deviceId, record);
+  registry.onHandover = (deviceId) => evictions.closeOnce(deviceId);
   const bus = await connecting.catch((error) => signal.aborted ? null : Promise.reject(error));
   if (bus === null) return;
   const closed = new AbortController();
@@ -55,6 +56,7 @@ export class Evictions {
   /** Revocations for which someone may be waiting. They do not queue behind the thousands that a callout starts with. */
   readonly #fresh: WorkQueue;
   readonly #known: WorkQueue;
+  readonly #handedOver: WorkQueue;
   /** The latest pause for each device, in ms. */
   readonly #gaps = new Map<string, number>();
 
@@ -66,6 +68,13 @@ export class Evictions {
       log.state("evictions", "cannot disconnect a revoked device", { error: errorText(error) }, "warn");
     const options = { ...PACING, clock, onError };
     this.#known = new WorkQueue({ ...options, handle: (id) => this.#look(id) });
+    this.#handedOver = new WorkQueue({
+      ...options,
+      handle: async (id) => {
+        await this.#kick(id, (await servers.find(id)).found);
+        return null;
+      },
+    });
     this.#fresh = new WorkQueue({
       ...options,
       handle: async (id) => {
@@ -80,8 +89,24 @@ export class Evictions {
     (record?.eviction === undefined ? this.#fresh : this.#known).add(deviceId);
   }
 
+  /**
+   * A handover revokes an id only until one callout has acted. One that lags never sees that revocation, and may have
+   * admitted the old key meanwhile. The successor may lose its connection too, and logs in again.
+   */
+  closeOnce(deviceId: string): void {
+    this.#handedOver.add(deviceId);
+  }
+
   async run(signal: AbortSignal): Promise<void> {
-    await Promise.all([this.#fresh.run(signal), this.#known.run(signal)]);
+    await Promise.all([this.#fresh, this.#known, this.#handedOver].map((queue) => queue.run(signal)));
+  }
+
+  /** A device with a password would be back at once. Left alone, it at least learns that it is retired. */
+  async #kick(deviceId: string, found: readonly Connection[]): Promise<void> {
+    const admitted = found.filter(({ isFromCallout }) => isFromCallout);
+    if (admitted.length === 0) return;
+    this.#log.info("disconnecting a revoked device", { deviceId, connections: admitted.length });
+    await Promise.all(admitted.map((connection) => this.#servers.kick(connection)));
   }
 
   /** It never stops looking: a login may have been under way, or another callout may not know of the revocation. */
@@ -91,12 +116,9 @@ export class Evictions {
       return null;
     }
     const { found, isComplete } = await this.#servers.find(deviceId);
-    // With a password it would be back at once. Left alone, it at least learns that it is retired.
-    const admitted = found.filter(({ isFromCallout }) => isFromCallout);
-    if (admitted.length > 0) {
+    if (found.some(({ isFromCallout }) => isFromCallout)) {
       this.#gaps.delete(deviceId);
-      this.#log.info("disconnecting a revoked device", { deviceId, connections: admitted.length });
-      await Promise.all(admitted.map((connection) => this.#servers.kick(connection)));
+      await this.#kick(deviceId, found);
       return PACING.retry.minMs;
     }
     const seen: Eviction = found.length > 0 ? "password" : isComplete ? "done" : "partial";

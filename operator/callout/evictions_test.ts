@@ -41,7 +41,7 @@ async function revoked(...found: Connection[]) {
     silentLogger,
   );
   const running: Promise<void> = evictions.run(stopping.signal);
-  return Object.assign(world, { start: () => evictions.add("stolen", record) });
+  return Object.assign(world, { evictions, start: () => evictions.add("stolen", record) });
 }
 
 Deno.test("a lost kick is repeated, and the device counts as out only once it is gone", async () => {
@@ -79,6 +79,17 @@ Deno.test("a device is left alone once its revocation is lifted", async () => {
   world.start();
   await world.after(1);
   Object.assign(world, { isRevoked: false, found: [LOGIN] });
+  await world.after(60_000);
+  assertEquals(world.found, [LOGIN]);
+});
+
+Deno.test("a handover whose revocation has ended closes the id's connections, but not the successor's next one", async () => {
+  await using world = await revoked(LOGIN);
+  Object.assign(world, { isRevoked: false, lostKicks: 1 });
+  world.evictions.closeOnce("stolen");
+  await world.after(2_000);
+  assertEquals(world.found, []);
+  world.found = [LOGIN];
   await world.after(60_000);
   assertEquals(world.found, [LOGIN]);
 });

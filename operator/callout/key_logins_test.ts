@@ -245,3 +245,51 @@ Deno.test("a returning device is not approved while its Device remembers a revoc
   await world.store.create("Device", { name: key.record.deviceId, labels: {}, spec });
   await assertRejects(() => approve(world, key, {}, new Set()), FleetError, "is revoked");
 });
+
+Deno.test("a callout that acts on a handover's revocation refuses the old key, however late it hears of keys", async () => {
+  let delay = Promise.resolve();
+  await using world = await openWorld((bucket) => ({
+    ...unreliable(() => 1)(bucket),
+    async *watch(filter, signal) {
+      for await (const event of bucket.watch(filter, signal)) {
+        if (event.kind === "entry" && KEYS.includes(event.entry.key)) await delay;
+        yield event;
+      }
+    },
+  }));
+  const { join, logIn, registry } = await world.callout();
+  const token = await world.token();
+  const joined = await join(A, token);
+  assert(joined.state === "admitted");
+  await waitUntil("the cache", () => registry.cachedKey(A.publicKey));
+
+  delay = systemClock.sleep(50);
+  const stateAtRevocation = new Promise((resolve) => {
+    registry.onRevocation = () => resolve(registry.cachedKey(A.publicKey)?.state);
+  });
+  await KEYS.change(world.bucket, A.publicKey, (key) => ({ ...key, state: "revoked", replacedAt: NOW }));
+  await REVOCATIONS.write(world.bucket, joined.deviceId, { revokedAt: NOW });
+  assertEquals(await stateAtRevocation, "revoked");
+  await world.bucket.delete(REVOCATIONS.key(joined.deviceId));
+  await waitUntil("the revocation to end", () => !registry.isRevoked(joined.deviceId));
+  assertEquals(await logIn(A, token.fleetId, joined), "Revoked");
+});
+
+Deno.test("a callout that sees no revocation still learns which ids a handover has taken from their keys", async () => {
+  await using world = await openWorld();
+  const { join, registry } = await world.callout();
+  const token = await world.token({ uses: 2 });
+  const [old, fresh] = [await join(A, token), await join(B, token)];
+  assert(old.state === "admitted" && fresh.state === "admitted");
+  await waitUntil("the cache", () => registry.cachedKey(B.publicKey));
+  const taken: string[] = [];
+  registry.onHandover = (deviceId) => taken.push(deviceId);
+  const replace = () =>
+    KEYS.change(world.bucket, A.publicKey, (key) => ({ ...key, state: "revoked", replacedAt: NOW }));
+  await replace();
+  await waitUntil("the cache", () => registry.cachedKey(A.publicKey)?.replacedAt);
+  await replace();
+  await KEYS.change(world.bucket, B.publicKey, (key) => ({ ...key, deviceId: old.deviceId, formerId: key.deviceId }));
+  await waitUntil("the cache", () => registry.cachedKey(B.publicKey)?.formerId);
+  assertEquals(taken, [old.deviceId, fresh.deviceId]);
+});

@@ -2,14 +2,24 @@
  * The callout's view of the `device-logins` bucket. Its caches answer the logins of known devices without a request, and
  * go on doing so while the bucket is out of reach.
  *
+ * One watch feeds all caches, so they see the writes in their order. A handover relies on that: it refuses the old key,
+ * revokes the name, and ends that revocation once a callout has acted on it.
+ *
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import { type KeyRecord, KEYS, type RevocationRecord, REVOCATIONS } from "../../fleet/logins/records.ts";
+import {
+  CALLOUT_FILTER,
+  type KeyRecord,
+  KEYS,
+  needsApproval,
+  type RevocationRecord,
+  REVOCATIONS,
+} from "../../fleet/logins/records.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket, RestoreHold } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { Informer } from "../../lib/informer.ts";
+import { type Handlers, Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
 
 const PACING = { retry: { minMs: 100, maxMs: 1_000 }, sliceMs: 5 };
@@ -24,32 +34,32 @@ export class Registry {
   readonly #keys = new Map<string, KeyRecord>();
   readonly #revoked = new Set<string>();
   readonly #waiting = new Map<string, KeyRecord>();
-  readonly #keyInformer: Informer<BusEntry>;
-  readonly #revocationInformer: Informer<BusEntry>;
+  /** Lists only the revocations, and ends. An issuer's tokens need nothing else, and so do not wait for all the keys. */
+  readonly #firstLook: Informer<BusEntry>;
+  readonly #informer: Informer<BusEntry>;
   readonly #source: RegistrySource;
   readonly #tried = Promise.withResolvers<void>();
   #bucket: KvBucket | undefined;
   /** Called for each revocation, and again with each listing. A malformed one revokes too, and comes without a record. */
   onRevocation: (deviceId: string, record: RevocationRecord | undefined) => void = () => {};
+  /** Called when a handover has taken the id from a key that the cache admitted under it until now. */
+  onHandover: (deviceId: string) => void = () => {};
 
   constructor(source: RegistrySource, clock: Clock, log: Logger) {
     this.#source = source;
     const options = { ...PACING, clock, log };
     const bind = () => this.#bind();
-    this.#revocationInformer = new Informer(bucketSource("revoked devices", bind, REVOCATIONS.filter), {
-      cachedKeys: () => new Set(this.#revoked),
-      onPut: (entry) => {
-        this.#revoked.add(entry.key);
-        this.onRevocation(REVOCATIONS.nameOf(entry.key), REVOCATIONS.decode(entry)?.record);
+    const handlers: Handlers<BusEntry> = {
+      cachedKeys: () => new Set([...this.#revoked, ...this.#keys.keys()]),
+      onPut: (entry) => this.#put(entry),
+      onDelete: (key) => {
+        this.#revoked.delete(key);
+        this.#cache(key, undefined);
       },
-      onDelete: (key) => this.#revoked.delete(key),
       onCurrent: this.#tried.resolve,
-    }, options);
-    this.#keyInformer = new Informer(bucketSource("device keys", bind, KEYS.filter), {
-      cachedKeys: () => new Set(this.#keys.keys()),
-      onPut: (entry) => this.#cache(entry.key, KEYS.decode(entry)?.record),
-      onDelete: (key) => this.#cache(key, undefined),
-    }, options);
+    };
+    this.#firstLook = new Informer(bucketSource("revoked devices", bind, REVOCATIONS.filter), handlers, options);
+    this.#informer = new Informer(bucketSource("device logins", bind, CALLOUT_FILTER), handlers, options);
   }
 
   /** Resolves once the revocations have been read, or the bucket was found missing. */
@@ -58,12 +68,12 @@ export class Registry {
   }
 
   get isCurrent(): boolean {
-    return this.#revocationInformer.isCurrent && this.#keyInformer.isCurrent;
+    return this.#informer.isCurrent;
   }
 
   /** @throws {FleetError} until the revocations are known: no key is admitted without them */
   get bucket(): KvBucket {
-    if (this.#bucket !== undefined && this.#revocationInformer.hasSynced) return this.#bucket;
+    if (this.#bucket !== undefined && this.#firstLook.hasSynced) return this.#bucket;
     throw new FleetError("the registry has not been read yet", { code: "E_BUS_NO_BUCKET", retry: "transient" });
   }
 
@@ -84,9 +94,10 @@ export class Registry {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const revocations = this.#revocationInformer.run(signal);
-    await this.#revocationInformer.synced;
-    await Promise.all([revocations, this.#keyInformer.run(signal)]);
+    const listed = new AbortController();
+    void this.#firstLook.synced.then(() => listed.abort());
+    await this.#firstLook.run(AbortSignal.any([signal, listed.signal]));
+    await this.#informer.run(signal);
   }
 
   async #bind(): Promise<KvBucket> {
@@ -98,10 +109,27 @@ export class Registry {
     }
   }
 
+  #put(entry: BusEntry): void {
+    const { key } = entry;
+    if (REVOCATIONS.includes(key)) {
+      this.#revoked.add(key);
+      this.onRevocation(REVOCATIONS.nameOf(key), REVOCATIONS.decode(entry)?.record);
+    } else if (KEYS.includes(key)) {
+      const [before, after] = [this.#keys.get(key), KEYS.decode(entry)?.record];
+      this.#cache(key, after);
+      if (before !== undefined && after !== undefined && losesId(before, after)) this.onHandover(before.deviceId);
+    }
+  }
+
   #cache(key: string, record: KeyRecord | undefined): void {
     if (record === undefined) this.#keys.delete(key);
     else this.#keys.set(key, record);
     if (record?.state === "waiting") this.#waiting.set(key, record);
     else this.#waiting.delete(key);
   }
+}
+
+function losesId(before: KeyRecord, after: KeyRecord): boolean {
+  if (needsApproval(before) || before.state === "revoked") return false;
+  return after.replacedAt !== undefined || after.formerId === before.deviceId;
 }
