@@ -242,6 +242,8 @@ export class Devices implements DeviceAccess {
       log.state(`lost ${id}`, "a device's resource is missing; apply or import it", { device: id }, "warn");
       return null;
     }
+    // Its info may have been deleted just before its resource, and the two watches keep no order between them.
+    if (fleet.isDeleted(id) && !await this.#documents.hasInfo(id)) return null;
     if (await joins?.isJoining(id)) return null;
     // Only a device with groups gets an intent. This is how an operator that started after the loss learns of it.
     if (documents[BUCKETS.upgradeIntent] && groups === deviceSpecGroups && !fleet.isDeleted(id)) {

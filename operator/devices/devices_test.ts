@@ -225,6 +225,19 @@ Deno.test("a revoked device gets no attempt, even if the watch lags", async () =
   }
 });
 
+Deno.test("a deleted device comes back only while its info exists, even if the watch lags", async () => {
+  for (const keepsInfo of [true, false]) {
+    const world = await World.open();
+    await world.device("d1");
+    await world.store.delete("Device", "d1");
+    await world.see("d1");
+    world.cache.markDeleted("d1");
+    if (!keepsInfo) await (await world.bus.bucket(BUCKETS.deviceInfo)).delete("d1");
+    await world.reconciler.reconcile("d1");
+    assertEquals(await world.store.get("Device", "d1") !== null, keepsInfo);
+  }
+});
+
 Deno.test("an attempt that another operator has just written is kept", async () => {
   const world = await World.open();
   await world.release(RELEASE);

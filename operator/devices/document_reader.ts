@@ -43,6 +43,10 @@ export class DocumentReader {
       { [BUCKETS.deviceHeartbeat]: await this.#read(BUCKETS.deviceHeartbeat, id), ...await this.#readUpgrade(id) };
   }
 
+  async hasInfo(id: string): Promise<boolean> {
+    return await this.#read(BUCKETS.deviceInfo, id) !== null;
+  }
+
   /** The heartbeat is the cached one. @param distrustsCache Reads each document in any case */
   async forAttempt(record: DeviceRecord, distrustsCache: boolean): Promise<Documents> {
     const confirmed = distrustsCache ? undefined : await this.#confirmed(record.id, UPGRADE_BUCKETS);
