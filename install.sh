@@ -520,7 +520,16 @@ plan_configuration() {
   fi
   set_ca tls.caFile "$artifact_ca_file" artifact-ca.pem
   updater_members=$members
+  ! has_member tls.caFile || note_kept "$artifact_ca_file" --artifact-ca-file
 }
+
+# note_kept GIVEN WHAT: options that would do for a new device look like all of its configuration, so say what else stays.
+note_kept() {
+  [ -z "$1" ] && is_complete || return 0
+  say "Note: keeping $2 from an earlier run; --reset-config keeps only what this run gives"
+}
+
+is_complete() { [ -n "$join_file$agent_config" ] || { [ -n "$device_id" ] && [ -n "$servers" ]; }; }
 
 require_id() { has_member deviceId || has_member join.fleetId || usage_error 'the configuration needs --device-id, or --join'; }
 
@@ -530,8 +539,7 @@ read_members() {
   [ -z "$reset" ] && [ -e "$root$CONFIG/$1" ] || return 0
   ! members=$(json_members <"$root$CONFIG/$1") || return 0
   read_problem="cannot keep the settings of $CONFIG/$1: it is not standard JSON, which has no comments or trailing commas"
-  [ -n "$join_file$agent_config" ] || { [ -n "$device_id" ] && [ -n "$servers" ]; } ||
-    die "$read_problem; correct it, or give all options again"
+  is_complete || die "$read_problem; correct it, or give all options again"
   warn "$read_problem; writing it anew"
 }
 
@@ -555,6 +563,14 @@ plan_agent() {
   set_ca nats.caFile "${ca_file:-$join_ca}" ca.pem
   set_member podman.enabled "$podman"
   set_member logs.enabled "$logs"
+  ! has_login || note_kept "$login" 'the login'
+  ! has_member nats.caFile || note_kept "$ca_file$join_ca" --ca-file
+  [ "$(member podman.enabled)" != true ] || note_kept "$podman" --podman
+  [ "$(member logs.enabled)" != false ] || note_kept "$logs" --no-logs
+}
+
+has_login() {
+  has_member nats.user || has_member nats.tokenFile || has_member nats.credentialsFile || has_member identity.keyFile
 }
 
 drop_other_logins() {

@@ -84,6 +84,18 @@ Deno.test("a login replaces the previous one, and one of its options alone chang
     assertEquals(await change(...join, "--ca-file=none"), joined);
   }));
 
+Deno.test("a run with all the options of a new device names what else stays, which --reset-config drops", () =>
+  InstallSandbox.use(async (world) => {
+    const { change, file, run } = await image(world);
+    const bare = await change(...OWN_ID);
+    const more = ["--token-file", file, "--ca-file", file, "--podman", "--no-logs", "--artifact-ca-file", file];
+    const kept = async (...args: string[]) => (await run(...args)).out.match(/(?<=Note: keeping ).*(?= from)/g) ?? [];
+    assertEquals(await kept(...OWN_ID, ...more), []);
+    assertEquals(await kept("--podman"), []);
+    assertEquals(await kept(...OWN_ID), ["the login", "--ca-file", "--podman", "--no-logs", "--artifact-ca-file"]);
+    assertEquals(await change(...OWN_ID, "--reset-config"), bare);
+  }));
+
 Deno.test("install.sh keeps what a person has written into the files, however they were saved", () =>
   InstallSandbox.use(async (world) => {
     const { change, path, run } = await image(world);
