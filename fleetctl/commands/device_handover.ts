@@ -35,6 +35,9 @@ import { type ChangeOptions, reviewConsequence, willAsk } from "../changes/quest
 import { countRemovals, noteRemovals } from "../changes/removals.ts";
 import { changeFields } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
+import { ownFolder, passwordDevices } from "../nats/control_files.ts";
+import { deletePassword } from "../nats/device_passwords.ts";
+import type { Folder } from "../nats/folder.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import { type CommandContext, type CommandRunner, requireActiveStore } from "../runner.ts";
 import { dropExposed, isExposed, ownSecrets, setAgainText } from "../secrets/own_secrets.ts";
@@ -42,31 +45,43 @@ import { deleteResource } from "./delete.ts";
 import { notFound } from "./listing.ts";
 import { loginsBucket } from "./token.ts";
 
-type Options = ChangeOptions & { readonly from: string; readonly to: string };
+interface Options extends ChangeOptions {
+  readonly from: string;
+  readonly to: string;
+  readonly dir: string;
+  readonly isDirGiven: boolean;
+}
 
 interface Context extends CommandContext {
   readonly bus: Bus;
   readonly logins: KvBucket;
+  /** The control plane's folder, if it is on this machine and has a password for the old name. */
+  readonly passwordFolder: Folder | undefined;
   /** How long to wait for a callout. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
 
 const NO_CALLOUT = "no callout has closed its connections; start or upgrade fleet-callout, and repeat this command";
-const HAS_PASSWORD = "it is connected with a password, which only 'fleetctl device revoke' deletes";
+const WITH_FOLDER = "run this command where the control plane's folder is";
+const HAS_PASSWORD = `it is connected with a password; ${WITH_FOLDER}, and restart the servers as it tells you`;
 
 export function keepNameCommand(options: Options, runner: CommandRunner): Promise<void> {
-  return runner.onServer(async (core, { timeoutMs }) => {
+  return runner.onServer(async (core, settings) => {
     const { signal, terminal } = runner.world;
     const logins = await loginsBucket(core);
     using fleet = await runner.fleetOn(core);
     requireActiveStore(fleet, "replace");
-    runner.exitCode = await handOver(options, { bus: new NatsBus(core), fleet, logins, signal, terminal, timeoutMs });
+    const folder = ownFolder(options, settings);
+    const passwordFolder = folder && passwordDevices(folder).includes(options.from) ? folder : undefined;
+    const { timeoutMs } = settings;
+    const bus = new NatsBus(core);
+    runner.exitCode = await handOver(options, { bus, fleet, logins, passwordFolder, signal, terminal, timeoutMs });
   });
 }
 
 async function handOver(options: Options, context: Context): Promise<ExitCode> {
-  const { fleet, logins, terminal } = context;
+  const { fleet, logins, passwordFolder, terminal } = context;
   const keys = await KEYS.list(logins);
   const read = async (id: string): Promise<Holder> => ({
     id,
@@ -88,8 +103,15 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
   if (mayBeConnected && await logins.get(CALLOUT_HEARTBEAT_KEY) === null) {
     throw conflictError("replace", "Device", old.id, "no callout of this release runs; start or upgrade fleet-callout");
   }
-  if (!plan.isDone) await review(old.device, fresh, plan, options, context);
+  if (!plan.isDone || passwordFolder !== undefined) await review(old.device, fresh, plan, options, context);
   if (options.dryRun) return EXIT.ok;
+  if (passwordFolder !== undefined) {
+    // The servers check passwords themselves, and admit this one until they are restarted.
+    const activation = await deletePassword(passwordFolder.path, old.id, context);
+    await note(terminal, `${old.id}: its password is deleted, but still works. ${activation}`);
+    await note(terminal, "repeat this command afterwards");
+    return EXIT.unfinished;
+  }
 
   const evictions = plan.isDone ? [] : [await takeName(old.id, plan, context)];
   if (evictions.some(isStuck)) return EXIT.unfinished;
@@ -101,13 +123,13 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
 }
 
 async function review(old: Device, fresh: Holder, plan: Handover, options: Options, context: Context): Promise<void> {
-  const { terminal } = context;
+  const { passwordFolder, terminal } = context;
   const { metadata: { labels, name }, spec, status } = old;
   const { replaced, revokedAt } = plan;
   const warn = (text: string) => note(terminal, `warning: ${text}`);
   if (status?.liveness === "Online") await warn(`${name} is still listed as online; check its name`);
-  if (replaced.length === 0 && status?.agentVersion !== undefined) {
-    await warn(`${name} has no key; if it has a password or a user at an issuer, that login still works`);
+  if (replaced.length === 0 && passwordFolder === undefined) {
+    await warn(`${name} has no key; if it has a user at an issuer, deactivate that; if a password, ${WITH_FOLDER}`);
   }
   if (revokedAt !== undefined) {
     for (const { versions: [latest], ...secret } of await ownSecrets(name, context)) {
@@ -121,7 +143,7 @@ async function review(old: Device, fresh: Holder, plan: Handover, options: Optio
   });
   const removals = await countRemovals({ kind: "Device", names: [fresh.id] }, asOld, context);
   const effects = [
-    `lock out the old key of ${name} for good`,
+    `lock out the old ${passwordFolder === undefined ? "key" : "password"} of ${name} for good`,
     ...spec.retired === undefined ? [] : ["reinstate the name"],
     ...removals === 0 ? [] : [removalText(removals)],
   ];

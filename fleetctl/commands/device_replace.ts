@@ -21,6 +21,7 @@ import { ownSecrets, passOn, setAgainText } from "../secrets/own_secrets.ts";
 import { keepNameCommand } from "./device_handover.ts";
 import { changed, changeDevices, retiring } from "./device_hold.ts";
 import { notFound } from "./listing.ts";
+import { folderOption } from "./nats_init.ts";
 
 const HELP = `
 Examples:
@@ -31,19 +32,27 @@ The new device gets the groups, labels and own secrets of the old one, which is 
 revoked device are not passed on, but named.
 
 With --keep-name, a reflashed device that has joined or waits for approval becomes the old device instead,
-and the old key is refused for good. Exit code 10 says what is left to do.`;
+and the old key is refused for good. A password is deleted only on the machine that has --dir. Exit code 10
+says what is left to do.`;
 
 export function addReplace(device: Command, runner: CommandRunner): void {
   const deviceName = (name: string) => checkedName(device, "Device", name);
-  addChangeOptions(device.command("replace")).description("let a new or reflashed device take over from an old one")
+  const replace = device.command("replace");
+  addChangeOptions(replace).description("let a new or reflashed device take over from an old one")
     .argument("<old>", "the device to replace", deviceName).argument("<new>", "its successor", deviceName)
     .option("--keep-name", "give the successor the old name, and invalidate the old key")
-    .addHelpText("after", HELP)
-    .action((from: string, to: string, options: ChangeOptions & { readonly keepName?: boolean }) => {
-      if (options.keepName) return keepNameCommand({ ...options, from, to }, runner);
-      if (from === to) device.error("a device cannot replace itself; a new machine with the same id needs no command");
-      return runner.connected(replaceCommand, { ...options, from, to });
-    });
+    .addOption(folderOption()).addHelpText("after", HELP)
+    .action(
+      (from: string, to: string, options: ChangeOptions & { readonly keepName?: boolean; readonly dir: string }) => {
+        const isDirGiven = replace.getOptionValueSource("dir") === "cli";
+        if (options.keepName) return keepNameCommand({ ...options, from, isDirGiven, to }, runner);
+        if (isDirGiven) replace.error("--dir needs --keep-name");
+        if (from === to) {
+          device.error("a device cannot replace itself; a new machine with the same id needs no command");
+        }
+        return runner.connected(replaceCommand, { ...options, from, to });
+      },
+    );
 }
 
 /** Writes the successor first. If it is interrupted, the same command finishes the job. */

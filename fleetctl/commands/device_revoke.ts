@@ -30,9 +30,8 @@ import { changeFields } from "../changes/write.ts";
 import type { ConnectionSettings } from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { ownFolder, passwordDevices } from "../nats/control_files.ts";
-import { activationStep, removePassword } from "../nats/device_passwords.ts";
+import { deletePassword } from "../nats/device_passwords.ts";
 import type { Folder } from "../nats/folder.ts";
-import { backupDue, commitChange } from "../nats/folder_change.ts";
 import { renderTable } from "../render/table.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandRunner } from "../runner.ts";
@@ -152,7 +151,7 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
       () => awaitEviction(logins, name, endMs, context.signal),
     );
     const password = folder && withPassword.has(name)
-      ? await deletePassword(folder, name, context)
+      ? await revokePassword(folder, name, context)
       : { state: folder ? "none" : "unknown" } as const;
     const { isOut, steps } = revocationVerdict({ name, eviction, password, hasKey: keysOf(name).length > 0 });
     await terminal.out(
@@ -169,11 +168,9 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   return exitCode;
 }
 
-async function deletePassword(folder: Folder, name: string, context: Context): Promise<PasswordState> {
+async function revokePassword(folder: Folder, name: string, context: Context): Promise<PasswordState> {
   try {
-    const { result: plan } = await commitChange(folder.path, (control) => removePassword(control, name), context);
-    await note(context.terminal, backupDue(folder));
-    return { state: "deleted", activation: activationStep(plan, "the change") };
+    return { state: "deleted", activation: await deletePassword(folder.path, name, context) };
   } catch (error) {
     if (!isFleetError(error)) throw error;
     await note(context.terminal, errorText(error));

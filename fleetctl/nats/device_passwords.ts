@@ -5,8 +5,10 @@
  */
 import { FleetError } from "../../contracts/errors.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { note } from "../render/terminal.ts";
 import { passwordOf, readPlan, savedSecrets, writeServerConfigs } from "./control_files.ts";
 import type { Folder } from "./folder.ts";
+import { backupDue, commitChange, type Surroundings } from "./folder_change.ts";
 import { lockouts, servedBy } from "./lockouts.ts";
 import { hasCallout, type Plan } from "./plan.ts";
 
@@ -23,11 +25,16 @@ export async function addPassword(control: Folder, deviceId: string, known: stri
   return { plan, password: passwordOf(control, owner), existed };
 }
 
-export function removePassword(control: Folder, deviceId: string): Promise<Plan> {
-  return changeLogins(control, () => {
-    control.remove(`devices/${deviceId}/password`);
-    control.remove(`devices/${deviceId}`);
-  });
+/** Saves the folder without that password. @returns the {@link activationStep} */
+export async function deletePassword(path: string, deviceId: string, surroundings: Surroundings): Promise<string> {
+  const remove = (control: Folder) =>
+    changeLogins(control, () => {
+      control.remove(`devices/${deviceId}/password`);
+      control.remove(`devices/${deviceId}`);
+    });
+  const { folder, result: plan } = await commitChange(path, remove, surroundings);
+  await note(surroundings.terminal, backupDue(folder));
+  return activationStep(plan, "the change");
 }
 
 async function changeLogins(control: Folder, change: () => void): Promise<Plan> {

@@ -21,7 +21,7 @@ const LOCK_POLL_MS = 25;
 /** Without a creation time, only a gap this large tells a copy from a file whose owner the installer has set. */
 const COPY_GAP_MS = 3_600_000;
 
-interface Surroundings {
+export interface Surroundings {
   readonly terminal: Terminal;
   readonly signal: AbortSignal;
 }

@@ -6,7 +6,8 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { KEYS, REVOCATIONS } from "../../../fleet/logins/records.ts";
+import { CALLOUT_HEARTBEAT_KEY, KEYS, REVOCATIONS } from "../../../fleet/logins/records.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { asAdmin, fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startOperator } from "../../../testing/operator/start_operator.ts";
@@ -26,6 +27,7 @@ Deno.test("a reflashed device", async (t) => {
   const logins = await admin.bucket(BUCKETS.logins);
   await using callouts = new AsyncDisposableStack();
   let callout = callouts.use(await readyCallout(plane));
+  await waitUntil("its heartbeat", () => logins.get(CALLOUT_HEARTBEAT_KEY));
   const ctl = asAdmin(plane);
   const json = async (command: string) => JSON.parse(await succeeds(`${ctl} ${command} -o json`));
   const secrets = async () => (await json("secret list")).items.map(({ name }: { name: string }) => name);
@@ -142,4 +144,33 @@ Deno.test("a reflashed device", async (t) => {
     await fails(`${ctl} device approve --all`, 4, "several keys ask for that name");
     assertStringIncludes(await succeeds(`${ctl} device approve`), "Returning");
   });
+});
+
+Deno.test("a reflashed device takes the name of one with a password once that password is out", async () => {
+  await using plane = await startControlPlane({ joinTokens: true, deviceIds: ["pump-7"] });
+  const admin = await plane.connect("admin");
+  await admin.ensureBuckets(BUCKET_SPECS, 1_000, 1);
+  await using _ = await readyCallout(plane);
+  const store = new EmbeddedStore(await admin.bucket(BUCKETS.resources));
+  await store.create("Device", { name: "pump-7", labels: {}, spec: { groups: ["pumps"] } });
+  const password = { value: (await Deno.readTextFile(`${plane.dir}/devices/pump-7/password`)).trim() };
+  const byPassword = () => plane.open({ deviceId: "pump-7", auth: { kind: "password", user: "pump-7", password } });
+  const successor = await JoiningDevice.withToken(plane, "--group dock --require-approval");
+  const id = await successor.waitsAs();
+  const elsewhere = `${asAdmin(plane)} device replace pump-7 ${id} --keep-name`;
+  const withFolder = `${elsewhere} --dir ${plane.dir}`;
+
+  const old = await byPassword();
+  await fails(elsewhere, 10, "it is connected with a password; run this command where the control plane's folder is");
+  assertEquals(await REVOCATIONS.list(await admin.bucket(BUCKETS.logins)), []);
+  await old.close();
+  await fails(`${withFolder} --dry-run`, 0, "lock out the old password of pump-7");
+  await fails(withFolder, 10, "its password is deleted", "systemctl restart fleet-nats", "repeat this command");
+  assertEquals(await successor.waitsAs(), id);
+
+  await plane.server.restart();
+  await assertRejects(byPassword, FleetError);
+  await eventuallyByCommand("the callout's return", () => succeeds(withFolder));
+  assertEquals(await eventually("its name", () => successor.join()), "pump-7");
+  await eventually("its login", () => successor.logIn());
 });

@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { CALLOUT_HEARTBEAT_KEY } from "../../../fleet/logins/records.ts";
 import { asAdmin, fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { JoiningDevice } from "../../../testing/servers/identity/joining_device.ts";
 import { readyCallout } from "../../../testing/servers/identity/running_callout.ts";
@@ -7,13 +8,17 @@ import { adminLogin, installCrds } from "../../../testing/servers/kubernetes/fle
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const test = sharedApiServer(installCrds);
 
 test("a Device in the cluster is revoked, gets its name back after a reflash, and is replaced", async (server) => {
   await using plane = await startControlPlane({ joinTokens: true });
-  await (await plane.connect("admin")).ensureBuckets(BUCKET_SPECS, 100, 1);
+  const admin = await plane.connect("admin");
+  await admin.ensureBuckets(BUCKET_SPECS, 100, 1);
   await using _ = await readyCallout(plane);
+  const logins = await admin.bucket(BUCKETS.logins);
+  await waitUntil("its heartbeat", () => logins.get(CALLOUT_HEARTBEAT_KEY));
   const ctl = `${asAdmin(plane)} --kubeconfig=${(await adminLogin(server)).kubeconfig}`;
   const setSecret = () => succeeds(`${ctl} secret set key --device pump-7 --from-file ${plane.caFile}`);
   const old = await JoiningDevice.withToken(plane, "--group pumps --uses 2 --require-approval");
