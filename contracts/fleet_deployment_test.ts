@@ -83,7 +83,7 @@ pure("FleetDeployment validates every field", () => {
     valueChange: { type: "secret", name: "key", group: "edge", device: "device-1" },
     secretProblems: [{ reason: "NotSet", secret: "key", devices: 1 }],
     placement: { allowedGroups: ["edge"], matchLabels: { site: "lab" }, generation: 2 },
-    retained: { devices: 3, generation: 3, removeAt: at },
+    retained: { devices: 3, generation: 3, removeAt: at, placementDigest: "a".repeat(64) },
   });
   assertRejected(fleetDeploymentSpec, { ...deployment.spec, allowedGroups: [] }, "allowedGroups");
   for (const count of ["targets", "ready", "failed", "pending"]) {

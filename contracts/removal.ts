@@ -4,7 +4,7 @@
  * @module
  */
 import { type Decoder, integer, list, object, optional } from "./codec.ts";
-import { groupName, instant, labels } from "./formats.ts";
+import { groupName, instant, labels, sha256Hex } from "./formats.ts";
 import { GROUPS_MAX } from "./limits.ts";
 import { described } from "./schema.ts";
 
@@ -29,10 +29,12 @@ export const retainedDevices: Decoder<RetainedDevices> = object({
     integer(1),
   ),
   removeAt: described("When they remove it. Absent while the spec is not accepted.", optional(instant)),
+  placementDigest: described("Identifies the groups and labels that matched no device.", optional(sha256Hex)),
 });
 /** The devices that keep a deployment although its spec no longer targets them. */
 export type RetainedDevices = {
   readonly devices: number;
   readonly generation: number;
   readonly removeAt?: string;
+  readonly placementDigest?: string;
 };

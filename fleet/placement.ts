@@ -4,6 +4,7 @@
  * @module
  */
 import type { Device } from "../contracts/device_resource.ts";
+import { sha256Hex } from "../contracts/digest.ts";
 import { place, type PlacementRule, type PlacementSubject } from "../contracts/placement.ts";
 
 /** The groups that `spec.groups` grants. A retired device keeps the list, so that it can be reinstated. */
@@ -22,7 +23,14 @@ export function isPlacedOn({ spec }: { readonly spec: PlacementRule }, device: D
 
 /** Whether two rules name the same groups and labels, and either both or neither have `matchExpressions`. */
 export function isSamePlacement(a: PlacementRule, b: PlacementRule): boolean {
-  const summary = ({ allowedGroups, targetSelector: { matchExpressions, matchLabels = {} } }: PlacementRule) =>
-    JSON.stringify([allowedGroups.toSorted(), Object.entries(matchLabels).sort(), matchExpressions === undefined]);
-  return summary(a) === summary(b);
+  return summaryOf(a) === summaryOf(b);
+}
+
+/** Equal for two rules exactly if {@link isSamePlacement} holds. */
+export function placementDigest(rule: PlacementRule): string {
+  return sha256Hex(summaryOf(rule));
+}
+
+function summaryOf({ allowedGroups, targetSelector: { matchExpressions, matchLabels = {} } }: PlacementRule): string {
+  return JSON.stringify([allowedGroups.toSorted(), Object.entries(matchLabels).sort(), matchExpressions === undefined]);
 }

@@ -14,7 +14,7 @@ import { labelsMatch, place, type PlacementRule, type PlacementSubject } from ".
 import type { AppliedPlacement, RetainedDevices } from "../contracts/removal.ts";
 import { resourceIdentity } from "../contracts/resource_identity.ts";
 import { conditionOf, isRefusal } from "./conditions.ts";
-import { isSamePlacement } from "./placement.ts";
+import { isSamePlacement, placementDigest } from "./placement.ts";
 
 /** Long enough for a page to reach somebody, and for a revert to pass through a pipeline. In ms. */
 export const REMOVAL_DELAY_MS = 3_600_000;
@@ -30,6 +30,8 @@ export interface RemovalVerdict {
 export interface RemovalFacts {
   /** The placement that was in force before. See {@link recordedPlacement}. */
   readonly earlier: AppliedPlacement | undefined;
+  /** The wait that this operator has begun, if the status does not show it yet. */
+  readonly unwritten?: RetainedDevices | undefined;
   readonly nowMs: number;
   readonly hasSeenAllDevices: boolean;
   /** These two scan the fleet, and are called only while the spec differs from the earlier placement. */
@@ -53,14 +55,16 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
   // A spec that could not be read has interrupted the wait, which starts over.
   const waiting = status && !isRefusal(status) && status.retained?.removeAt ? status.retained : undefined;
   const removeAtMs = waiting?.removeAt ? Date.parse(waiting.removeAt) : nowMs + REMOVAL_DELAY_MS;
-  // Devices get a new label one by one. The first to match must not take the deployment off all the others.
-  const isSameEdit = waiting?.generation === generation;
-  if (nowMs >= removeAtMs || (!isSameEdit && facts.hasTarget())) return inForce;
+  // Devices get a new label one by one. The first to match must not take the deployment off all the others, even if
+  // somebody then pauses the deployment or edits another field. Only an edit of the targets can end the wait.
+  const digest = placementDigest(spec);
+  const hasSameTargets = (facts.unwritten ?? waiting)?.placementDigest === digest;
+  if (nowMs >= removeAtMs || (!hasSameTargets && facts.hasTarget())) return inForce;
   if (!hasSeenAllDevices) return { placement, reason: "undecided", retained: waiting };
   const devices = count("noTargets");
   if (devices === 0) return inForce;
   const removeAt = new Date(removeAtMs).toISOString();
-  return { placement, reason: "noTargets", retained: { devices, generation, removeAt } };
+  return { placement, reason: "noTargets", retained: { devices, generation, removeAt, placementDigest: digest } };
 }
 
 /** Whether a device that the spec does not target keeps the deployment, if it has it. A retired device has no groups. */
@@ -106,7 +110,9 @@ export function isConfirmed({ metadata, spec }: FleetDeployment, earlier: Applie
 }
 
 /** The removal that waits, according to the status. */
-export function pendingRemoval({ status }: Pick<FleetDeployment, "status">): Required<RetainedDevices> | undefined {
+export function pendingRemoval(
+  { status }: Pick<FleetDeployment, "status">,
+): RetainedDevices & { readonly removeAt: string } | undefined {
   const { removeAt } = status?.retained ?? {};
   return status?.retained && removeAt !== undefined && !isRefusal(status)
     ? { ...status.retained, removeAt }

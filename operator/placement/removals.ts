@@ -19,6 +19,8 @@ interface RemovalsContext extends OperatorContext {
 export class Removals {
   readonly #context: RemovalsContext;
   readonly #cache: DeploymentCache;
+  /** When the devices that retain a deployment may be counted again, by name and by the monotonic clock. */
+  readonly #recountAtMs = new Map<string, number>();
 
   constructor(context: RemovalsContext, cache: DeploymentCache) {
     this.#context = context;
@@ -27,10 +29,15 @@ export class Removals {
 
   /** Decides anew, and enqueues the devices that may not retain the deployment any more. @returns when to repeat, in ms */
   review(resource: FleetDeployment): number | null {
-    const { enqueueDevice, fleet, hasSeenAll, statusWriteIntervalMs, time } = this.#context;
+    const { clock, enqueueDevice, fleet, hasSeenAll, statusWriteIntervalMs, time } = this.#context;
     const { metadata, metadata: { name }, spec, status } = resource;
     const { uid } = resourceIdentity(metadata);
     const before = this.#cache.removals.get(name);
+    // Each report of a device causes a reconcile, and each count scans the whole fleet.
+    const pauseMs = (this.#recountAtMs.get(name) ?? 0) - clock.monotonicMs();
+    const isUnchanged = before?.seen?.resourceVersion === metadata.resourceVersion;
+    if (pauseMs > 0 && isUnchanged && before.reason !== undefined) return pauseMs;
+    this.#recountAtMs.set(name, clock.monotonicMs() + statusWriteIntervalMs);
     // Two edits may come faster than the status is written.
     const isAhead = before?.seen?.uid === metadata.uid && before.seen.generation > (status?.observedGeneration ?? 0);
     const nowMs = time.nowMs();
@@ -40,6 +47,7 @@ export class Removals {
     };
     const verdict = decideRemoval(resource, {
       earlier: isAhead ? before.placement : recordedPlacement(resource),
+      unwritten: isAhead ? before.retained : undefined,
       nowMs,
       hasSeenAllDevices: hasSeenAll(),
       hasTarget: () =>
@@ -59,6 +67,7 @@ export class Removals {
 
   /** @param remains Of a deployment that is stored, but cannot be read. Its spec is not accepted either */
   onGone(name: string, remains?: UnreadableResource<"FleetDeployment">): void {
+    this.#recountAtMs.delete(name);
     if (remains === undefined) this.#cache.removals.delete(name);
     else this.#cache.removals.set(name, { placement: remains.status?.placement, reason: "notAccepted" });
   }

@@ -1225,6 +1225,13 @@ spec:
                       maxLength: 24
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                       format: date-time
+                    placementDigest:
+                      description: Identifies the groups and labels that matched no device. A SHA-256 in lower-case hexadecimal, up to 64
+                        characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                      pattern: ^[0-9a-f]{64}$
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

@@ -15,7 +15,12 @@ import { type ContainerFleet, containerTest, image, WEB } from "./container_flee
 
 const TYPO = { allowedGroups: ["Edge"] };
 const EXPRESSIONS = { targetSelector: { matchExpressions: [{ key: "site", operator: "Exists" }] } };
+const REVERT = { allowedGroups: ["edge"], targetSelector: {} };
 const [KEPT, REMOVED] = [{ a: 3 }, { "a -": 3 }];
+
+function only(id: string) {
+  return { targetSelector: { matchLabels: { "device-id": id } } };
+}
 
 /** Returns all that it printed and asked. */
 async function fleetctl(world: ContainerFleet, line: string, input?: object, answer: boolean | null = null) {
@@ -151,7 +156,7 @@ removalTest("a workload that came with the misspelt group still goes to the cana
 });
 
 removalTest("narrowing, losing the last device, and deletion remove at once", async (world) => {
-  await world.deploy({ targetSelector: { matchLabels: { "device-id": "d0" } } });
+  await world.deploy(only("d0"));
   assertEquals(await pastsSoon(world), { "a": 1, "a -": 2 });
   await world.edit("d0", {}, ["other"]);
   assertEquals(await pastsSoon(world), REMOVED);
@@ -181,7 +186,7 @@ removalTest("devices keep the deployment if their desired state is lost during t
 });
 
 removalTest("correcting a selector that was not accepted asks about no removal", async (world) => {
-  const lab = { targetSelector: { matchLabels: { "device-id": "d0" } } };
+  const lab = only("d0");
   await world.deploy(lab);
   await world.run(5);
   await world.deploy(EXPRESSIONS);
@@ -223,3 +228,42 @@ for (const [what, refuse] of Object.entries(REFUSALS)) {
     },
   );
 }
+
+for (const [what, edit] of Object.entries({ "a misspelt group": TYPO, "an unsupported selector": EXPRESSIONS })) {
+  removalTest(`a held rollout is still held after ${what} has been reverted`, async (world) => {
+    await world.add("c0");
+    await world.run(10);
+    await world.deploy(image("missing"));
+    await world.untilCondition("Held CanaryFailed");
+    await world.deploy(edit);
+    await world.run(200);
+    await world.deploy(REVERT);
+    await world.run(200);
+    assertEquals(world.pasts, { ...KEPT, "a missing": 1 });
+    await world.untilCondition("Held CanaryFailed");
+  });
+
+  removalTest(`a canary's soak does not pass while ${what} hides the canary`, async (world) => {
+    await world.add("c0");
+    await world.run(10);
+    await world.deploy({ ...image("crash"), soakSeconds: 60 });
+    await world.run(8);
+    await world.deploy(edit);
+    await world.run(400);
+    assertEquals((await world.deployment()).status?.lastGoodGeneration, 1);
+    await world.deploy(REVERT);
+    await world.run(400);
+    assertEquals(world.pasts, { ...KEPT, "a crash": 1 });
+  });
+}
+
+removalTest("a pause during the wait removes nothing, although one device has got the new label", async (world) => {
+  await startWait(world, { targetSelector: { matchLabels: { site: "lab" } } });
+  await world.edit("d0", { site: "lab" });
+  for (const command of ["pause", "resume", "retry"]) {
+    await fleetctl(world, `deployment ${command} web`);
+    assertEquals(await pastsSoon(world), KEPT);
+  }
+  await world.deploy(only("d0"));
+  assertEquals(await pastsSoon(world), { "a": 1, "a -": 2 });
+});
