@@ -19,7 +19,7 @@ import {
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
 import { byName, type FleetState, isEdited, ofKind } from "./plan.ts";
-import { retainedAround } from "./retention.ts";
+import { hasNewerWorkload, retainedAround } from "./retention.ts";
 
 /** What the operator would decide for one device. */
 export interface Outlook {
@@ -50,6 +50,7 @@ export function* deviceChanges(before: FleetState, after: FleetState, nowMs: num
   const [outlookBefore, outlookAfter] = [outlookIn(before, nowMs), outlookIn(after, nowMs)];
   const formerDevices = byName(ofKind(before, "Device"));
   const [retainedBefore, retainedAfter] = retainedAround(before, after, nowMs);
+  const newer = byName(ofKind(after, "FleetDeployment").filter(hasNewerWorkload));
   for (const device of ofKind(after, "Device")) {
     const former = formerDevices.get(device.metadata.name);
     const was = former && outlookBefore(former);
@@ -58,7 +59,8 @@ export function* deviceChanges(before: FleetState, after: FleetState, nowMs: num
     const relabeled = [...will.deployments].flatMap(([name, { spec }]) =>
       was?.deployments.has(name) && namedBy(spec.podmanV0).labels.some(isChanged) ? [name] : []
     );
-    const retained = { before: former ? retainedBefore(former) : [], after: retainedAfter(device) };
+    const kept = former ? retainedBefore(former) : [];
+    const retained = { before: kept, after: retainedAfter(device), outdated: kept.filter((name) => newer.has(name)) };
     const deployments = compareDeployments(was?.deployments ?? new Map(), will.deployments, relabeled, retained);
     yield { device, isEdited: isEdited(former, device), was, will, relabeled, deployments };
   }
@@ -137,7 +139,7 @@ function compareDeployments(
   before: Outlook["deployments"],
   after: Outlook["deployments"],
   relabeled: readonly string[],
-  retained: Readonly<Record<"before" | "after", readonly string[]>>,
+  retained: Readonly<Record<"before" | "after" | "outdated", readonly string[]>>,
 ) {
   const had = new Set([...before.keys(), ...retained.before]);
   return {
@@ -146,7 +148,8 @@ function compareDeployments(
     changed: [...after].flatMap(([name, { spec }]) => {
       if (relabeled.includes(name)) return [name];
       const old = before.get(name)?.spec;
-      return old === undefined || old === spec || sameContainers(old.podmanV0, spec.podmanV0) ? [] : [name];
+      if (old === undefined) return retained.outdated.includes(name) ? [name] : [];
+      return old === spec || sameContainers(old.podmanV0, spec.podmanV0) ? [] : [name];
     }).sort(),
   };
 }

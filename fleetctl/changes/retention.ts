@@ -5,6 +5,7 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isPlacedOn, isSamePlacement, placementSubject } from "../../fleet/placement.ts";
 import { decideRemoval, recordedPlacement, type RemovalVerdict, retains } from "../../fleet/removal.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
@@ -32,6 +33,11 @@ export function presentRemoval(deployment: FleetDeployment, devices: readonly De
   const isUnobserved = status?.placement !== undefined && status.observedGeneration !== metadata.generation;
   if (isUnobserved || status?.retained !== undefined) return predictRemoval(deployment, devices, nowMs);
   return { placement: recordedPlacement(deployment) };
+}
+
+/** Whether the workload has been edited since the recorded placement, and so is news to the devices that retain it. */
+export function hasNewerWorkload(deployment: FleetDeployment): boolean {
+  return workloadGenerationOf(deployment) > (deployment.status?.placement?.generation ?? 0);
 }
 
 /** A deployment that cannot be read, as one whose spec is not accepted. Empty if it has never been placed. */

@@ -30,6 +30,7 @@ import {
 } from "../changes/plan.ts";
 import { planAll, previewApply, renderPreview, whyNothingStarts } from "../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
+import { standIn } from "../changes/retention.ts";
 import { readRolloutSources } from "../changes/rollout_targets.ts";
 import { checkSpace } from "../changes/space.ts";
 import { unsetSecretWarnings } from "../changes/unset_secrets.ts";
@@ -149,12 +150,15 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   const { terminal } = context;
   const unreadable = new Map<string, UnreadableResource>();
   const notes: string[] = [];
-  const before = await readFleet(RESOURCE_KINDS, context, ({ name, problem, remains }) => {
+  const readable = await readFleet(RESOURCE_KINDS, context, ({ name, problem, remains }) => {
     if (remains !== undefined) unreadable.set(qualifiedName(remains.kind, name), remains);
     notes.push(`warning: ${problem}`);
   });
   for (const text of notes.slice(0, FLEETCTL_PROBLEMS_MAX)) await note(terminal, text);
-  // An unreadable resource has the effect of a new one, but keeps its labels and what commands have set.
+  // Devices still run an unreadable deployment, so a change can take it off them.
+  const standIns = [...unreadable.values()].filter(isDeployment).flatMap(standIn);
+  const before = [...readable, ...standIns];
+  // Any other unreadable resource has the effect of a new one. Each keeps its labels and what commands have set.
   const mended = inputs.map((input) => {
     const stored = unreadable.get(qualifiedName(input.kind, input.name));
     return stored && planApply(input, stored);
@@ -175,6 +179,10 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
     return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...wait, ...unset[index] ?? []] };
   });
   return { results, groups, impact, tasks, schedules };
+}
+
+function isDeployment(remains: UnreadableResource): remains is UnreadableResource<"FleetDeployment"> {
+  return remains.kind === "FleetDeployment";
 }
 
 /** @throws {FleetError} `E_STATE` if a deployment would not fit into the buckets */

@@ -7,7 +7,6 @@ import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
 import type { AppliedPlacement } from "../../contracts/removal.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { fieldChanges } from "../../fleet/display/field_changes.ts";
 import { joined } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
@@ -29,7 +28,7 @@ import { conflictError, ofKind } from "../changes/plan.ts";
 import { changeLine, GROUPS_CAVEAT, impactText, removalText } from "../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
 import { noteRemovals } from "../changes/removals.ts";
-import { predictRemoval } from "../changes/retention.ts";
+import { hasNewerWorkload, predictRemoval } from "../changes/retention.ts";
 import { startLines } from "../changes/rollout_preview.ts";
 import { changeFields } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -158,7 +157,7 @@ async function choose(
 ): Promise<Choice | undefined> {
   if (to !== undefined) return await rolloutAt(to, resource, fleet);
   if (placement === undefined || resource.kind !== "FleetDeployment") return await lastGood(resource, fleet);
-  if (workloadGenerationOf(resource) <= placement.generation) return undefined;
+  if (!hasNewerWorkload(resource)) return undefined;
   const { stable: [newest] } = await readWayBack(resource, fleet);
   return newest && { ...await withContent(newest, resource, fleet), isGood: true };
 }

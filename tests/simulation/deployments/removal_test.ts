@@ -194,17 +194,19 @@ removalTest("correcting a selector that was not accepted asks about no removal",
   assertEquals(await apply(world, lab, "", false), "fleetdeployment/web configured\n");
 });
 
+async function breakSpec(world: ContainerFleet): Promise<void> {
+  const [bucket, key] = [world.bucket(BUCKETS.resources), resourceKey("FleetDeployment", WEB)];
+  const stored = JSON.parse(new TextDecoder().decode((await bucket.get(key))?.value));
+  stored.metadata.generation++;
+  stored.spec.soakSeconds = -1;
+  await bucket.put(key, bytesOf(stored));
+}
+
 const REFUSALS: Readonly<Record<string, (world: ContainerFleet) => Promise<void>>> = {
   "an unsupported selector": async (world) => {
     assert(!(await apply(world, EXPRESSIONS, "--yes")).includes("remove containers"));
   },
-  "an unreadable spec": async (world) => {
-    const [bucket, key] = [world.bucket(BUCKETS.resources), resourceKey("FleetDeployment", WEB)];
-    const stored = JSON.parse(new TextDecoder().decode((await bucket.get(key))?.value));
-    stored.metadata.generation++;
-    stored.spec.soakSeconds = -1;
-    await bucket.put(key, bytesOf(stored));
-  },
+  "an unreadable spec": breakSpec,
 };
 
 for (const [what, refuse] of Object.entries(REFUSALS)) {
@@ -266,4 +268,27 @@ removalTest("a pause during the wait removes nothing, although one device has go
   }
   await world.deploy(only("d0"));
   assertEquals(await pastsSoon(world), { "a": 1, "a -": 2 });
+});
+
+removalTest("the preview of a correction counts the devices that would get a new workload with it", async (world) => {
+  await startWait(world);
+  assertStringIncludes(await apply(world, REVERT, "--dry-run"), "change no containers");
+  assertStringIncludes(await apply(world, { ...REVERT, ...image("b") }, "--dry-run"), "change containers on 3 devices");
+  await startWait(world, image("b"));
+  assertStringIncludes(await apply(world, REVERT, "--dry-run"), "change containers on 3 devices");
+  assertStringIncludes(await fleetctl(world, "deployment undo web --dry-run"), "change no containers");
+});
+
+removalTest("the preview knows which devices run a deployment that cannot be read", async (world) => {
+  const { apiVersion, kind, spec } = await world.deployment();
+  const preview = (document: object) => fleetctl(world, "apply -f web.json --dry-run", { apiVersion, ...document });
+  const mended = (edit: object) => preview({ kind, metadata: { name: WEB }, spec: { ...spec, ...edit } });
+  await breakSpec(world);
+  await world.run(5);
+  assertStringIncludes(await mended({}), "change no containers");
+  assertStringIncludes(await mended(image("b")), "change containers on 3 devices");
+  assertStringIncludes(await mended(only("d0")), "remove containers from 2 devices");
+  assertStringIncludes(await mended(TYPO), "its containers stay for an hour");
+  const regrouped = { kind: "Device", metadata: { name: "d0" }, spec: { groups: ["other"] } };
+  assertStringIncludes(await preview(regrouped), "remove containers from 1 device");
 });
