@@ -58,6 +58,7 @@ function deletion(kind: ResourceKind, effect: string): Action<unknown> {
 
 function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
   const { attemptNoun, contentNoun, noun } = STAGED[kind];
+  const whileRemovalWaits = (effect: string) => kind === "FleetDeployment" ? ` While a removal waits, ${effect}.` : "";
   return [
     {
       command: `${noun} pause`,
@@ -75,9 +76,10 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
       command: `${noun} proceed`,
       label: "Proceed",
       verb: "Proceed with",
-      effect: `The ${noun} accepts the attempts so far, and continues. New failures hold it again.`,
+      effect: `The ${noun} accepts the attempts so far, and continues. New failures hold it again.` +
+        whileRemovalWaits("devices remove its containers now instead"),
       destructive: true,
-      applies: (resource) => resource.status?.rollout?.hold !== undefined && !isRemovalPending(resource),
+      applies: (resource) => resource.status?.rollout?.hold !== undefined || isRemovalPending(resource),
     },
     {
       command: `${noun} retry`,
@@ -88,17 +90,15 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
     {
       command: `${noun} undo`,
       label: "Undo",
-      effect: `It goes back to its last good ${contentNoun}, and a pause ends.${
-        kind === "FleetDeployment" ? " While a removal waits, it gets its targets back instead." : ""
-      }`,
+      effect: `It goes back to its last good ${contentNoun}, and a pause ends.` +
+        whileRemovalWaits("it gets its targets back instead"),
       destructive: true,
       applies: ({ metadata }) => resourceIdentity(metadata).generation > 1,
     },
   ];
 }
 
-/** Then `proceed` confirms the removal, which is not what its button says. */
-function isRemovalPending(resource: StagedResource): boolean {
+export function isRemovalPending(resource: StagedResource): boolean {
   return resource.kind === "FleetDeployment" && pendingRemoval(resource) !== undefined;
 }
 

@@ -13,6 +13,7 @@ import {
   type ActionField,
   commandLine,
   formProblem,
+  isRemovalPending,
   type RunCommand,
   shellText,
   START_RUN,
@@ -29,11 +30,12 @@ interface ActionRequest {
   readonly run: RunCommand;
 }
 
-/** What a yes refers to. Counts may move on, but another spec or another hold needs another question. */
+/** What a yes refers to. Counts may move on, but another spec, another hold or a removal needs another question. */
 function stampOf(resource: ResourceOf[ResourceKind] | undefined): string {
   if (resource === undefined) return "new";
   const hold = isStaged(resource) ? resource.status?.rollout?.hold?.id : undefined;
-  return [resource.metadata.uid, resource.metadata.generation, hold].join();
+  const isRemoving = isStaged(resource) && isRemovalPending(resource);
+  return [resource.metadata.uid, resource.metadata.generation, hold, isRemoving].join();
 }
 
 /** Only a `posted` form can change anything. */

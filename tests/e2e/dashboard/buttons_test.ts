@@ -132,6 +132,17 @@ browserTest("one's own dashboard", async (page, t) => {
     await sees(page, "#changes", "fleetctl deployment undo");
   });
 
+  await t.step("confirms a removal that waits", async () => {
+    await world.deployment("spare", shop);
+    await world.untilDeployment("spare", { ready: 2 });
+    await world.deployment("spare", { ...shop, allowedGroups: ["Shop"] });
+    await open("/deployments/spare");
+    await sees(page, ".finding", "without targets");
+    await press("Proceed", "would remove containers from 2 devices");
+    await world.until("FleetDeployment", "spare", ({ status }) => status?.retained === undefined);
+    await world.store.delete("FleetDeployment", "spare");
+  });
+
   await t.step("undoes a release", async () => {
     for (const [version, digit] of [["1.1.0", "a"], ["1.2.0", "b"]] as const) {
       await world.release("shop", { ...shop, version, artifacts: [{ ...ARTIFACT, sha256: digest(digit) }] });
