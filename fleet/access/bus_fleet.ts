@@ -103,7 +103,7 @@ export function busFleet(
   };
   return {
     store,
-    secrets: new SecretStore(bus),
+    secrets: new SecretStore(bus, space),
     activateStore: () => activateStore(bus, store),
     loginInClear: bus.loginInClear,
     nowMs: brokerNowMs,

@@ -23,14 +23,18 @@ import {
   type StoredSecret,
   storedSecret,
 } from "../../contracts/stored_secret.ts";
-import type { Bus, KvBucket } from "../../lib/bus/port.ts";
+import { BucketRoom } from "../../lib/bus/bucket_room.ts";
+import type { BucketSpace, Bus, KvBucket } from "../../lib/bus/port.ts";
 import { type KnownSecret, secretText, withoutValues } from "./catalog.ts";
 
 export class SecretStore {
   readonly #bus: Bus;
+  readonly #room: BucketRoom;
 
-  constructor(bus: Bus) {
+  /** @param space With it, a secret can be changed, undone and deleted although the bucket is full */
+  constructor(bus: Bus, space?: BucketSpace) {
     this.#bus = bus;
+    this.#room = new BucketRoom(space);
   }
 
   /** Includes the deleted ones. Skips a record that cannot be read, which the operator logs. */
@@ -76,7 +80,7 @@ export class SecretStore {
 
   async #bucket(): Promise<KvBucket> {
     try {
-      return await this.#bus.bucket(BUCKETS.secrets);
+      return this.#room.around(await this.#bus.bucket(BUCKETS.secrets));
     } catch (cause) {
       if (!isFleetError(cause, "E_BUS_NO_BUCKET") && !isFleetError(cause, "E_BUS_AUTH")) throw cause;
       throw new FleetError(

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import { BUCKET_SPECS, type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 
@@ -18,7 +18,7 @@ export async function fillBuckets(bus: Pick<Bus, "bucket">, names: readonly Buck
     const bucket = await bus.bucket(name);
     // Operators never drop their own keys from the history.
     const prefix = name === BUCKETS.taskHistory ? "operator" : "_filler";
-    for (const sizeBytes of [100_000, 10_000, 1_000, 100, 1]) {
+    for (const sizeBytes of [Math.min(100_000, documentMaxBytes(name)), 10_000, 1_000, 100, 1]) {
       try {
         for (;;) await bucket.put(`${prefix}.${crypto.randomUUID()}`, new Uint8Array(sizeBytes));
       } catch (error) {

@@ -32,7 +32,7 @@ async function runOnFullBuckets(t: Deno.TestContext, broker: BrokerAccess, admin
     store: await openStore({ bus, space: bus.space }),
   });
   for (const id of DEVICES) {
-    fleet.device(id);
+    fleet.device(id, { workloads: { enabled: true, schema: 4 } });
     fleet.workloads(id);
     await fleet.groups(id, ["edge"]);
   }
@@ -56,6 +56,17 @@ async function runOnFullBuckets(t: Deno.TestContext, broker: BrokerAccess, admin
     }, 60_000);
   const untilStable = (name: string, generation: number) =>
     fleet.untilDeployment(name, { lastGoodGeneration: generation, ready: DEVICES.length }, 60_000);
+  await using temp = await tempFolder();
+  const setSecret = async (value: string) => {
+    await Deno.writeTextFile(`${temp.dir}/pin`, value);
+    await succeeds(`${admin} secret set pin --group edge --from-file ${temp.dir}/pin`);
+  };
+  const delivered = await bus.bucket(BUCKETS.deviceSecrets);
+  const untilDelivered = (count: number) =>
+    eventually(`${count} delivered secrets`, async () => {
+      const keys = (await snapshotMap(delivered, ">")).keys();
+      return keys.filter((key) => !key.startsWith("_filler")).toArray().length === count;
+    }, 60_000);
   await deploy("other", 1, 1);
   await deploy("old", 1, 1);
   await deploy("shop", 60, 1);
@@ -64,6 +75,29 @@ async function runOnFullBuckets(t: Deno.TestContext, broker: BrokerAccess, admin
   await untilStable("shop", 2);
   await deploy("kiosk", 120, 1);
   await untilStable("kiosk", 1);
+
+  await t.step("an undo delivers its secret although the bucket for delivered secrets is full", async () => {
+    await setSecret("first");
+    const containers = [{ name: "app", image: "registry.example/app:1", secrets: [{ name: "pin", env: "PIN" }] }];
+    await fleet.deployment("till", { podmanV0: { containers }, soakSeconds: 0 });
+    await untilDelivered(DEVICES.length);
+    await untilStable("till", 1);
+    await deploy("till", 1, 1);
+    await untilDelivered(0);
+    await untilStable("till", 2);
+    await fillBuckets(bus, [BUCKETS.deviceSecrets]);
+    await succeeds(`${admin} deployment undo till --yes`);
+    await untilDelivered(DEVICES.length);
+    await untilStable("till", 3);
+  });
+
+  await t.step("a secret can be undone and deleted although its bucket is full", async () => {
+    await setSecret("second");
+    for (const verb of ["undo", "delete"]) {
+      await fillBuckets(bus, [BUCKETS.secrets]);
+      await succeeds(`${admin} secret ${verb} pin --group edge --yes`);
+    }
+  });
 
   await t.step("a deployment that does not fit waits, and status names the bucket", async () => {
     await fillBuckets(bus, [BUCKETS.desiredState]);
@@ -101,6 +135,17 @@ async function runOnFullBuckets(t: Deno.TestContext, broker: BrokerAccess, admin
     await untilAllHave("old", undefined);
     const records = await bus.bucket(BUCKETS.releaseRollout);
     await eventually("the records' removal", async () => (await snapshotMap(records, "*.old")).size === 0);
+  });
+
+  await t.step("an undo and a deletion reach devices whose reports find no room", async () => {
+    await deploy("kiosk", 1, 2);
+    await untilStable("kiosk", 2);
+    await fillBuckets(bus, [BUCKETS.deploymentStatus]);
+    await succeeds(`${admin} deployment undo kiosk --yes`);
+    await untilAllHave("kiosk", workloadVersion(workloadOfSize(120, 1)));
+    await succeeds(`${admin} delete deployment kiosk --yes`);
+    await untilAllHave("kiosk", undefined);
+    assertEquals((await bus.space.usage(BUCKETS.deploymentStatus)).maxBytes, 600_000);
   });
 }
 
