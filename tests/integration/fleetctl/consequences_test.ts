@@ -1,15 +1,23 @@
 /**
  * Every command of fleetctl has a row here, which says whether it can remove or lock out anything. If it can, its
- * preview must say so, and on a terminal it must ask before it writes.
+ * preview must say so, and on a terminal it must ask before it writes. If it cannot, everything must still be there afterwards.
  */
-import { assert, assertEquals, assertMatch } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert";
 import { Command } from "commander";
 import { leaves, pathOf } from "../../../build/command_reference.ts";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../../contracts/buckets.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
-import { KEYS } from "../../../fleet/logins/records.ts";
+import { sha256Hex } from "../../../contracts/digest.ts";
+import { API_VERSION, RESOURCE_KINDS } from "../../../contracts/resource.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../../contracts/stable_versions.ts";
+import { KEYS, REVOCATIONS, tokenRefusal, TOKENS } from "../../../fleet/logins/records.ts";
+import { distrustTokens } from "../../../fleet/logins/tokens.ts";
+import { isPlacedOn } from "../../../fleet/placement.ts";
 import { placementOf, REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
+import { secretText } from "../../../fleet/secrets/catalog.ts";
+import { SecretStore } from "../../../fleet/secrets/secret_store.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { keyOf, ofKind } from "../../../fleetctl/changes/plan.ts";
+import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { addCommands } from "../../../fleetctl/run_fleetctl.ts";
 import { CommandRunner, type FleetctlWorld } from "../../../fleetctl/runner.ts";
@@ -18,19 +26,27 @@ import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
-import { deployment } from "../../../testing/samples/operator_samples.ts";
+import { deployment, release } from "../../../testing/samples/operator_samples.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+
+/** A command's arguments, or a function that prepares the fleet and returns them. */
+type Arguments = string | ((shop: Shop) => Promise<string>);
 
 /** A way to remove or lock out something in a {@link Shop}. */
 interface Harm {
-  /** The command's arguments, or a function that prepares the fleet and returns them. */
-  readonly args: string | ((shop: Shop) => Promise<string>);
+  readonly args: Arguments;
   /** What both the preview and the question must say. */
   readonly says: RegExp;
 }
 
-/** `reads` leaves the fleet as it is. `harmless` writes, but removes nothing and locks nobody out. */
-type Row = "reads" | "harmless" | readonly [Harm, ...Harm[]];
+/**
+ * `reads` leaves the fleet as it is. `harmless` writes, but removes nothing and locks nobody out. The harmless commands
+ * share one shop, and run in the order of the table.
+ */
+type Row = "reads" | { readonly harmless: Arguments } | readonly [Harm, ...Harm[]];
 
 const FROM_ONE = /remove containers from 1 device\b/;
 const FROM_BOTH = /remove containers from 2 devices/;
@@ -52,35 +68,35 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "label": [{ args: "devices --all site-", says: FROM_BOTH }],
   "delete": [{ args: "deployment web", says: FROM_BOTH }, { args: "device d1", says: FROM_ONE }],
 
-  "device enroll": "harmless",
-  "device approve": "harmless",
-  "device hold": "harmless",
-  "device unhold": "harmless",
+  "device enroll": { harmless: ({ dir }) => Promise.resolve(`d7 --dir ${dir} --out ${dir}/d7`) },
+  "device approve": { harmless: async (shop) => `${await shop.waitingDevice()} --group other` },
+  "device hold": { harmless: "d1 --reason stocktaking" },
+  "device unhold": { harmless: "d1" },
   "device retire": [{ args: "d1", says: FROM_ONE }],
-  "device reinstate": "harmless",
+  "device reinstate": { harmless: (shop) => shop.retiredDevice() },
   "device replace": [
     { args: "d1 d9", says: FROM_ONE },
     { args: async (shop) => `d1 ${await shop.waitingDevice()} --keep-name`, says: /lock out the old key of d1/ },
   ],
-  "device meter": "harmless",
-  "device unmeter": "harmless",
+  "device meter": { harmless: "d1" },
+  "device unmeter": { harmless: "d1" },
   "device revoke": [{ args: "d1", says: /lock out 1 device/ }, { args: "d1 d2", says: FROM_BOTH }],
-  "device unrevoke": "harmless",
-  "device confirm": "harmless",
+  "device unrevoke": { harmless: (shop) => shop.revokedDevice() },
+  "device confirm": { harmless: "d1" },
 
-  "release create": "harmless",
-  "release pause": "harmless",
-  "release resume": "harmless",
-  "release retry": "harmless",
+  "release create": { harmless: async (shop) => `agent --group edge ${await shop.servedRelease()}` },
+  "release pause": { harmless: "agent" },
+  "release resume": { harmless: "agent" },
+  "release retry": { harmless: "agent" },
   "release status": "reads",
-  "release proceed": "harmless",
-  "release undo": "harmless",
+  "release proceed": { harmless: (shop) => shop.heldRelease() },
+  "release undo": { harmless: (shop) => shop.releaseWithStableVersion() },
   "release history": "reads",
   "release devices": "reads",
 
-  "deployment pause": "harmless",
-  "deployment resume": "harmless",
-  "deployment retry": "harmless",
+  "deployment pause": { harmless: "web" },
+  "deployment resume": { harmless: "web" },
+  "deployment retry": { harmless: "web" },
   "deployment status": "reads",
   "deployment proceed": [{ args: (shop) => shop.removalWaits({ allowedGroups: ["Edge"] }), says: FROM_BOTH }],
   // A device that has become a target while the removal waited is none of the earlier ones.
@@ -95,21 +111,22 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "deployment devices": "reads",
   "deployment from-compose": "reads",
 
-  "secret set": "harmless",
+  "secret set": { harmless: (shop) => shop.secondSecret() },
   "secret list": "reads",
-  "secret undo": "harmless",
+  "secret undo": { harmless: "pin --group edge" },
   "secret delete": [{ args: (shop) => shop.loginInUse(), says: /can no longer log in to pull on 1 device/ }],
 
-  "task run": "harmless",
+  "task run": { harmless: "patch --group edge" },
   "task get": "reads",
   "task watch": "reads",
   "task history": "reads",
   "task devices": "reads",
-  "schedule run-now": "harmless",
-  "schedule suspend": "harmless",
-  "schedule resume": "harmless",
+  "schedule run-now": { harmless: (shop) => shop.schedule() },
+  "schedule suspend": { harmless: "nightly" },
+  "schedule resume": { harmless: "nightly" },
   "schedule history": "reads",
-  "artifact push": "harmless",
+  // It writes only to a registry.
+  "artifact push": "reads",
   "artifact inspect": "reads",
 
   "nats init": [
@@ -139,9 +156,9 @@ const COMMANDS: Readonly<Record<string, Row>> = {
     says: FROM_ONE,
   }],
 
-  "token create": "harmless",
+  "token create": { harmless: ({ dir }) => Promise.resolve(`--group edge --out ${dir}/join.json`) },
   "token list": "reads",
-  "token extend": "harmless",
+  "token extend": { harmless: async (shop) => `${await shop.token()} --uses 9` },
   "token revoke": [{
     args: async (shop) => {
       const created = await shop.run(`token create --uses 5 --out ${shop.dir}/join.json`);
@@ -149,7 +166,7 @@ const COMMANDS: Readonly<Record<string, Row>> = {
     },
     says: /lock out up to 5 devices/,
   }],
-  "token confirm": "harmless",
+  "token confirm": { harmless: (shop) => shop.unconfirmedTokens() },
 
   "export": "reads",
   "import": [{
@@ -192,18 +209,36 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
   const created = await store.create("FleetDeployment", { name: "web", labels: {}, spec: web() });
   assert(created.ok);
   const header = { schema: 1, deploymentId: created.resource.metadata.uid, name: "web", generation: 1 };
+  const logins = await bus.bucket(BUCKETS.logins);
+  const hosts = new AsyncDisposableStack();
   const run = (line: string) => succeeds(`${asAdmin(plane)} ${line}`);
   async function file(document: object): Promise<string> {
     await Deno.writeTextFile(`${dir}/input.json`, JSON.stringify(document));
     return `-f ${dir}/input.json`;
   }
+  const manifest = (kind: string, name: string, spec: object) =>
+    file({ apiVersion: API_VERSION, kind, metadata: { name }, spec });
+  async function storedRelease() {
+    const stored = await store.get("AgentRelease", "agent");
+    assert(stored !== null);
+    return stored;
+  }
   return {
+    [Symbol.asyncDispose]: () => hosts.disposeAsync(),
     dir,
     url,
     run,
     file,
-    manifest: (kind: string, name: string, spec: object) =>
-      file({ apiVersion: API_VERSION, kind, metadata: { name }, spec }),
+    manifest,
+    async retiredDevice() {
+      await run("device retire d1");
+      return "d1";
+    },
+    async revokedDevice() {
+      const at = new Date().toISOString();
+      await changeFields("revoke", store, "Device", "d2", () => ({ retired: { at, revokedAt: at } }));
+      return "d2";
+    },
     async backup() {
       await run(`nats backup ${dir}/backup`);
       return `${dir}/backup`;
@@ -219,7 +254,7 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
     },
     async waitingDevice() {
       const joined = { fleetId: "0".repeat(32), tokenId: "0".repeat(8), since: new Date().toISOString() };
-      await KEYS.write(await bus.bucket(BUCKETS.logins), "UNEW", { ...joined, deviceId: "new", state: "waiting" });
+      await KEYS.write(logins, "UNEW", { ...joined, deviceId: "new", state: "waiting" });
       return "new";
     },
     async removalWaits(edit: object) {
@@ -238,6 +273,70 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
       await (await bus.bucket(BUCKETS.desiredState)).put(desiredEntryKey("d1", header.deploymentId), bytesOf(entry));
       return login;
     },
+    async servedRelease() {
+      const authority = await createTestAuthority();
+      const host = hosts.use(startArtifactHost({ certificate: await authority.issue() }));
+      const [path, bytes] = ["bin/script/fleet-agent", new TextEncoder().encode("#!/bin/sh\n")];
+      host.answer(`/${path}`, { kind: "file", bytes });
+      const artifact = { program: "fleet-agent", form: "script", architectures: ["x86_64"], path };
+      const index = { schema: 1, version: "2.0.0", artifacts: [{ ...artifact, sha256: sha256Hex(bytes) }] };
+      await Deno.mkdir(`${dir}/release/bin/script`, { recursive: true });
+      await Deno.writeFile(`${dir}/release/${path}`, bytes);
+      await Deno.writeTextFile(`${dir}/release/release.json`, JSON.stringify(index));
+      await Deno.writeTextFile(`${dir}/host-ca.pem`, authority.caCert);
+      return `--from ${dir}/release --to ${host.origin} --registry-ca-file ${dir}/host-ca.pem`;
+    },
+    async heldRelease() {
+      const { generation, resourceVersion } = (await storedRelease()).metadata;
+      const hold = { id: "hold-1", reason: "CanaryFailed", message: "d1 has failed" };
+      const started = { identity: "0".repeat(64), startedAt: new Date().toISOString(), canaries: 1, canariesPassed: 0 };
+      const counts = { targets: 2, current: 0, upgrading: 0, pending: 1, failed: 1, ineligible: 0 };
+      const rollout = { ...started, rule: "CanariesFirst", hold } as const;
+      const held = { ...counts, rolledBack: 0, quarantined: 0, lost: 0, rollout, observedGeneration: generation };
+      await store.replaceStatus("AgentRelease", "agent", held, resourceVersion);
+      return "agent";
+    },
+    async releaseWithStableVersion() {
+      const { artifacts, version } = release({ name: "agent" }).spec;
+      const versions = [{ digest: "earlier", generation: 1, release: { artifacts, version } }];
+      const stable = bytesOf({ schema: 1, uid: (await storedRelease()).metadata.uid, versions });
+      await (await bus.bucket(BUCKETS.releaseRollout)).put(`${STABLE_VERSIONS_PREFIX.AgentRelease}agent`, stable);
+      return "agent";
+    },
+    async secondSecret() {
+      await run(`secret set pin --group edge --from-file ${dir}/devices/d1/password`);
+      return `pin --group edge --from-file ${dir}/operator/password`;
+    },
+    async schedule() {
+      const spec = { schedule: { daily: { at: "03:00" } }, template: runSpec() };
+      await run(`apply ${await manifest("TaskSchedule", "nightly", spec)}`);
+      return "nightly";
+    },
+    token: async () => (await TOKENS.list(logins))[0]?.name,
+    async unconfirmedTokens() {
+      await distrustTokens(logins, Date.now());
+      return "--all";
+    },
+    /** Everything that a command could remove or lock out. */
+    async possessions() {
+      const resources = (await Promise.all(RESOURCE_KINDS.map((kind) => store.list(kind)))).flat();
+      const devices = ofKind(resources, "Device");
+      const revoked = new Set((await REVOCATIONS.list(logins)).map(({ name }) => name));
+      const config = await Deno.readTextFile(`${dir}/nats-1/nats.conf`);
+      const tokens = (await TOKENS.list(logins)).filter(({ record }) => tokenRefusal(record, Date.now()) === null);
+      const keys = (await KEYS.list(logins)).filter(({ record }) => record.state !== "revoked");
+      const secrets = (await new SecretStore(bus).list()).filter(({ versions }) => versions.length > 0);
+      return new Set([
+        ...resources.map(keyOf),
+        ...ofKind(resources, "FleetDeployment").flatMap((one) =>
+          devices.filter((device) => isPlacedOn(one, device)).map((device) => `${keyOf(one)} on ${keyOf(device)}`)
+        ),
+        ...devices.filter(({ metadata }) => !revoked.has(metadata.name)).map((one) => `login of ${keyOf(one)}`),
+        ...config.match(/"(?:user|password)": .*/g) ?? [],
+        ...[...tokens, ...keys].map(({ name }) => name),
+        ...secrets.map((secret) => secretText(secret)),
+      ]);
+    },
     /** Changes with any write to a bucket or to the server's configuration. */
     async fingerprint() {
       const revisions = [await Deno.readTextFile(`${dir}/nats-1/nats.conf`)];
@@ -250,6 +349,14 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
   };
 }
 
+function harmsOf(row: Row | undefined): readonly Harm[] {
+  return typeof row === "object" && !("harmless" in row) ? row : [];
+}
+
+async function prepare(args: Arguments, shop: Shop): Promise<string> {
+  return typeof args === "string" ? args : await args(shop);
+}
+
 Deno.test("every command has a row that says whether it can remove or lock out anything", () => {
   const root = new Command("fleetctl");
   addCommands(root, new CommandRunner({ version: "0.0.0" } as FleetctlWorld, () => ({ servers: [] })));
@@ -258,16 +365,16 @@ Deno.test("every command has a row that says whether it can remove or lock out a
   for (const [name, { options }] of commands) {
     const flags = options.map(({ long }) => long);
     if (COMMANDS[name] === "reads") assert(!flags.includes("--dry-run"), `${name} has --dry-run, so it writes`);
-    if (Array.isArray(COMMANDS[name])) assert(flags.includes("--yes"), `${name} asks, so it needs --yes`);
+    if (harmsOf(COMMANDS[name]).length > 0) assert(flags.includes("--yes"), `${name} asks, so it needs --yes`);
   }
 });
 
 for (const [command, row] of Object.entries(COMMANDS)) {
-  for (const { args, says } of typeof row === "string" ? [] : row) {
+  for (const { args, says } of harmsOf(row)) {
     Deno.test(`${command} says ${says} in its preview, and asks on a terminal before it writes`, async () => {
       await using plane = await startControlPlane({ deviceIds: ["d1"] });
-      const shop = await openShop(plane);
-      const line = `${asAdmin(plane)} ${command} ${typeof args === "string" ? args : await args(shop)}`;
+      await using shop = await openShop(plane);
+      const line = `${asAdmin(plane)} ${command} ${await prepare(args, shop)}`;
       const before = await shop.fingerprint();
 
       const preview = await fleetctl(`${line} --dry-run`);
@@ -282,3 +389,21 @@ for (const [command, row] of Object.entries(COMMANDS)) {
     });
   }
 }
+
+Deno.test("a harmless command writes, but removes nothing, locks nobody out, and warns of neither", async (t) => {
+  await using plane = await startControlPlane({ deviceIds: ["d1"] });
+  await using shop = await openShop(plane);
+  for (const [command, row] of Object.entries(COMMANDS)) {
+    if (typeof row === "string" || !("harmless" in row)) continue;
+    await t.step(command, async () => {
+      const line = `${asAdmin(plane)} ${command} ${await prepare(row.harmless, shop)}`;
+      const [fingerprint, possessions] = [await shop.fingerprint(), await shop.possessions()];
+      const terminal = Object.assign(new MemoryTerminal(), { answer: true });
+      assertEquals((await fleetctl(line, { terminal })).code, EXIT.ok, terminal.stderr);
+      assertNotEquals(await shop.fingerprint(), fingerprint);
+      assertEquals(possessions.difference(await shop.possessions()), new Set());
+      const said = terminal.stdout + terminal.stderr + terminal.questions.join();
+      assert(!/remove containers|lock out/.test(said), said);
+    });
+  }
+});
