@@ -15,10 +15,9 @@ import { hasSucceeded } from "../rollout/conditions.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
-import { storedEntry, workloadEntry } from "./entries.ts";
-import { reportedEntry, valuesWith, type WorkloadView } from "./recovery.ts";
-import { changedAtMs, entryState, hasAnswered, isBroken, reportedVersion } from "./reports.ts";
-import { deploymentChange, isStableVersion, type Part, type StagedDeployment } from "./rollout.ts";
+import { reportedEntry, storedEntry, workloadEntry } from "./entries.ts";
+import { changedAtMs, hasAnswered, isBroken, reportedVersion } from "./reports.ts";
+import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import {
   canTakeBack,
   type DeploymentStanding,
@@ -26,9 +25,10 @@ import {
   isSuspectUnproven,
   isUntaken,
   ranWell,
+  standingOf,
   suspectOf,
 } from "./standing.ts";
-import { valuesFor } from "./values.ts";
+import { valuesFor, valuesWith } from "./values.ts";
 
 type Turn = "open" | "closed" | "undecided";
 
@@ -40,13 +40,19 @@ export interface Assignment {
   readonly reliesOn?: readonly [Part, Turn];
 }
 
-export function assignEntry(
-  deployment: StagedDeployment,
-  view: WorkloadView,
-  standing: DeploymentStanding,
-): Assignment {
-  const { device: { metadata, status }, entry, isOnHold, lost, report, source } = view;
+/** A device, where it stands, and whether it is its turn. */
+interface Candidate extends WorkloadView {
+  readonly standing: DeploymentStanding;
+  readonly turns: Readonly<Record<Part, Turn>>;
+  readonly isOnline: boolean;
+}
+
+type Move = Assignment | undefined;
+
+export function assignEntry(deployment: StagedDeployment, view: WorkloadView): Assignment {
+  const { device: { metadata, status }, entry, isOnHold, source, unknown } = view;
   if (isOnHold) return {};
+  const standing = standingOf(deployment, view);
   const turnOf = (part: Part): Turn => {
     const target = standing[part];
     const gate = target && gateOf(deployment.records[part], deployment.resource.spec, metadata.name, target);
@@ -54,41 +60,26 @@ export function assignEntry(
     return gate === "open" || gate === "undecided" ? gate : "closed";
   };
   const turns = { version: turnOf("version"), values: turnOf("values") };
-  const { put, ...assignment } = takeBack(deployment, view, standing, turns) ??
-    nextWorkload(deployment, view, turns.version) ??
-    nextValues(deployment, view, standing, turns.values) ?? {};
-  if (assignment.withdraw) return assignment;
+  const candidate = { ...view, standing, turns, isOnline: status?.liveness === "Online" };
+  // What is unknown stays until the device's turn. An entry also notes the round of its values, so that begins first.
+  const moves = unknown !== undefined || standing.edit !== undefined
+    ? [takeBack, presentWorkload, latestValues]
+    : [takeBack, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
+  const assignment = moves.values().map((move) => move(deployment, candidate)).find(Boolean) ?? {};
+  const { put } = assignment;
+  if (put === undefined) return assignment;
 
-  // A rewritten entry would look as if the device had gone before it could take it.
-  const mayRewrite = entry !== undefined && (status?.liveness === "Online" || hasAnswered(entry, report));
-  // A rebuilt entry notes the round of its values, which may have yet to begin.
-  const isIncomplete = lost === "values" ||
-    (lost === "entry" && entry?.suspect === "values" && standing.edit !== undefined);
-  const next = put ?? (mayRewrite && !isIncomplete ? withSettings(deployment, storedEntry(entry)) : undefined);
-  if (next === undefined) return {};
   // Until it reports, nobody knows whether its agent takes secrets.
   const isSet = (name: string) => source !== undefined && source.catalog.candidates("secret", name, source).length > 0;
-  if (status?.agentVersion === undefined && namedBy(next.podmanV0).secrets.some(isSet)) return {};
-  const schema = Math.max(entrySchemaOf(next.podmanV0), next.values === undefined ? 0 : VALUES_ENTRY_SCHEMA);
-  const whole = defined({ ...next, schema, logins: source && latestLogins(next.podmanV0, source, entry?.document) });
-  const isStored = entry !== undefined && lost === undefined && sameJson(whole, storedEntry(entry));
-  return isStored ? {} : { ...assignment, put: whole };
-}
-
-/** `rollBack` restarts nothing, so the devices that have the present workload get it at once. */
-function withSettings({ resource }: StagedDeployment, entry: StagedEntry): StagedEntry {
-  const { metadata: { name }, spec: { podmanV0, rollBack } } = resource;
-  return sameJson(entry.podmanV0, podmanV0) ? defined({ ...entry, name, rollBack }) : entry;
+  if (status?.agentVersion === undefined && namedBy(put.podmanV0).secrets.some(isSet)) return {};
+  const schema = Math.max(entrySchemaOf(put.podmanV0), put.values === undefined ? 0 : VALUES_ENTRY_SCHEMA);
+  const logins = source && latestLogins(put.podmanV0, source, entry?.document);
+  return { ...assignment, put: defined({ ...put, schema, logins }) };
 }
 
 /** A device that has lost its place must not start when it comes back. */
-function takeBack(
-  deployment: StagedDeployment,
-  view: WorkloadView,
-  standing: DeploymentStanding,
-  turns: Readonly<Record<Part, Turn>>,
-): Assignment | undefined {
-  const { entry, report } = view;
+function takeBack(deployment: StagedDeployment, view: Candidate): Move {
+  const { entry, report, standing, turns } = view;
   if (entry === undefined || !isUntaken(view) || !canTakeBack(deployment, view)) return undefined;
   const part = report?.generation === entry.generation ? "values" : "version";
   const needsPlace = standing[part]?.toldAtMs !== undefined ||
@@ -103,6 +94,67 @@ function takeBack(
   return stable ? { put: withWorkload(deployment, view, stable), reliesOn } : { withdraw: true, reliesOn };
 }
 
+function presentWorkload(deployment: StagedDeployment, view: Candidate): Move {
+  const { resource, workloadGeneration } = deployment;
+  const { entry, isOnline, report, turns } = view;
+  if (turns.version !== "open" || entry?.identity === deploymentChange(resource).identity) return undefined;
+  const present = workloadEntry(resource, resource.spec, workloadGeneration);
+  // An offline device gets only another workload, and only if a hold could still take that back.
+  const hasIt = entry !== undefined && entry.version === present.version && hasAnswered(entry, report);
+  const isSafe = isOnline || (!hasIt && (isStableVersion(deployment) || canTakeBack(deployment, view)));
+  return isSafe ? { put: withWorkload(deployment, view, present), reliesOn: ["version", "open"] } : undefined;
+}
+
+function stableWorkload(deployment: StagedDeployment, view: Candidate): Move {
+  const { entry, standing, turns } = view;
+  const stable = stableEntry(deployment);
+  if (stable === undefined || turns.version !== "closed" || standing.version?.toldAtMs !== undefined) return undefined;
+  const isBehind = entry === undefined ||
+    (!deployment.resource.spec.paused && entry.generation < stable.generation && entry.version !== stable.version);
+  return isBehind ? { put: withWorkload(deployment, view, stable), reliesOn: ["version", "closed"] } : undefined;
+}
+
+/** Only an online device gets them, because nothing would take a bad value back from one that is away. */
+function latestValues(deployment: StagedDeployment, view: Candidate): Move {
+  const { entry, isOnline, report, source, standing: { values: target }, turns } = view;
+  if (entry === undefined || !isOnline || target?.stage !== "due" || target.toldAtMs !== undefined) return undefined;
+  const { latest: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
+  const round = deployment.records.values?.round?.id;
+  const next = defined({ ...storedEntry(entry), values, round, changedAtMs: undefined });
+  // The new value may be the fix, and can do no more harm here.
+  const needsFix = isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
+  if (needsFix && isSuspectUnproven(deployment, view)) {
+    const suspect = suspectOf(deployment, entry);
+    const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
+    return { put: withPast(deployment, view, fixed, suspect) };
+  }
+  if (turns.values !== "open") return undefined;
+  const suspect = nextSuspect(deployment, view, "values");
+  return { put: withPast(deployment, view, next, suspect), reliesOn: ["values", "open"] };
+}
+
+function stableValues(deployment: StagedDeployment, view: Candidate): Move {
+  const { entry, isOnline, source } = view;
+  if (entry === undefined || deployment.resource.spec.paused) return undefined;
+  const { stable: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
+  if (sameJson(values, entry.document.values)) return undefined;
+  // A device that is away keeps its entry for as long as that decides which change its silence counts against.
+  const suspect = suspectOf(deployment, entry);
+  const isJudged = suspect === "values" && !hasSucceeded(deployment.records.version);
+  if (!isOnline && (isJudged || isSuspectUnproven(deployment, view))) return undefined;
+  const next = defined({ ...storedEntry(entry), values, changedAtMs: undefined });
+  return { put: withPast(deployment, view, next, suspect), reliesOn: ["values", "open"] };
+}
+
+/** `rollBack` and registry logins restart nothing, so they need no turn. */
+function presentSettings({ resource }: StagedDeployment, { entry, isOnline, report }: Candidate): Move {
+  // A rewritten entry would look as if the device had gone before it could take it.
+  if (entry === undefined || !(isOnline || hasAnswered(entry, report))) return undefined;
+  const { metadata: { name }, spec: { rollBack } } = resource;
+  const isPresent = entry.version === deploymentChange(resource).content;
+  return { put: isPresent ? defined({ ...storedEntry(entry), name, rollBack }) : storedEntry(entry) };
+}
+
 /** The workload of the devices that wait. There is none while the spec has it, or it would be a way round the waves. */
 function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefined {
   const [stable] = deployment.stable;
@@ -110,40 +162,20 @@ function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefine
   return workloadEntry(deployment.resource, { ...stable, podmanV0: stable.podmanV0 }, stable.generation);
 }
 
-function nextWorkload(deployment: StagedDeployment, view: WorkloadView, turn: Turn): Assignment | undefined {
-  const { resource, workloadGeneration } = deployment;
-  const { device: { status }, entry, lost } = view;
-  if (turn === "undecided" || entry?.identity === deploymentChange(resource).identity) return undefined;
-  const reliesOn = ["version", turn] as const;
-  if (turn === "open") {
-    const present = workloadEntry(resource, resource.spec, workloadGeneration);
-    // An offline device gets only another workload, and only if a hold could still take that back.
-    const hasIt = entry !== undefined && entry.version === present.version && hasAnswered(entry, view.report);
-    const mayLeave = !hasIt && (isStableVersion(deployment) || canTakeBack(deployment, view));
-    const isSafe = status?.liveness === "Online" || mayLeave;
-    return isSafe ? { put: withWorkload(deployment, view, present), reliesOn } : undefined;
-  }
-  const stable = stableEntry(deployment);
-  if (stable === undefined || lost !== undefined) return undefined;
-  const isBehind = entry === undefined ||
-    (!resource.spec.paused && entry.generation < stable.generation && entry.version !== stable.version);
-  return isBehind ? { put: withWorkload(deployment, view, stable), reliesOn } : undefined;
-}
-
 /** Another workload changes none of the device's values. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
-  const { entry, lost, report } = view;
+  const { entry, report } = view;
   // After a restore a generation can come twice, and an older agent's report on one would pass for that on the other.
-  let { generation } = document;
-  while (generation === entry?.generation || (lost !== undefined && generation === report?.generation)) generation++;
+  const generation = document.generation + Number(document.generation === (entry ?? report)?.generation);
   const isRetry = report !== undefined && reportedVersion(report, [entry]) === document.version;
   const values = valuesWith(deployment, view, document.podmanV0);
   const retried = isRetry ? report.generation : undefined;
   const next = defined({ ...document, generation, values, retried, round: entry?.round });
-  // A retry changes nothing on a device that is well, so it is not that device's latest change.
-  const isWell = entryState(entry, report) === "ready" && sameJson(values, entry?.document.values);
-  if (isRetry && isWell && entry !== undefined) {
-    const unchanged = defined({ ...next, changedAtMs: changedAtMs(entry, report) });
+  // A retry changes nothing on a device that has not failed, so it is not that device's latest change.
+  const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
+  if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
+    const sinceMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
+    const unchanged = defined({ ...next, changedAtMs: sinceMs });
     return withPast(deployment, view, unchanged, suspectOf(deployment, entry));
   }
   const suspect = nextSuspect(deployment, view, "version");
@@ -151,38 +183,6 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const isCleared = suspect === "version" && isFailing(deployment, view) &&
     isStableVersion(deployment, document.version);
   return withPast(deployment, view, next, isCleared ? "device" : suspect);
-}
-
-function nextValues(
-  deployment: StagedDeployment,
-  view: WorkloadView,
-  standing: DeploymentStanding,
-  turn: Turn,
-): Assignment | undefined {
-  const { device: { status }, entry, lost, report, source } = view;
-  if (entry === undefined || deployment.resource.spec.paused) return undefined;
-  const isOnline = status?.liveness === "Online";
-  // A device that is away keeps its entry for as long as that decides which change its silence counts against.
-  const isJudged = suspectOf(deployment, entry) === "values" && !hasSucceeded(deployment.records.version);
-  if (!isOnline && (isJudged || isSuspectUnproven(deployment, view))) return undefined;
-  const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
-  const given = (values: typeof latest, round: number | undefined, suspect: Suspect) =>
-    withPast(deployment, view, defined({ ...storedEntry(entry), values, round, changedAtMs: undefined }), suspect);
-
-  // Nothing would take a bad value back from a device that is away.
-  if (isOnline && standing.values?.stage === "due" && standing.values.toldAtMs === undefined) {
-    const round = deployment.records.values?.round?.id;
-    const suspect = nextSuspect(deployment, view, "values");
-    // The new value may be the fix, and can do no more harm here.
-    const needsFix = isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
-    if (needsFix && isSuspectUnproven(deployment, view)) {
-      const before = suspectOf(deployment, entry);
-      return { put: given(latest, before === "values" ? round : entry.round, before) };
-    }
-    if (turn === "open") return { put: given(latest, round, suspect), reliesOn: ["values", "open"] };
-  }
-  if (lost === "values" || sameJson(stable, entry.document.values)) return undefined;
-  return { put: given(stable, entry.round, suspectOf(deployment, entry)), reliesOn: ["values", "open"] };
 }
 
 /** Trouble belongs to the latest change, unless it was there before. */

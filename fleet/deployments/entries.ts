@@ -23,6 +23,11 @@ import {
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
+import { isPastWaves, listedIn } from "../rollout/gate.ts";
+import { cohortName } from "../rollout/target.ts";
+import { type Report, reportedVersion } from "./reports.ts";
+import { isStableVersion, presentVersion, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import { valuesFor } from "./values.ts";
 
 /** The entry that gives a device this workload, without what belongs to the device. */
 export function workloadEntry(
@@ -65,4 +70,44 @@ export function readEntryContent(
     if (!isFleetError(error)) throw error;
     return undefined;
   }
+}
+
+/** The entry that a report is about, if it is the present or a stable version. It has values if those are still known. */
+export function reportedEntry(
+  deployment: StagedDeployment,
+  view: WorkloadView,
+  report: Report,
+): StagedEntry | undefined {
+  const { records, resource, stable } = deployment;
+  const { generation = 0, specRevision } = report;
+  const present = presentVersion(deployment);
+  const known = mayHavePresent(deployment, view, generation) ? [{ ...present, generation }, ...stable] : stable;
+  const digest = reportedVersion(report, known.map(({ digest: version, generation }) => ({ version, generation })));
+  const found = [...known, present].find((version) => version.digest === digest);
+  if (found?.podmanV0 === undefined) return undefined;
+  const revision = report.version === undefined ? found.revision : specRevision;
+  const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
+  // The report may have been published again, so only the device's own clock tells when it took this.
+  const entry = { ...document, changedAtMs: Math.min(report.receivedAtMs, report.spell ?? Infinity) };
+
+  const { latest, stable: values } = valuesFor(deployment, view.source, entry.podmanV0, undefined);
+  if (report.values === undefined) return entry;
+  if (valuesDigest(values) === report.values) return defined({ ...entry, values });
+  if (valuesDigest(latest) !== report.values) return { ...entry, suspect: "values" };
+  return defined({ ...entry, values: latest, suspect: "values", round: records.values?.round?.id });
+}
+
+/**
+ * Whether an older agent that names a generation of the present workload may be believed. After a restore, a new change
+ * can reuse the number of one that the devices run, so the record must have given it the change.
+ */
+function mayHavePresent(deployment: StagedDeployment, { device, entry }: WorkloadView, generation: number): boolean {
+  const { records: { version: record }, resource, workloadGeneration } = deployment;
+  if (generation < workloadGeneration || generation > resourceIdentity(resource.metadata).generation) return false;
+  if (isStableVersion(deployment) || generation === entry?.generation) return true;
+  if (record === undefined) return false;
+  const { admitted, taken } = listedIn(record);
+  // One that falls silent before it gets the change anew must not pass its place on.
+  const listed = device.status?.liveness === "Online" ? taken : admitted;
+  return listed.has(device.metadata.name) || isPastWaves(record, cohortName(device.status?.arch));
 }

@@ -6,6 +6,7 @@
 import { defined } from "../../contracts/defined.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/value_change.ts";
+import type { RolloutCount } from "../rollout/history.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { Tally } from "../rollout/tally.ts";
 import { addCount } from "../rollout/timeline.ts";
@@ -25,7 +26,8 @@ export type DeploymentFigures = Readonly<Record<DeploymentTargetState, number>> 
 
 export interface DeploymentSurvey {
   readonly counts: DeploymentFigures;
-  readonly rolledBack: number;
+  /** The outcomes, as the history counts them. */
+  readonly tally: RolloutCount["tally"];
   readonly lastError?: string;
   readonly secretProblems?: SecretProblem[];
   /** Whether an online target has started and not finished. */
@@ -37,15 +39,16 @@ export interface DeploymentSurvey {
 }
 
 export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): DeploymentSurvey {
-  const failures = new Tally();
+  const tally: RolloutCount["tally"] = new Tally();
   const problems = new Map<string, number>();
   for (const [id, { outcome, problems: own = [] }] of standings) {
-    if (outcome?.kind === "failed") failures.add(id, { outcome });
+    const failure = outcome?.reason === "RolledBack" ? "rolledBack" : "failed";
+    const count = outcome?.kind === "succeeded" ? "current" : failure;
+    tally.add(id, { counts: { targets: 1, [count]: Number(outcome !== undefined) }, outcome });
     for (const problem of own) addCount(problems, problem, 1);
   }
   const all = [...standings.values()];
-  const [targets, failed] = [all.length, failures.size];
-  const ready = all.filter(({ outcome }) => outcome?.kind === "succeeded").length;
+  const [targets, ready, failed] = [tally.size, tally.succeeded.size, tally.failed.size];
   const waiting = all.filter(({ isWaiting }) => isWaiting).length;
   const due = all.filter(({ outcome, version }) => !outcome && version?.isOnline && !version.isOnHold).length;
   const secretProblems = [...problems.keys()].sort().slice(0, SECRET_PROBLEMS_MAX).map((problem) => {
@@ -54,8 +57,8 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
   });
   return defined({
     counts: { targets, ready, failed, pending: targets - ready - failed, waiting, due },
-    rolledBack: failures.failedWith("RolledBack"),
-    lastError: failures.lastError,
+    tally,
+    lastError: tally.lastError,
     secretProblems: secretProblems.length > 0 ? secretProblems : undefined,
     isUnderWay: all.some(({ version }) => version?.slot === "uses"),
     isRemoving: all.some(({ isLeaving }) => isLeaving),

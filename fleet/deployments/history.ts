@@ -7,10 +7,8 @@ import { defined } from "../../contracts/defined.ts";
 import { type ValueRound, workloadVersion } from "../../contracts/deployment_rollout.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { type DeploymentChangeRecord, HISTORY_SCHEMA, historyFilter } from "../../contracts/history.ts";
-import type { RolloutCount, Versioned } from "../rollout/history.ts";
-import { Tally } from "../rollout/tally.ts";
+import type { Versioned } from "../rollout/history.ts";
 import type { SecretCatalog } from "../secrets/catalog.ts";
-import type { DeploymentStanding } from "./standing.ts";
 
 export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 } }: FleetDeployment): Versioned {
   return { metadata, spec: { version: workloadVersion(podmanV0), revision, podmanV0 } };
@@ -28,17 +26,4 @@ export function roundRecord(
   const at = new Date(id).toISOString();
   const key = historyFilter("deployment-values", name).replace(">", `${uid}.${id}`);
   return [key, defined({ schema: HISTORY_SCHEMA, name, uid, generation, at, author, valueChange })];
-}
-
-export function deploymentCount(
-  resource: FleetDeployment,
-  standings: ReadonlyMap<string, DeploymentStanding>,
-): RolloutCount {
-  const tally: RolloutCount["tally"] = new Tally();
-  for (const [id, { outcome }] of standings) {
-    const failure = outcome?.reason === "RolledBack" ? "rolledBack" : "failed";
-    const count = outcome?.kind === "succeeded" ? "current" : failure;
-    tally.add(id, { counts: { targets: 1, [count]: Number(outcome !== undefined) }, outcome });
-  }
-  return { resource: versionedDeployment(resource), tally };
 }

@@ -34,12 +34,14 @@ export interface StagedDeployment {
   readonly records: Readonly<Partial<Record<Part, RolloutRecord | undefined>>>;
 }
 
-/** The stored documents of one device on which the deployment is placed. */
-export interface StoredView {
+/** The documents of one device on which the deployment is placed. */
+export interface WorkloadView {
   readonly device: Device;
   readonly isOnHold: boolean;
   /** Undefined if it has none that can be read. */
   readonly entry: DeviceEntry | undefined;
+  /** What the device runs, or may run, without any record saying what it is. Only `recovery.ts` sets it. */
+  readonly unknown?: Part | undefined;
   readonly report: (Report & { readonly revision?: number }) | undefined;
   /** Whether the device has no generation: it is new, or its desired state was lost or restored. */
   readonly isUncounted: boolean;

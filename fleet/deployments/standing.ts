@@ -1,6 +1,15 @@
 /**
  * Where a device stands with a deployment. Gates, counts, device lists and previews all read it from here.
  *
+ * | An entry is | if |
+ * |---|---|
+ * | answered | the device's report is about its workload and its values |
+ * | untaken | it is not answered, and the device has been offline since before it was written |
+ * | unproven | its workload or its values, whichever is asked about, are not stable |
+ * | failing | its containers have failed, or did so under the entry before and have not been ready since |
+ *
+ * Its *suspect* gets the blame for a failure: the part that changed last, or the device if it was failing before.
+ *
  * @module
  */
 import type { DeviceEntry, EntryContent, Suspect } from "../../contracts/deployment_rollout.ts";
@@ -9,14 +18,13 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
 import { joined } from "../display/format.ts";
-import { extraSilenceMs } from "../liveness.ts";
 import type { Outcome } from "../rollout/tally.ts";
-import { agentChangedAtMs, cohortName, type PriorState, silentSinceMs, type Target } from "../rollout/target.ts";
+import { agentChangedAtMs, cohortName, type PriorState, silenceOf, type Target } from "../rollout/target.ts";
 import { isStable } from "../rollout/transitions.ts";
 import { sameJson } from "../same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
+import { reportedEntry } from "./entries.ts";
 import { areValuesHeld } from "./migration.ts";
-import { reportedEntry, valuesWith, type WorkloadView } from "./recovery.ts";
 import {
   changedAtMs,
   deploymentOutcome,
@@ -28,8 +36,8 @@ import {
   type Report,
   reportedVersion,
 } from "./reports.ts";
-import { deploymentChange, isStableVersion, type Part, type StagedDeployment } from "./rollout.ts";
-import { isInRound, unstagedEdit, valuesFor } from "./values.ts";
+import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import { isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
 
 export interface DeploymentStanding {
   /** Whether it has yet to be sent the present workload, or its latest values. */
@@ -66,7 +74,7 @@ const SLOTS: Partial<Record<Target["stage"], Target["slot"]>> = { due: "wants", 
 
 export function standingOf(deployment: StagedDeployment, view: WorkloadView): DeploymentStanding {
   const { records, resource, resource: { spec: { paused = false, podmanV0 } } } = deployment;
-  const { device: { status }, entry, isOnHold, lost, report, source } = view;
+  const { device: { status }, entry, isOnHold, report, source, unknown } = view;
   const { content, identity } = deploymentChange(resource);
   const isSent = entry?.identity === identity;
   const interim = valuesWith(deployment, view, podmanV0);
@@ -84,9 +92,9 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
   if (entry === undefined || source === undefined) return own;
 
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
-  const hasLatest = lost !== "values" && sameJson(latest, entry.document.values);
+  const hasLatest = !unknown && sameJson(latest, entry.document.values);
   // Values that are stable need no turn.
-  const isDue = lost === "values" || (!hasLatest && !sameJson(latest, stable));
+  const isDue = !hasLatest && (unknown !== undefined || !sameJson(latest, stable));
   const edit = version.isOnline && !isOnHold ? unstagedEdit(deployment, source, entry, latest, isDue) : undefined;
   const isTakingPart = hasLatest && isInRound(deployment, entry);
   // One change at a time, or nobody could tell which one has failed.
@@ -116,12 +124,15 @@ export function workloadStanding(
 }
 
 function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Progress): Target {
-  const { device: { metadata: { labels = {} }, status }, entry, heartbeatAtMs, info, isOnHold, report } = view;
+  const { device: { metadata, metadata: { labels = {} }, status }, entry, heartbeatAtMs, info, isOnHold, report } =
+    view;
   const isOnline = status?.liveness === "Online";
   const stage = stageOf(deployment, view, progress);
   const tookAtMs = progress.isRunning && entry && report ? changedAtMs(entry, report) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   const isFailingAlone = hasCrashed(report) && !isSuspectUnproven(deployment, view);
+  // A device may be at work on the same entry again long after it got it, as after a reboot. One that fails only repeats itself.
+  const workedAtMs = stage === "failed" ? 0 : report?.receivedAtMs ?? 0;
   return {
     stage,
     problem: stage === "failed" ? joined([what, report?.error ?? report?.reason], ": ") : undefined,
@@ -132,14 +143,12 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     labels: progress.part === "values" ? { ...labels, groups: view.source?.groups.join("+") ?? "" } : labels,
     isOnline,
     isOnHold,
-    // A device may be at work on the same entry again long after it got it, as after a reboot.
     toldAtMs: progress.isSent && entry !== undefined
-      ? Math.max(entry.receivedAtMs, report?.receivedAtMs ?? 0, Date.parse(status?.livenessSince ?? "") || 0)
+      ? Math.max(entry.receivedAtMs, workedAtMs, Date.parse(status?.livenessSince ?? "") || 0)
       : undefined,
     tookAtMs,
     failingSinceMs: isFailingAlone ? report?.receivedAtMs : undefined,
-    silentSinceMs: silentSinceMs(status),
-    extraSilenceMs: extraSilenceMs(status),
+    ...silenceOf(metadata, status),
     heartbeatAtMs,
     // Any agent reports a restarted container as failed, so being ready again is a new spell with another start.
     // A boot starts the containers anew too, but may leave the report as it is.
@@ -188,7 +197,7 @@ function faultOf(
 }
 
 function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {
-  const { device: { status }, entry, lost } = view;
+  const { device: { status }, entry, unknown } = view;
   // A device that has stayed on a workload while the spec went away and back has run it before this rollout.
   const isOwn = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
   const past = (isOwn ? entry?.ranWell : ranWell(deployment, view)) ?? [];
@@ -197,7 +206,7 @@ function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, is
   const { content: version } = deploymentChange(deployment.resource);
   if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
-  if (entry === undefined) return lost === "version" ? "broken" : "healthy";
+  if (entry === undefined) return unknown ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
   if (isOwn) return suspect === "device" ? "failing" : "healthy";
   if (isFailing(deployment, view)) return suspect === part && isUnproven(deployment, view, part) ? "broken" : "failing";
@@ -215,10 +224,10 @@ export function isFailing(deployment: StagedDeployment, { entry, report }: Workl
     (entry !== undefined && suspectOf(deployment, entry) === "device" && report?.phase !== "ready");
 }
 
-function isUnproven(deployment: StagedDeployment, { entry, lost }: WorkloadView, suspect: Suspect): boolean {
+function isUnproven(deployment: StagedDeployment, { entry, unknown }: WorkloadView, suspect: Suspect): boolean {
   if (entry === undefined || suspect === "device") return false;
   if (suspect === "version") return !isStableVersion(deployment, entry.version);
-  return lost === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
+  return unknown === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
 }
 
 /** Whether a failure on the device would be that of a change which is not stable. */

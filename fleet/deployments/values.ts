@@ -17,7 +17,7 @@ import { listedIn } from "../rollout/gate.ts";
 import { isStable } from "../rollout/transitions.ts";
 import { type SecretCatalog, secretText } from "../secrets/catalog.ts";
 import { changesBetween, interimValues, latestValues, namedBy, type ValueSource } from "../secrets/device_values.ts";
-import { deploymentChange, isStableVersion, type StagedDeployment } from "./rollout.ts";
+import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 
 /** Every device asks, and a secret may be set for thousands of groups. */
 const setOf = memoized((versions: readonly string[]) => new Set(versions));
@@ -34,6 +34,11 @@ export function valuesFor(
   if (source === undefined) return { latest: held?.values, stable: held?.values };
   const stable = interimValues(workload, source, setOf(stableSecrets(records.values)), held);
   return { latest: latestValues(workload, source, held), stable };
+}
+
+/** The values that a device would get with a workload: its own if they are known, or else the stable ones. */
+export function valuesWith(deployment: StagedDeployment, { entry, source, unknown }: WorkloadView, workload: PodmanV0) {
+  return valuesFor(deployment, source, workload, unknown ? undefined : entry?.document).stable;
 }
 
 /** Whether a device got its values in the present round, or in one that it continues. */

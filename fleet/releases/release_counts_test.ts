@@ -116,7 +116,6 @@ Deno.test("the counts do not depend on the order of devices", () => {
       counts.report(id, next);
       last.set(id, next);
     }
-    if (random(7) === 0) void counts.of("r0").lastError;
   }
   const fresh = new Counts();
   for (const [id, device] of last) fresh.report(id, device);

@@ -5,18 +5,17 @@
  */
 import { type AgentRelease, type AgentReleaseSpec, matchArtifact } from "../../contracts/agent_release.ts";
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { StableVersion } from "../../contracts/stable_versions.ts";
 import { memoized } from "../../lib/memoized.ts";
 import { conditionOf } from "../conditions.ts";
-import { extraSilenceMs } from "../liveness.ts";
 import { joined } from "../display/format.ts";
 import type { Change } from "../rollout/change.ts";
 import type { Entrant } from "../rollout/gate.ts";
 import { summaryIn } from "../rollout/migration.ts";
-import { agentChangedAtMs, cohortName, silentSinceMs, SOON_AFTER_MS, type Target } from "../rollout/target.ts";
+import { agentChangedAtMs, cohortName, silenceOf, SOON_AFTER_MS, type Target } from "../rollout/target.ts";
 import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
 import { releaseTarget } from "./desired_release.ts";
@@ -58,7 +57,8 @@ export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReas
 }
 
 /** What the operator knows about a device. */
-export interface DeviceView extends Pick<Target, "labels" | "heartbeatAtMs" | "process" | "reportRevision"> {
+export interface DeviceView extends Pick<Target, "heartbeatAtMs" | "process" | "reportRevision"> {
+  readonly metadata: Device["metadata"];
   /** The status that it would have if no rollout held it back: `Pending` means that it needs an attempt. */
   readonly status: DeviceStatus;
   readonly intent?: { readonly identity: string | undefined; readonly receivedAtMs: number } | undefined;
@@ -84,7 +84,7 @@ export function targetOf(
   view: DeviceView | undefined,
 ): Target | undefined {
   if (view?.status.desiredRelease !== release.metadata.name) return undefined;
-  const { heartbeatAtMs, labels, otherChangeAtMs, process, reportRevision, status } = view;
+  const { heartbeatAtMs, metadata, otherChangeAtMs, process, reportRevision, status } = view;
   const entrant = entrantOf(release, status);
   const prior = entrant.prior === "ranWell" ? entrant.prior : priorOf(release, stable, status);
   const deferred = conditionOf({ status }, "UpgradeDeferred");
@@ -99,15 +99,14 @@ export function targetOf(
     fault: fault === "change" && prior === "failing" ? "device" : fault,
     prior,
     cohort: entrant.cohort,
-    labels,
+    labels: metadata.labels ?? {},
     isOnline: status.liveness === "Online",
     // The reason of a device that is up to date does not show its hold.
     isOnHold: conditionOf({ status }, "OnHold") !== undefined,
     toldAtMs: toldAt(release, view, stage),
     tookAtMs,
     failingSinceMs: prior === "failing" ? restartingSinceMs : undefined,
-    silentSinceMs: silentSinceMs(status),
-    extraSilenceMs: extraSilenceMs(status),
+    ...silenceOf(metadata, status),
     heartbeatAtMs,
     process,
     deferral: deferred && { reason: deferred.reason, sinceMs: Date.parse(deferred.lastTransitionTime) },
@@ -186,7 +185,11 @@ function restartsSince({ restartingSince }: DeviceStatus, atMs: number): boolean
 }
 
 function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], status: DeviceStatus): Target["prior"] {
-  const { agentVersion, earlierFailures = [], restartingSince, upgrade } = status;
+  const { agentVersion, binarySha256, earlierFailures = [], restartingSince, upgrade } = status;
+  // A device compares only the version. If it has that from another binary, it proves nothing about this one.
+  const installed = upgrade?.phase === "complete" && upgrade.targetVersion === spec.version && upgrade.artifactSha256;
+  const binary = agentVersion === spec.version ? installed || binarySha256 : undefined;
+  if (binary !== undefined && !spec.artifacts.some(({ sha256 }) => sha256 === binary)) return "unfit";
   const isStable = (version: string | undefined) => stable.some(({ release }) => release?.version === version);
   const changedAtMs = agentChangedAtMs(status);
   const isUnproven = changedAtMs !== undefined && (agentVersion === spec.version || !isStable(agentVersion));
@@ -200,7 +203,7 @@ function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], statu
   const isChronic = failures.some(({ rolledBack, targetVersion }) => rolledBack && targetVersion === last);
   if (isChronic && agentVersion !== last) return "failing";
   if (upgrade?.failureClass === "version") return "broken";
-  return isUnproven && stable.length > 0 ? "unproven" : "healthy";
+  return isUnproven && last !== undefined ? "unproven" : "healthy";
 }
 
 /**

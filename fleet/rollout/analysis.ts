@@ -21,6 +21,8 @@ const UNLIKE_FACTOR = 2;
 const CHANCE_DEVIATIONS = 3;
 /** More silence than this before a rollout is an outage and not the fleet's habit, and must not excuse the loss of all. */
 const CHURN_MAX_PERCENT = 40;
+/** Devices that all fell silent within this time, in ms, were in one outage, which is no habit either. */
+const OUTAGE_SPREAD_MS = 45_000;
 /** How far back attempts count when no record says since when, and once a rollout has succeeded, in ms. */
 export const LOOK_BACK_MS = 86_400_000;
 
@@ -62,9 +64,11 @@ export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutReco
 /** The percentage of the targets that have fallen silent in the last hour. It is the baseline once all have the change. */
 export function churnOf(targets: Targets, nowMs: number): number {
   // A device that has this content already may have died of it, which must not excuse it.
-  const unchanged = targets.values().filter(({ tookAtMs }) => tookAtMs === undefined);
+  const unchanged = targets.values().filter(({ tookAtMs }) => tookAtMs === undefined).toArray();
   const recent = silenceAmong(unchanged, nowMs - SOON_AFTER_MS, Infinity);
-  return areMany(recent) ? Math.min(Math.ceil(100 * shareOf(recent)), CHURN_MAX_PERCENT) : 0;
+  const lastMs = unchanged.reduce((last, { silentSinceMs = 0 }) => Math.max(last, silentSinceMs), 0);
+  const isOneOutage = silenceAmong(unchanged, lastMs - OUTAGE_SPREAD_MS, Infinity).hit === recent.hit;
+  return areMany(recent) && !isOneOutage ? Math.min(Math.ceil(100 * shareOf(recent)), CHURN_MAX_PERCENT) : 0;
 }
 
 export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {

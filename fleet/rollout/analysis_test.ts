@@ -100,7 +100,8 @@ Deno.test("the doubt lasts until a heartbeat is overdue", () => {
 });
 
 Deno.test("a fleet in which devices come and go is its own baseline once all have the change", () => {
-  const churn = (gone: number) => churnOf(targetsOf([gone, silent(-30)], [20 - gone]), START_MS);
+  const churn = (gone: number) => churnOf(targetsOf([1, silent(-40)], [gone - 1, silent(-30)], [20 - gone]), START_MS);
+  assertEquals(churnOf(targetsOf([8, silent(-30)], [12]), START_MS), 0, "one outage is no habit");
   assertEquals([churn(2), churn(3), churn(8), churn(9)], [0, 15, 40, 40]);
   const reason = (churnPercent: number) => analysisOf([[4, DEAD], [16, DONE]], { churnPercent }).problem?.reason;
   assertEquals([reason(0), reason(15)], ["DevicesSilent", undefined]);

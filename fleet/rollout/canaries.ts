@@ -64,15 +64,19 @@ export interface JudgedCanary {
 export function judgeCanaries(record: RolloutRecord, facts: RolloutFacts & SoakFacts): JudgedCanary[] {
   return record.members.flatMap(({ id, soak: stored }) => {
     const target = facts.targets.get(id);
-    const isGone = target === undefined
-      ? stored === undefined && !listedIn(record).taken.has(id)
-      : !target.isOnline && (target.stage === "due" || target.stage === "waiting");
+    const isGone = target ? leftBeforeStart(target) : stored === undefined && !listedIn(record).taken.has(id);
     if (isGone) return [];
     const { result, soak } = judgeAttempt(target, stored, facts);
     const withdrawal = facts.retirement(id) ?? `is no longer a target of this ${facts.change.noun}`;
     const hold = target === undefined ? ["CanaryWithdrawn", withdrawal] as const : holdOf(result, target, facts);
-    return { canary: defined({ id, soak }), hasPassed: result === "passed", hold };
+    return { canary: defined({ id, soak: target ? soak : stored }), hasPassed: result === "passed", hold };
   });
+}
+
+/** A restored status can call a device online that has long been silent. It has no heartbeat, and has reported nothing. */
+function leftBeforeStart({ heartbeatAtMs, isOnline, stage, tookAtMs }: Target): boolean {
+  const isUnheardOf = stage === "underWay" && heartbeatAtMs === undefined && tookAtMs === undefined;
+  return !isOnline && (stage === "due" || stage === "waiting" || isUnheardOf);
 }
 
 function holdOf(result: Result, target: Target, { change }: RolloutFacts): JudgedCanary["hold"] {

@@ -41,12 +41,6 @@ export interface Standing<Count extends string = never> {
   readonly device?: Device | undefined;
 }
 
-interface LatestError {
-  readonly deviceId: string;
-  readonly error: string;
-  readonly atMs: number;
-}
-
 /** Something that most failed devices have and few successful ones do, with the number of devices that have it. */
 export interface CommonTrait {
   /** Such as `architecture aarch64` or `label site=harbour`. */
@@ -68,8 +62,6 @@ export class Tally<Count extends string = never> {
     unfinished: new Map<string, number>(),
   };
   #size = 0;
-  /** Undefined when it has to be searched for. */
-  #latestError: LatestError | null | undefined = null;
 
   /** @param by -1 takes back a call with the same arguments */
   add(deviceId: string, { counts, device, outcome }: Standing<Count>, by: 1 | -1 = 1): void {
@@ -98,13 +90,13 @@ export class Tally<Count extends string = never> {
 
   /** The latest failure and its device, in one line. */
   get lastError(): string | undefined {
-    // Searched for at most once per status write, not once per event.
-    if (this.#latestError === undefined) {
-      this.#latestError = this.#failures.values().flatMap((failures) => failures).reduce(laterError, null);
+    let latest = { id: "", atMs: -Infinity, error: "" };
+    for (const [id, { atMs, error }] of this.failedDevices()) {
+      // The id breaks ties, so that every operator names the same device.
+      const isLater = atMs > latest.atMs || (atMs === latest.atMs && id > latest.id);
+      if (isLater && error !== undefined) latest = { id, atMs, error };
     }
-    return this.#latestError === null
-      ? undefined
-      : bounded(`${this.#latestError.deviceId}: ${this.#latestError.error}`);
+    return latest.id === "" ? undefined : bounded(`${latest.id}: ${latest.error}`);
   }
 
   *failedDevices(): Generator<[deviceId: string, outcome: Outcome]> {
@@ -187,17 +179,7 @@ export class Tally<Count extends string = never> {
     else failures.delete(deviceId);
     if (failures.size === 0) this.#failures.delete(reason);
     else this.#failures.set(reason, failures);
-    if (this.#latestError === undefined) return;
-    if (by > 0) this.#latestError = laterError(this.#latestError, [deviceId, failure]);
-    else if (this.#latestError?.deviceId === deviceId) this.#latestError = undefined;
   }
-}
-
-function laterError(latest: LatestError | null, [deviceId, { atMs, error }]: [string, Outcome]): LatestError | null {
-  if (error === undefined) return latest;
-  // The id breaks ties, so that every operator names the same device.
-  const isLater = latest === null || atMs > latest.atMs || (atMs === latest.atMs && deviceId > latest.deviceId);
-  return isLater ? { deviceId, error, atMs } : latest;
 }
 
 function traitsOf({ metadata, status }: Device): string[] {

@@ -6,6 +6,8 @@
  */
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import type { StoredMetadata } from "../../contracts/resource.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
 import { extraSilenceMs } from "../liveness.ts";
 
@@ -88,9 +90,11 @@ export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<st
 }
 
 /** The operator's liveness counts no silence during its own outages. A device that it has not judged is not silent. */
-export function silentSinceMs(status: DeviceStatus | undefined): number | undefined {
-  const isSilent = status !== undefined && status.liveness !== "Online" && status.livenessSince !== "";
-  return isSilent ? Date.parse(status.livenessSince) : undefined;
+export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceStatus | undefined): Silence {
+  const sinceMs = status?.liveness === "Online" ? NaN : Date.parse(status?.livenessSince ?? "");
+  // One that has yet to send its first heartbeat has always been silent, or enrolling devices would look like an outage.
+  const isNew = status?.liveness === "Unknown" && sinceMs - Date.parse(creationTimestamp) < HEARTBEAT_INTERVAL_MS;
+  return { silentSinceMs: isNew ? 0 : sinceMs || undefined, extraSilenceMs: extraSilenceMs(status) };
 }
 
 /** When the device last switched its agent. A version may take it down before it can report how that went. */
@@ -100,10 +104,6 @@ export function agentChangedAtMs({ upgrade }: Pick<DeviceStatus, "upgrade"> = {}
 }
 
 export type Silence = Pick<Target, "silentSinceMs" | "extraSilenceMs">;
-
-export function silenceOf(status: DeviceStatus): Silence {
-  return { silentSinceMs: silentSinceMs(status), extraSilenceMs: extraSilenceMs(status) };
-}
 
 export function isImpaired({ prior }: Target): boolean {
   return prior === "failing" || prior === "unfit";

@@ -151,7 +151,7 @@ function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean
     if (stage === "incapable" || (isImpaired(target) && stage !== "done")) continue;
     count.fleet++;
     if (fault === "change" || fault === "crash") count.failed++;
-    else if (stage === "done") count.passed += Number(!unproven.has(id));
+    else if (stage === "done") count.passed += Number(!unproven.has(id) && target.prior !== "unfit");
     // A pause does not excuse the devices that it keeps waiting.
     else if (stage !== "failed" && !isAway(target, facts)) count.due++;
   }

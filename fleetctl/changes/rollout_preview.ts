@@ -78,9 +78,9 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
     const targetOf = targetsOf(resource, source, nowMs);
     for (const change of changes) {
       const target = targetOf(change);
-      const { metadata: { name: id }, status } = change.device;
+      const { metadata, metadata: { name: id }, status } = change.device;
       if (target === undefined) {
-        if (status !== undefined) others.push(silenceOf(status));
+        if (status !== undefined) others.push(silenceOf(metadata, status));
         continue;
       }
       targets.set(id, target);

@@ -122,7 +122,7 @@ export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs
     if (release !== resource.metadata.name) return undefined;
     return targetOf(resource, source.stable, {
       status: { ...status, desiredRelease: release, desiredReason: reason === "Paused" ? "Pending" : reason },
-      labels: metadata.labels ?? {},
+      metadata,
       reportRevision: undefined,
       ...source.vitals.get(metadata.name) ?? assumedVitals(status, nowMs),
     });

@@ -10,7 +10,7 @@ import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_de
 import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../../fleet/conditions.ts";
-import { deploymentCount, roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
+import { roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -80,8 +80,10 @@ export class Deployments {
       },
       hasTargets: (name) => Boolean((cache.surveys.get(name)?.counts ?? cache.named(name)?.resource.status)?.targets),
       count: (names) =>
-        names.flatMap((name) => cache.named(name) ?? [])
-          .map(({ name, resource }) => deploymentCount(resource, this.#staging.standings.of(name))),
+        names.flatMap((name) => {
+          const [known, survey] = [cache.named(name), cache.surveys.get(name)];
+          return known && survey ? { resource: versionedDeployment(known.resource), tally: survey.tally } : [];
+        }),
     });
     this.#desired = new DesiredStateReconciler(
       { ...context, secrets },

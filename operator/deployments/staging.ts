@@ -16,6 +16,7 @@ import { place } from "../../contracts/placement.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
 import { assignEntry, type Assignment } from "../../fleet/deployments/assignment.ts";
+import { storedEntry } from "../../fleet/deployments/entries.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
 import { recover } from "../../fleet/deployments/recovery.ts";
 import { areValuesHeld, rememberedGeneration } from "../../fleet/deployments/migration.ts";
@@ -25,7 +26,7 @@ import {
   presentVersion,
   stableVersionOf,
   type StagedDeployment,
-  type StoredView,
+  type WorkloadView,
 } from "../../fleet/deployments/rollout.ts";
 import { type DeploymentStanding, standingOf, workloadStanding } from "../../fleet/deployments/standing.ts";
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
@@ -35,9 +36,9 @@ import type { RolloutOutcome } from "../../fleet/rollout/history.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
 import { isStable } from "../../fleet/rollout/transitions.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import { refsFor } from "../../fleet/secrets/catalog.ts";
 import { sourceOf } from "../../fleet/secrets/device_values.ts";
-import { soonest } from "../../lib/async.ts";
 import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cache/deployment_cache.ts";
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
 import { holdDocument } from "../cache/device_documents.ts";
@@ -118,8 +119,9 @@ export class Staging {
   assign({ name, resource }: KnownDeployment, device: Device, groups: readonly string[]): Assignment {
     if (!this.#loaded.has(name) || this.rollouts.version.stableOf(resource) === undefined) return {};
     const deployment = this.staged(resource);
-    const view = recover(deployment, this.#view(resource, device, groups));
-    return assignEntry(deployment, view, standingOf(deployment, view));
+    const stored = this.#view(resource, device, groups);
+    const assignment = assignEntry(deployment, recover(deployment, stored));
+    return stored.entry !== undefined && sameJson(assignment.put, storedEntry(stored.entry)) ? {} : assignment;
   }
 
   /** Advances the rollouts. See {@link Reconcile}. */
@@ -128,22 +130,19 @@ export class Staging {
     if (!this.#loaded.has(name) && !await migrate(this.#context, resource, this.rollouts)) return LOST_RACE_PAUSE_MS;
     await values.records.load(name);
     this.#loaded.add(name);
-    const before = version.stepOf(resource);
-    const versionMs = await version.step(resource);
-    // It has not run, so the standings are not up to date.
-    if ([undefined, before].includes(version.stepOf(resource))) return versionMs;
-    const valuesMs = await this.#stageEdits(resource) ? await values.step(resource) : LOST_RACE_PAUSE_MS;
-    const standings = this.standings.of(name);
-    const shown = showsValues(this.staged(resource), [...standings.values()]) ? "values" : "version";
-    this.#cache.surveys.set(name, { ...surveyOf(standings), shown });
-    return soonest(versionMs, valuesMs);
+    return await version.step(resource, async () => {
+      const valuesMs = await this.#stageEdits(resource) ? await values.step(resource) : LOST_RACE_PAUSE_MS;
+      const standings = this.standings.of(name);
+      const shown = showsValues(this.staged(resource), [...standings.values()]) ? "values" : "version";
+      this.#cache.surveys.set(name, { ...surveyOf(standings), shown });
+      return valuesMs;
+    });
   }
 
   /** Whether both records reflect this spec. */
   isCurrent(resource: FleetDeployment): boolean {
     const { values, version } = this.rollouts;
-    return version.stepOf(resource) !== undefined &&
-      (values.of(resource) === undefined || values.stepOf(resource) !== undefined);
+    return version.isCurrent(resource) && (values.of(resource) === undefined || values.isCurrent(resource));
   }
 
   /** Deletes what is kept about a deployment that is gone. */
@@ -199,9 +198,9 @@ export class Staging {
     const { values } = deployment.records;
     const digests = deployment.stable.map(({ digest }) => digest);
     const removal = this.#cache.removals.get(name)?.reason;
-    for (const id of polled) this.standings.touch(name, id);
     const standings = await this.standings.refresh(name, {
       basis: [uid, generation, digests, values?.identity, isStable(values), areValuesHeld(deployment), removal].join(),
+      polled,
       reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
       standingOf: (id) => {
         const { device, groups } = fleet.device(id) ?? {};
@@ -219,7 +218,7 @@ export class Staging {
     return targets;
   }
 
-  #standing(deployment: StagedDeployment, stored: StoredView): DeploymentStanding {
+  #standing(deployment: StagedDeployment, stored: WorkloadView): DeploymentStanding {
     const { fleet, time } = this.#context;
     const standing = standingOf(deployment, recover(deployment, stored));
     const restated = (target?: Target) =>
@@ -227,7 +226,7 @@ export class Staging {
     return { ...standing, version: restated(standing.version), values: restated(standing.values) };
   }
 
-  #view(resource: FleetDeployment, device: Device, groups: readonly string[]): StoredView {
+  #view(resource: FleetDeployment, device: Device, groups: readonly string[]): WorkloadView {
     const { fleet, secrets, time } = this.#context;
     const [{ uid }, id] = [deploymentChange(resource), device.metadata.name];
     const { entries, generation } = this.#cache.held(id);

@@ -19,7 +19,7 @@ export function viewOf(
   return {
     status,
     otherChangeAtMs,
-    labels: device.metadata.labels ?? {},
+    metadata: device.metadata,
     process: id === undefined
       ? undefined
       : { id, boot: info?.value?.boot, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },

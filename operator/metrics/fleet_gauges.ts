@@ -143,8 +143,8 @@ function deployments({ deployments: { deployments, surveys } }: FleetState): str
   const samples = known.flatMap(({ name }) => {
     const survey = surveys.get(name);
     if (survey === undefined) return [];
-    const { counts: { targets, ready, failed, pending }, rolledBack } = survey;
-    const states = { ready, failed: failed - rolledBack, rolled_back: rolledBack, pending };
+    const { counts: { targets, ready, pending }, tally } = survey;
+    const states = { ready, failed: tally.count("failed"), rolled_back: tally.count("rolledBack"), pending };
     return targets === 0 ? [] : byState({ deployment: name }, states);
   });
   return [gauge("deployment_devices", "A deployment's targets by state.", samples), ...rollouts("deployment", active)];

@@ -16,7 +16,6 @@ import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import type { Target, Targets } from "../../fleet/rollout/target.ts";
 import { stableFromHistory } from "../../fleet/rollout/migration.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
-import { soonest } from "../../lib/async.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
@@ -117,12 +116,8 @@ export class Releases {
   async reconcile(name: string): Promise<number | null> {
     const { fleet } = this.#context;
     const release = fleet.release(name);
-    if (release !== undefined) {
-      const before = this.rollouts.stepOf(release);
-      const stepMs = await this.rollouts.step(release);
-      // Counts that are ahead of the rollout would call a version complete before it is listed as stable.
-      return this.rollouts.stepOf(release) === before ? stepMs : soonest(stepMs, await this.#writeStatus(name));
-    }
+    // Counts that are ahead of the rollout would call a version complete before it is listed as stable.
+    if (release !== undefined) return await this.rollouts.step(release, () => this.#writeStatus(name));
     if (fleet.unreadableReleases.has(name)) return null;
     this.#standings.forget(name);
     await this.rollouts.remove("AgentRelease", name);
@@ -143,9 +138,12 @@ export class Releases {
 
   #targets(release: AgentRelease, polled: Iterable<string>): Promise<Targets> {
     const { generation, name, uid } = release.metadata;
-    for (const id of polled) this.#standings.touch(name, id);
+    const digests = this.rollouts.stableOf(release)?.map(({ digest }) => digest) ?? [];
+    // The release's own version becoming stable changes no device's standing.
+    const earlier = digests.filter((digest) => digest !== releaseVersion(release.spec, generation).digest);
     return this.#standings.refresh(name, {
-      basis: `${uid} ${generation}`,
+      basis: [uid, generation, earlier].join(),
+      polled,
       reach: () => this.#context.fleet.targetsOf(release).map(({ metadata }) => metadata.name),
       standingOf: (id) => this.#target(release, id, this.#devices().view(id)),
     });
@@ -160,9 +158,9 @@ export class Releases {
   async #writeStatus(name: string): Promise<number | null> {
     const { fleet, statusWriteIntervalMs, time } = this.#context;
     const release = fleet.release(name);
-    const rollout = release && this.rollouts.stepOf(release)?.record;
+    const rollout = release && this.rollouts.of(release);
     // A status without a rollout would pass for that of an older operator, whose releases have no canaries.
-    if (release === undefined || rollout === undefined) return null;
+    if (release === undefined || rollout === undefined || !this.rollouts.isCurrent(release)) return null;
     const waitMs = this.#status.throttle.waitMs(release.metadata.uid);
     if (waitMs > 0) return waitMs;
     const isPlacing = this.#isPlacing(release);

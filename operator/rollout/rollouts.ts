@@ -29,6 +29,7 @@ import { nextStableVersions } from "../../fleet/rollout/stable.ts";
 import { isCanary, silenceOf, type Target, type Targets } from "../../fleet/rollout/target.ts";
 import { isStable, OBSERVATION_MS } from "../../fleet/rollout/transitions.ts";
 import { sameJson } from "../../fleet/same_json.ts";
+import { soonest } from "../../lib/async.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { LOST_RACE_PAUSE_MS, type Priority, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
 import { recordAfterStep } from "./after_step.ts";
@@ -36,8 +37,8 @@ import { SharedDocuments } from "./shared_documents.ts";
 
 /** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
 const ROLLOUT_STEP_MS = 100;
-/** A step looks at every target, so a larger fleet gets fewer steps: one a second for 100,000. */
-const TARGETS_PER_PAUSE_MS = 100;
+/** A step looks at every target, so a larger fleet gets fewer steps: one a second for 100,000 while waves wait for them. */
+const TARGETS_PER_PAUSE_MS = { inWaves: 100, afterWaves: 20 };
 /** How long a new rollout on Kubernetes waits before it chooses its canaries, in ms. */
 const KUBECTL_SETTLE_MS = 2_000;
 
@@ -111,14 +112,18 @@ export class Rollouts<R extends StagedResource> {
     return record !== undefined && change !== undefined && isRolloutOf(change, record) ? record : undefined;
   }
 
-  /** Undefined until the record reflects this spec, including an acknowledged hold. */
-  stepOf(resource: R): Pick<Step, "record"> | undefined {
+  /** Whether the record reflects this spec, including an acknowledged hold. */
+  isCurrent(resource: R): boolean {
     const step = this.#steps.get(resource.metadata.name);
-    return step?.generation === resource.metadata.generation && step.record === this.of(resource) ? step : undefined;
+    return step?.generation === resource.metadata.generation && step.record === this.of(resource);
   }
 
-  /** Advances the rollout. @returns the delay in ms before the next step, or null if an event must come first */
-  async step(resource: R): Promise<number | null> {
+  /**
+   * Advances the rollout, unless it is too early for another step. See {@link Reconcile}.
+   *
+   * @param afterwards Runs only after a step, when the record and the stable versions agree with the targets
+   */
+  async step(resource: R, afterwards?: () => Promise<number | null>): Promise<number | null> {
     const { clock, statusWriteIntervalMs, time, time: { watchedSinceMs } } = this.#context;
     const { generation, name } = resource.metadata;
     const { versions } = this.#kind;
@@ -158,9 +163,10 @@ export class Rollouts<R extends StagedResource> {
     const shortestMs = record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS;
     // However many have succeeded, together they cost no more than one.
     const sharers = record.phase === "Succeeded" ? this.#steps.size : 1;
-    const nextMs = clock.monotonicMs() + Math.max(shortestMs, sharers * targets.size / TARGETS_PER_PAUSE_MS);
+    const pace = record.cohorts?.some(({ size }) => size !== undefined) ? "inWaves" : "afterWaves";
+    const nextMs = clock.monotonicMs() + Math.max(shortestMs, sharers * targets.size / TARGETS_PER_PAUSE_MS[pace]);
     this.#steps.set(name, { generation: isDone ? generation : 0, nextMs, record, gateState });
-    return isDone ? nextStepMs(record, facts, pollMs) : LOST_RACE_PAUSE_MS;
+    return isDone ? soonest(nextStepMs(record, facts, pollMs), await afterwards?.() ?? null) : LOST_RACE_PAUSE_MS;
   }
 
   /** @returns false if this operator lags behind */
@@ -186,8 +192,8 @@ export class Rollouts<R extends StagedResource> {
       targets,
       *others() {
         for (const id of fleet.deviceIds) {
-          const status = fleet.device(id)?.device?.status;
-          if (status && !targets.has(id)) yield silenceOf(status);
+          const device = fleet.device(id)?.device;
+          if (device?.status && !targets.has(id)) yield silenceOf(device.metadata, device.status);
         }
       },
       overdueMs: defaultSoakMs(this.#kind.heartbeatIntervalMs()),
@@ -274,7 +280,8 @@ export class Rollouts<R extends StagedResource> {
     }
 
     const { admitted, inFlight, members } = listedIn(after);
-    const was = listedIn(before ?? after);
+    // The first wave must not wait for its turn in the pass over the whole fleet.
+    const was = listedIn(before ?? { ...after, cohorts: [], inFlight: [], members: [] });
     const affected = [
       inFlight.symmetricDifference(was.inFlight),
       members.symmetricDifference(was.members),
@@ -300,11 +307,11 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   const { doubtedAt, hold, soaking, stableAt } = record;
   const isSoaking = soaking !== undefined || record.phase === "Canaries";
   if (awaitsLabels || doubtedAt !== undefined || (isSoaking && hold === undefined)) return pollMs;
-  // A device may turn late, defer for too long, or send an overdue heartbeat.
+  // A device may turn late, defer for too long, or send the heartbeat that ends its soak, and with it a hold.
   const isAwaited = targets.values().some(({ deferral, isOnHold, isOnline, stage }) =>
     isOnline && !isOnHold && (stage === "due" || deferral !== undefined)
   );
-  if (isSoaking || isAwaited) return Math.max(pollMs, overdueMs / 3);
+  if (isAwaited || hold !== undefined) return Math.max(pollMs, overdueMs / 3);
   return record.phase === "Observing" ? Math.max(overdueMs, Date.parse(stableAt ?? "") + OBSERVATION_MS - nowMs) : null;
 }
 

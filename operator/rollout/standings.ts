@@ -11,6 +11,8 @@ import { PACING } from "../runtime/work_queue.ts";
 export interface StandingSource<S> {
   /** Changes whenever every device's standing may have. */
   readonly basis: string;
+  /** Devices to work out anew, although nothing has touched them. */
+  readonly polled: Iterable<string>;
   /** Every device that may have one. */
   readonly reach: () => Iterable<string>;
   readonly standingOf: (deviceId: string) => S | undefined;
@@ -19,7 +21,7 @@ export interface StandingSource<S> {
 interface Known<S> {
   readonly basis: string;
   readonly standings: Map<string, S>;
-  stale: Set<string>;
+  readonly stale: Set<string>;
 }
 
 /** By the resource's name. */
@@ -46,19 +48,20 @@ export class Standings<S> {
     this.#known.get(name)?.stale.add(id);
   }
 
-  async refresh(name: string, { basis: own, reach, standingOf }: StandingSource<S>): Promise<ReadonlyMap<string, S>> {
+  async refresh(name: string, source: StandingSource<S>): Promise<ReadonlyMap<string, S>> {
     const { fleet, sliceMs = PACING.sliceMs } = this.#context;
-    const basis = `${own} ${fleet.clockStep?.revision}`;
+    const basis = `${source.basis} ${fleet.clockStep?.revision}`;
     const before = this.#known.get(name);
     const known = before?.basis === basis
       ? before
-      : { basis, standings: new Map<string, S>(), stale: new Set(reach()) };
+      : { basis, standings: new Map<string, S>(), stale: new Set(source.reach()) };
     this.#known.set(name, known);
     const { stale, standings } = known;
-    known.stale = new Set();
     const slice = new EventLoopSlice(sliceMs);
-    for (const id of stale) {
-      const standing = standingOf(id);
+    // Devices are touched while this yields, so it works on a copy, or it might never end.
+    for (const id of new Set([...stale, ...source.polled])) {
+      stale.delete(id);
+      const standing = source.standingOf(id);
       if (standing === undefined) standings.delete(id);
       else standings.set(id, standing);
       if (slice.isOver) await slice.renew();

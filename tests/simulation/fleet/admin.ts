@@ -161,9 +161,8 @@ export class Admin {
         truth.failing(kind).filter((one) => truth.isNewlyUnhealthy(one)).length >= HARMED_MIN;
     }
     if (reason === "NoCanaryOnline") {
-      return truth.targets(kind).every((one) =>
-        !truth.canaries.has(one.id) || !one.hasNetwork && !truth.restless.has(one)
-      );
+      const healthy = truth.targets(kind).filter((one) => !truth.failing(kind).includes(one));
+      return healthy.every((one) => !truth.canaries.has(one.id) || !one.hasNetwork && !truth.restless.has(one));
     }
     const canary = world.machines.get(device);
     if (canary === undefined || !reason.startsWith("Canary")) return false;

@@ -137,7 +137,10 @@ export class HarmReferee {
     const symptom = flaw.symptom === "silences" ? "silence" : kind;
     const harmed = this.#harmed(kind, noticedMs).filter((machine) => {
       const trouble = truth.troubles.findLast((one) => one.machine === machine && one.symptom === symptom);
-      return machine.hasNetwork && trouble?.suspects.join() === kind;
+      // Whoever retries asks for new attempts. Of the earlier ones, only those of the silent devices still count.
+      const start = truth.starts.findLast((one) => one.machine === machine && one.kind === kind);
+      const counts = flaw.symptom === "silences" || start?.revision === truth.wishes[kind]?.revision;
+      return counts && machine.hasNetwork && trouble?.suspects.join() === kind;
     }).length;
     const takers = truth.takers(kind);
     const exposed = takers.filter((machine) => harms(flaw, machine));

@@ -1,0 +1,96 @@
+import { assertEquals } from "@std/assert";
+import type { DeviceEntry, StagedEntry } from "../../contracts/deployment_rollout.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { deployment, deviceWith } from "../../testing/samples/operator_samples.ts";
+import { openRecord } from "../../testing/samples/rollout_samples.ts";
+import { newCohort } from "../rollout/places.ts";
+import { assignEntry } from "./assignment.ts";
+import { entryContent, workloadEntry } from "./entries.ts";
+import { recover } from "./recovery.ts";
+import type { Report } from "./reports.ts";
+import { stableVersionOf, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+
+const workload = (tag: string) => ({ podmanV0: { containers: [{ name: "app", image: `app:${tag}` }] } });
+const RESOURCE = deployment({ name: "web", ...workload("new") });
+const GENERATIONS = { old: 1, stable: 2, new: 3, gone: 9 };
+type Tag = keyof typeof GENERATIONS;
+
+const WAITING = openRecord({ cohorts: [newCohort("x86_64")] });
+const ADMITTED = openRecord({ cohorts: [{ ...newCohort("x86_64"), offered: ["d"] }] });
+const TAKEN = openRecord({ cohorts: [{ ...newCohort("x86_64"), started: ["d"] }] });
+
+function entry(tag: Tag, changes: Partial<StagedEntry> = {}): DeviceEntry {
+  const document = workloadEntry(RESOURCE, workload(tag), GENERATIONS[tag]);
+  return { ...entryContent({ ...document, ...changes }), receivedAtMs: 5_000 };
+}
+
+function report(tag: Tag, changes: Partial<Report> = {}): Report {
+  const { generation, version } = entry(tag);
+  return { generation, version, phase: "ready", receivedAtMs: 6_000, ...changes };
+}
+
+function device(liveness: "Online" | "Stale") {
+  const status = { agentVersion: "1.0.0", arch: "x86_64" as const, quarantined: false, failedIdentities: [] };
+  return deviceWith("d", { ...status, liveness, livenessSince: new Date(1_000).toISOString() });
+}
+
+function assigned(record: RolloutRecord, changes: Partial<WorkloadView>, resource: FleetDeployment = RESOURCE) {
+  const stable = (["stable", "old"] as const).map((tag) => stableVersionOf(entry(tag).document));
+  const staged: StagedDeployment = { resource, workloadGeneration: 3, stable, records: { version: record } };
+  const nothing = { entry: undefined, report: undefined, source: undefined, isOnHold: false, isUncounted: false };
+  const view = { ...nothing, device: device("Online"), heartbeatAtMs: 500, ...changes };
+  return assignEntry(staged, recover(staged, view));
+}
+
+const imageFor = (...given: Parameters<typeof assigned>) => assigned(...given).put?.podmanV0.containers[0]?.image;
+const running = (tag: Tag) => ({ entry: entry(tag), report: report(tag) });
+
+Deno.test("a device gets the present workload on its turn, and until then moves only forward to the stable one", () => {
+  assertEquals(imageFor(ADMITTED, running("stable")), "app:new");
+  assertEquals(imageFor(WAITING, {}), "app:stable");
+  assertEquals(imageFor(WAITING, running("old")), "app:stable");
+  assertEquals(imageFor(WAITING, running("gone")), "app:gone");
+  assertEquals(imageFor(WAITING, running("new")), "app:new");
+});
+
+Deno.test("a device on hold gets nothing, and in a pause only a device without a workload gets the stable one", () => {
+  const paused = { ...RESOURCE, spec: { ...RESOURCE.spec, paused: true } };
+  assertEquals(assigned(ADMITTED, { ...running("old"), isOnHold: true }), {});
+  assertEquals([imageFor(ADMITTED, running("old"), paused), imageFor(ADMITTED, {}, paused)], ["app:old", "app:stable"]);
+});
+
+Deno.test("an entry is taken back from a device that lost its place, unless the device may have read it", () => {
+  const unanswered = { device: device("Stale"), entry: entry("new"), report: report("stable") };
+  assertEquals(imageFor(WAITING, unanswered), "app:stable");
+  assertEquals(assigned(WAITING, { ...unanswered, heartbeatAtMs: 5_500 }), {});
+  assertEquals(assigned(ADMITTED, unanswered), {});
+});
+
+Deno.test("a retry is the latest change only on a device that has failed", () => {
+  const retried = { ...RESOURCE, spec: { ...RESOURCE.spec, revision: 2 } };
+  const after = (changes: Partial<Report>) => {
+    const { put } = assigned(
+      TAKEN,
+      { entry: entry("new", { suspect: "values" }), report: report("new", changes) },
+      retried,
+    );
+    return [put?.generation, put?.suspect, put?.changedAtMs];
+  };
+  assertEquals([after({}), after({ phase: "progressing" })], [[4, "values", 5_000], [4, "values", 5_000]]);
+  assertEquals(after({ phase: "failed", reason: "ContainerRestarts" }), [4, "device", undefined]);
+});
+
+Deno.test("a lost entry is written again as the device reports it", () => {
+  for (const tag of ["stable", "new"] as const) {
+    const { put } = assigned(WAITING, { report: report(tag), isUncounted: true });
+    assertEquals([put?.version, put?.generation], [entry(tag).version, GENERATIONS[tag]]);
+  }
+});
+
+Deno.test("a device whose workload is unknown keeps it until its turn, and then gets a generation that is new to it", () => {
+  const unknown = { report: report("gone", { generation: 3 }), isUncounted: true };
+  assertEquals(assigned(WAITING, unknown), {});
+  assertEquals(assigned(ADMITTED, unknown).put?.generation, 4);
+  assertEquals(assigned(WAITING, { report: report("old"), isUncounted: true, heartbeatAtMs: undefined }), {});
+});
