@@ -70,11 +70,11 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
   rollout: described("The rollout's progress, and what holds it.", optional(rolloutStatus)),
   workloadGeneration: described("The generation that brought this workload and revision.", optional(integer(1))),
   lastGoodGeneration: described(
-    "The generation of the last workload that was rolled out well. Devices that join get it until their turn.",
+    "The generation of the last stable workload. Devices that join get it until their turn.",
     optional(integer(1)),
   ),
   valueChange: described(
-    "The secret or label that is being rolled out, until that has gone well.",
+    "The secret or label that is being rolled out, until it is stable.",
     optional(valueChange),
   ),
   secretProblems: described("Why targets may not have the secrets that you expect.", optional(secretProblems)),

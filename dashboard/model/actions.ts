@@ -90,7 +90,7 @@ function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
     {
       command: `${noun} undo`,
       label: "Undo",
-      effect: `It goes back to its last good ${contentNoun}, and a pause ends.` +
+      effect: `It goes back to its last stable ${contentNoun}, and a pause ends.` +
         whileRemovalWaits("it gets its targets back instead"),
       destructive: true,
       applies: ({ metadata }) => resourceIdentity(metadata).generation > 1,

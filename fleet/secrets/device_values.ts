@@ -98,8 +98,8 @@ function keptVersion(name: string, source: ValueSource, held: Held | undefined):
 }
 
 /**
- * What a device gets until then: the values that it has, except that a group's secret moves forward to its last good
- * version. For a label or a secret that is new to it and has no good version, there is only the latest value.
+ * What a device gets until then: the values that it has, except that a group's secret moves forward to its last stable
+ * version. For a label or a secret that is new to it and has no stable version, there is only the latest value.
  *
  * @param good The versions of groups' secrets that have been rolled out well
  */

@@ -120,7 +120,7 @@ export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySe
   return { ...secret, versions: [latest, ...earlier.filter((one) => one !== dropped)] };
 }
 
-/** Goes back to the last good value, or else to the one before. What came later is forgotten. */
+/** Goes back to the last stable value, or else to the one before. What came later is forgotten. */
 export function undone(
   secret: StoredSecret,
   good: ReadonlySet<string>,

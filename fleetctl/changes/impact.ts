@@ -160,7 +160,7 @@ function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Co
   const { device, will, deployments: { changed, gained } } = change;
   const affected = [...will.deployments].filter(([name, { status }]) => {
     const course = courses.get(qualifiedName("FleetDeployment", name));
-    // A device that joins gets the last good workload meanwhile.
+    // A device that joins gets the last stable workload meanwhile.
     if (gained.includes(name)) return !course?.isStopped || status?.lastGoodGeneration !== undefined;
     if (course === undefined || change.relabeled.includes(name)) return changed.includes(name);
     return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.isRenewed);

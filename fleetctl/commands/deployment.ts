@@ -28,7 +28,7 @@ const HELP = `
 Examples:
   fleetctl deployment status web
   fleetctl deployment pause web
-  fleetctl deployment undo web --dry-run  show which devices would go back to the last good workload
+  fleetctl deployment undo web --dry-run  show which devices would go back to the last stable workload
   fleetctl deployment devices web --phase failed`;
 
 const DEVICES_HELP = `

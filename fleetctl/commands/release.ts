@@ -21,7 +21,7 @@ Examples:
   fleetctl release pause agent-1-5
   fleetctl release resume agent-1-5
   fleetctl release retry agent-1-5 --dry-run  show how many devices would try again
-  fleetctl release undo agent-1-5             go back to the last good version
+  fleetctl release undo agent-1-5             go back to the last stable version
   fleetctl release devices agent-1-5 --phase failed`;
 
 const DEVICES_HELP = `

@@ -31,7 +31,7 @@ const HELP = `
 Examples:
   fleetctl secret set db-password --group edge     ask for the value, and roll it out
   fleetctl secret list                             see who still has an earlier value
-  fleetctl secret undo db-password --group edge    go back to the last good value`;
+  fleetctl secret undo db-password --group edge    go back to the last stable value`;
 
 const SET_HELP = `
 The value comes from --from-file, from standard input, or from a prompt on a terminal.
@@ -105,7 +105,7 @@ export function addSecret(root: Command, runner: CommandRunner): void {
   secret.command("list").description("list secrets and logins, and how many devices have an earlier value")
     .addOption(outputOption(["table", "json"])).addHelpText("after", LIST_HELP)
     .action((options: OutputOptions) => runner.connected(listCommand, options));
-  changing("undo", "go back to the last good value", UNDO_HELP).addOption(waitOption())
+  changing("undo", "go back to the last stable value", UNDO_HELP).addOption(waitOption())
     .action((_name, flags: Flags, command: Command) => runner.connected(undoCommand, changeOf(command, flags)));
   changing("delete", "delete a secret or a registry login", DELETE_HELP)
     .action((_name, flags: Flags, command: Command) => runner.connected(deleteCommand, changeOf(command, flags)));

@@ -63,7 +63,7 @@ Examples:
   fleetctl ${noun} undo ${exampleName} --dry-run
   fleetctl ${noun} undo ${exampleName}
   fleetctl ${noun} undo ${exampleName} --to 3     the rollout with GEN 3 in 'fleetctl ${noun} history'`;
-  addChangeOptions(undo).description(`go back to the last good ${contentNoun}`)
+  addChangeOptions(undo).description(`go back to the last stable ${contentNoun}`)
     .option("--to <generation>", "go back to this rollout of the history instead", parseGeneration)
     .addHelpText("after", help)
     .action((name: string, options: UndoOptions) => runner.connected(undoCommand, { ...options, kind, name }));
@@ -180,7 +180,7 @@ async function lastGood(resource: StagedResource, fleet: FleetAccess): Promise<C
   const { found } = await STAGED[kind].rollouts(fleet, name);
   if (found.some(({ version }) => version !== versionOf(spec))) {
     const advice = `choose one from ${historyCommand(resource)} with --to`;
-    throw refusal(resource, `no good ${contentNoun} is left to go back to; ${advice}`);
+    throw refusal(resource, `no stable ${contentNoun} is left to go back to; ${advice}`);
   }
   const deletion = kind === "AgentRelease"
     ? "hands its devices to the next release by priority"
@@ -243,7 +243,7 @@ function* contentWarnings(resource: StagedResource, record: Choice, restored?: A
   if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) {
     yield `the ${secretText(resource.status.valueChange)} has changed too, and this undo does not take that back`;
   }
-  if (!record.isGood) yield `the rollout of generation ${record.generation} did not finish well`;
+  if (!record.isGood) yield `the rollout of generation ${record.generation} did not become stable`;
   if ("artifacts" in content && content.artifacts.some(({ url }) => url.includes("?"))) {
     yield "its artifacts' URLs look signed, and may have expired; if downloads fail, apply this version with new ones";
   }

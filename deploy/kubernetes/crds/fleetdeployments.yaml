@@ -1093,14 +1093,13 @@ spec:
                   minimum: 1
                   maximum: 9007199254740991
                 lastGoodGeneration:
-                  description: The generation of the last workload that was rolled out well. Devices that join get it until their turn. At
-                    least 1.
+                  description: The generation of the last stable workload. Devices that join get it until their turn. At least 1.
                   type: integer
                   format: int64
                   minimum: 1
                   maximum: 9007199254740991
                 valueChange:
-                  description: The secret or label that is being rolled out, until that has gone well.
+                  description: The secret or label that is being rolled out, until it is stable.
                   type: object
                   required:
                     - type

@@ -31,7 +31,7 @@ containerTest("deployment undo takes a held and paused change back from the devi
   assertStringIncludes(await fleetctl(world, "deployment undo web"), "at once: 10 devices that ran it well before\n");
   await world.untilCondition("Ready AllReady");
   assertEquals(world.pasts, { "a": 3, "a missing a": 10 });
-  assertStringIncludes(await fleetctl(world, "deployment undo web"), "no good workload is left");
+  assertStringIncludes(await fleetctl(world, "deployment undo web"), "no stable workload is left");
   assertEquals((await fleetctl(world, "deployment retry web --dry-run")).includes("at once"), false);
   const status = await fleetctl(world, "deployment status web");
   assertEquals([status.includes("already run this successfully"), status.includes("0 started")], [true, false]);
@@ -134,7 +134,7 @@ fleetTest("release undo goes back past a dead canary, and a second one does not 
   );
   await world.run(4);
   assertEquals(new Set(others.map(({ version }) => version)), new Set(["1.1.0"]));
-  assertStringIncludes(await fleetctl(world, "release undo agent"), "no good version is left");
+  assertStringIncludes(await fleetctl(world, "release undo agent"), "no stable version is left");
 });
 
 /** Cuts off every device, and follows `status` through the commands until the devices return. */
