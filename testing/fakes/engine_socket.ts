@@ -25,6 +25,11 @@ function listed(container: EngineContainer): Record<string, unknown> {
   };
 }
 
+/** Podman sends only the cause. The agent says what it was doing, as the fake engine's own errors do already. */
+function causeOf({ message }: Error): string {
+  return message.replace(/^Cannot .*?: /, "");
+}
+
 function labelsOf(filters: string | null): Record<string, string | null> {
   const { label = [] } = JSON.parse(filters ?? "{}") as { label?: string[] };
   return Object.fromEntries(label.map((text) => {
@@ -45,7 +50,7 @@ async function change(engine: FakeEngine, id: string, action: string, query: URL
 async function pull(engine: FakeEngine, image: string): Promise<Response> {
   const said = await engine.pull(image, new AbortController().signal).then(
     (id) => ({ images: [id], id }),
-    (error: Error) => ({ error: error.message }),
+    (error: Error) => ({ error: causeOf(error) }),
   );
   return new Response(`${JSON.stringify(said)}\n`);
 }
@@ -168,7 +173,7 @@ export function serveEngine(engine: FakeEngine, path: string, logFile = ""): Den
     } catch (error) {
       // Podman's messages say which refusal it is.
       if (!isFleetError(error)) throw error;
-      return Response.json({ message: error.message }, { status: error.code === "E_ENGINE_NO_CONTAINER" ? 404 : 500 });
+      return Response.json({ message: causeOf(error) }, { status: error.code === "E_ENGINE_NO_CONTAINER" ? 404 : 500 });
     }
   });
 }

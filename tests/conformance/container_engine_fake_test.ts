@@ -1,3 +1,4 @@
+import { assertEquals } from "@std/assert";
 import { PodmanEngine } from "../../agent/podman/podman_engine.ts";
 import { serveEngine } from "../../testing/fakes/engine_socket.ts";
 import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
@@ -53,3 +54,15 @@ for (const { name, run } of ENGINE_SUITE) {
     }
   });
 }
+
+Deno.test("an error of the fake engine names its operation once, also at a socket", async () => {
+  const world = await socketWorld();
+  try {
+    const messageOf = (failing: Promise<unknown>) => failing.catch(({ message }: Error) => message);
+    const pulled = await messageOf(world.engine.pull(world.unknownImage, new AbortController().signal));
+    assertEquals(pulled, `Cannot pull ${world.unknownImage}: manifest unknown`);
+    assertEquals(String(await messageOf(world.engine.start("f".repeat(64)))).match(/Cannot/g), ["Cannot"]);
+  } finally {
+    await world.close();
+  }
+});
