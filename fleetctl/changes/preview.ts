@@ -12,6 +12,7 @@ import { type FieldChange, fieldChangeText } from "../../fleet/display/field_cha
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { printable } from "../../lib/printable.ts";
+import { shell } from "../../lib/shell_command.ts";
 import type { ManifestInput, ReleaseInput } from "../manifest/decode_manifest.ts";
 import { indentedLines } from "../render/description.ts";
 import type { Paint } from "../render/terminal.ts";
@@ -140,7 +141,8 @@ export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpac
     const key = qualifiedName("AgentRelease", release);
     const { UpToDate: _current, Upgrading: upgrading, ...rest } = others;
     const obstacles = reasonCounts(rest);
-    explain(key, targets, wouldUpgrade === 0 && !upgrading && obstacles && `no target can upgrade (${obstacles})`);
+    const why = joined([`no target can upgrade (${obstacles})`, retryText({ others, release })], "; ");
+    explain(key, targets, wouldUpgrade === 0 && !upgrading && obstacles && why);
     if (targets === 0 && outrankedBy) reasons.set(key, `its devices follow ${higherText(outrankedBy)}`);
     if (targets === 0 && tied > 0) reasons.set(key, "another release of the same priority matches its devices");
   }
@@ -150,6 +152,14 @@ export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpac
     explain(qualifiedName("FleetDeployment", deployment), targets, isHopeless && `no target can run it (${causes})`);
   }
   return reasons;
+}
+
+/** Undefined if the version has failed on none of its targets. */
+function retryText({ others, release }: Pick<ReleaseImpact, "others" | "release">): string | undefined {
+  const failed = (others.Failed ?? 0) + (others.RolledBack ?? 0);
+  if (failed === 0) return undefined;
+  const retry = shell`fleetctl release retry ${release}`;
+  return `it has failed before on ${counted(failed, "device")}; to try again there, run: ${retry}`;
 }
 
 function higherText(releases: readonly string[]): string {
@@ -194,6 +204,8 @@ function* releaseLines(impact: ReleaseImpact): Iterable<string> {
   const reasons = reasonCounts(others);
   const rest = reasons === undefined ? "" : `; would not: ${reasons}`;
   yield `targets ${counted(targets, "device")}: ${wouldUpgrade} would upgrade${rest}`;
+  const retry = retryText(impact);
+  if (retry !== undefined) yield retry;
   if (gained > 0) yield `${counted(gained, "device")} would move to this release`;
   if (lost > 0) yield `${counted(lost, "device")} would leave this release`;
   if (outrankedBy !== undefined) yield `some matching devices would follow ${higherText(outrankedBy)}`;

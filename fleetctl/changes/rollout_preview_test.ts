@@ -2,6 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { releaseTarget } from "../../fleet/releases/desired_release.ts";
 import { releaseChange } from "../../fleet/releases/rollout.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { currentRollout } from "../../fleet/rollout/recovery.ts";
@@ -122,6 +123,18 @@ Deno.test("apply says why nothing will start", async () => {
   const artifacts = release({ name: "r" }).spec.artifacts.map((one) => ({ ...one, arch: "aarch64" }));
   assertStringIncludes(await said({ version: "2.0.0", artifacts }), "no target can upgrade (12 NoArtifact)");
   assertEquals(await said({ version: "2.0.0" }), "");
+});
+
+Deno.test("a version that devices have failed on before names the retry that makes them try again", async () => {
+  const [fleet, again] = [await MemoryFleet.open(), release({ name: "r" })];
+  const { arch = "", form = "" } = sampleDeviceStatus();
+  const failedIdentities = [releaseTarget(again, arch, form)?.identity ?? ""];
+  await fleet.device("d1", ["edge"], sampleDeviceStatus({ failedIdentities }));
+  const hint = "it has failed before on 1 device; to try again there, run: fleetctl release retry r\n";
+  assertStringIncludes((await apply(fleet, "", again)).err, `no target can upgrade (1 Failed); ${hint}`);
+  assertStringIncludes((await runLine(fleet, "release retry r --dry-run")).out, "an upgrade on 1 device");
+  await fleet.device("d2", ["edge"], sampleDeviceStatus());
+  assertStringIncludes((await apply(fleet, "--dry-run", again)).out, hint);
 });
 
 Deno.test("apply writes canaries, other devices, and then releases by priority, whatever their order", async () => {

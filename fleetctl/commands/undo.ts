@@ -244,6 +244,10 @@ function* contentWarnings(resource: StagedResource, record: Choice, restored?: A
     yield `the ${secretText(resource.status.valueChange)} has changed too, and this undo does not take that back`;
   }
   if (!record.isGood) yield `the rollout of generation ${record.generation} did not become stable`;
+  if (!record.isGood && resource.kind === "AgentRelease") {
+    const retry = shell`fleetctl release retry ${resource.metadata.name}`;
+    yield `devices on which it has failed may not try it again until you run: ${retry}`;
+  }
   if ("artifacts" in content && content.artifacts.some(({ url }) => url.includes("?"))) {
     yield "its artifacts' URLs look signed, and may have expired; if downloads fail, apply this version with new ones";
   }

@@ -85,7 +85,9 @@ for (const [noun, make] of [["release", agent], ["deployment", web]] as const) {
     assertStringIncludes((await runLine(fleet, `${noun} undo x --to 9`)).err, "no rollout of generation 9");
     assertEquals((await runLine(fleet, `${noun} undo x --to 1.1.0`)).code, EXIT.usage);
     assertEquals((await runLine(fleet, `${noun} undo y`)).code, EXIT.notFound);
-    assertStringIncludes((await runLine(fleet, `${noun} undo x --to 1`)).err, "did not become stable");
+    const { err } = await runLine(fleet, `${noun} undo x --to 1`);
+    assertStringIncludes(err, "did not become stable");
+    assertEquals(err.includes(`fleetctl ${noun} retry x`), noun === "release");
     assertEquals(await content(fleet), contentOf(make("1").spec));
   });
 
