@@ -80,7 +80,7 @@ pure("FleetDeployment validates every field", () => {
     rollout,
     workloadGeneration: 3,
     lastGoodGeneration: 1,
-    valueChange: { type: "secret", name: "key", group: "edge", device: "device-1" },
+    valueChange: { type: "secret", name: "key", group: "edge", device: "device-1", action: "removed" },
     secretProblems: [{ reason: "NotSet", secret: "key", devices: 1 }],
     placement: { allowedGroups: ["edge"], matchLabels: { site: "lab" }, generation: 2 },
     retained: { devices: 3, generation: 3, removeAt: at, placementDigest: "a".repeat(64) },

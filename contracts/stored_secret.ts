@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { decodeError, type Decoder, integer, list, object, oneOf, optional, refined } from "./codec.ts";
+import { decodeError, type Decoder, flag, integer, list, object, oneOf, optional, refined } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
 import { detail, deviceId, groupName, instant } from "./formats.ts";
 import { type ChangeAuthor, changeAuthor } from "./history.ts";
@@ -32,7 +32,11 @@ export type SecretRef = {
 /** A secret has `base64`, and a login the other two. */
 export type SecretValue = { readonly base64?: string; readonly username?: string; readonly password?: string };
 
-export type SecretVersion = { readonly version: string; readonly setAt: string; readonly author?: ChangeAuthor };
+/** When a record was changed, and by whom. */
+export type SecretStamp = { readonly setAt: string; readonly author?: ChangeAuthor };
+
+/** `isRestored` means that an undo has made it the present value again. */
+export type SecretVersion = SecretStamp & { readonly version: string; readonly isRestored?: boolean };
 
 /** Newest first. A deleted secret keeps its record, without versions, so that nobody takes a lost one for it. */
 export type StoredSecret = SecretRef & {
@@ -40,12 +44,16 @@ export type StoredSecret = SecretRef & {
   readonly versions: readonly (SecretVersion & { readonly value: SecretValue })[];
   /** A first value that was undone. Unlike a deleted one, it is taken away from the devices. */
   readonly undone?: string;
+  /** The deletion or undo that has left it without a value, and the versions that it had until then. */
+  readonly removal?: SecretStamp & { readonly versions: readonly string[] };
 };
+
+const stamp = { setAt: instant, author: optional(changeAuthor) };
 
 const version = object({
   version: secretVersion,
-  setAt: instant,
-  author: optional(changeAuthor),
+  ...stamp,
+  isRestored: optional(flag),
   value: object({
     base64: optional(secretBase64),
     username: optional(registryUser),
@@ -62,6 +70,7 @@ export const storedSecret: Decoder<StoredSecret> = refined(
     device: optional(deviceId),
     versions: list(version, SECRET_VERSIONS_MAX),
     undone: optional(secretVersion),
+    removal: optional(object({ ...stamp, versions: list(secretVersion, SECRET_VERSIONS_MAX) })),
   }),
   (secret) => {
     (secret.type === "secret" ? secretName : registryHost)(secret.name, "name");

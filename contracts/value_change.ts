@@ -15,6 +15,10 @@ export const valueChange: Decoder<ValueChange> = object({
   name: described("The secret's name, or the label's key.", text({ what: "a name", maxChars: LABEL_KEY_MAX_CHARS })),
   group: described("The group whose secret it is.", optional(groupName)),
   device: described("The device whose secret or label it is.", optional(deviceId)),
+  action: described(
+    "Absent for a new value. Devices lose a removed secret, and a restored one is back at an earlier value.",
+    optional(oneOf(["removed", "restored"])),
+  ),
 });
 /** What has started a rollout of values. Other changes may have joined it since. */
 export type ValueChange = {
@@ -22,6 +26,8 @@ export type ValueChange = {
   readonly name: string;
   readonly group?: string;
   readonly device?: string;
+  /** Absent for a new value. */
+  readonly action?: "removed" | "restored";
 };
 
 /** How many problems a deployment's status lists. */

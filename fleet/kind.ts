@@ -189,3 +189,16 @@ export function phaseTone(phase: AgentUpgradeStatus["phase"] | SystemUpgradeStat
   if (phase === "complete" || phase === "succeeded") return "good";
   return phase === "failed" || phase === "rollback-failed" || phase === "rolling-back" ? "bad" : "busy";
 }
+
+/** Several problems of one rollout often have the same remedy. Only the first of them offers its retry or undo. */
+export function withoutRepeats(advice: readonly Advice[]): Advice[] {
+  const offered = new Set<string>();
+  const isNew = (step: string) => {
+    const verb = /: fleetctl (?:release|deployment) (retry|undo) /.exec(step)?.[1];
+    if (verb === undefined) return true;
+    if (offered.has(verb)) return false;
+    offered.add(verb);
+    return true;
+  };
+  return advice.map((one) => ({ ...one, steps: one.steps.filter(isNew) }));
+}

@@ -20,6 +20,7 @@ import {
   readDeadlyRollouts,
   readDeploymentTally,
   readOverdueWork,
+  readPauses,
   readRunTally,
   readUndoable,
 } from "../../fleet/status/read_view.ts";
@@ -144,6 +145,7 @@ export class Visit {
       this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
       this.#check("deaths", (fleet) => readDeadlyRollouts(view, fleet)),
       this.#check("undo", (fleet) => readUndoable(view, fleet)),
+      this.#check("pauses", (fleet) => readPauses(view, fleet)),
       ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.tally(resource)),
     ]);
     view.buckets = usage?.found ?? new Map();

@@ -20,10 +20,7 @@ export function roundRecord(
   { change: valueChange, id }: ValueRound,
   catalog: SecretCatalog,
 ): [key: string, DeploymentChangeRecord] {
-  const { device = "", group, type } = valueChange;
-  const to = { id: device, groups: group === undefined ? [] : [group] };
-  const author = type === "secret" ? catalog.candidates(type, valueChange.name, to)[0]?.versions[0]?.author : undefined;
-  const at = new Date(id).toISOString();
+  const { author, setAt: at = new Date(id).toISOString() } = catalog.stampOf(valueChange) ?? {};
   const key = historyFilter("deployment-values", name).replace(">", `${uid}.${id}`);
   return [key, defined({ schema: HISTORY_SCHEMA, name, uid, generation, at, author, valueChange })];
 }

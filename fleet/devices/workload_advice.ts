@@ -3,11 +3,16 @@
  *
  * @module
  */
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
 import { joined, withCause, withDetail } from "../display/format.ts";
+import { type FleetAccess, reportedValue } from "../fleet_access.ts";
 import { logsCommand } from "../logs_command.ts";
+import { setSecretCommand } from "../secrets/advice.ts";
+import { memberOf, namedBy } from "../secrets/device_values.ts";
 import { type DeviceDetails, isReportOutdated } from "./sections.ts";
 
 interface WorkloadHelp {
@@ -37,6 +42,7 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   ImageUnavailable: {
     steps: [
       "check the image's name in the manifest, and the device's login if the registry needs one",
+      "if the registry was down, wait: devices pull again by themselves",
       "on the device: check that it reaches the registry and has free disk space",
       "on the device: journalctl -u fleet-agent --since -1h",
     ],
@@ -48,15 +54,16 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   // A job that has failed is not run again.
   ContainerFailed: { steps: INSPECT_CONTAINERS.steps },
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
-  SecretMissing: {
-    steps: [
-      "see whether it is set under another name or for another group: fleetctl secret list",
-      "deliver it: fleetctl secret set NAME --group GROUP",
-      "or on the device, as the agent's user: podman secret create NAME FILE",
-    ],
-    retries: true,
-  },
+  SecretMissing: { steps: missingSecretSteps([], []), retries: true },
 };
+
+function missingSecretSteps(names: readonly string[], groups: readonly string[]): string[] {
+  return [
+    "see whether it is set under another name or for another group: fleetctl secret list",
+    `deliver it: ${setSecretCommand(names, groups)}`,
+    "or on the device, as the agent's user: podman secret create NAME FILE",
+  ];
+}
 
 export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
   return deployments.found.flatMap((found) => {
@@ -74,4 +81,28 @@ export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
       steps: [...logs ? [`see what it printed: ${logs}`] : [], ...desired.kind === "absent" ? [] : [compare], ...steps],
     };
   });
+}
+
+/**
+ * What helps with the cause of a deployment's failures, which its status does not record. One device stands for all,
+ * so that a description need not read the whole fleet: the one that holds the rollout, or else the last that failed.
+ */
+export async function causeAdvice({ metadata, spec, status }: FleetDeployment, fleet: FleetAccess): Promise<Advice[]> {
+  const deviceId = status?.rollout?.hold?.device ?? status?.lastError?.split(":")[0];
+  if (!status?.failed || deviceId === undefined) return [];
+  const { uid } = resourceIdentity(metadata);
+  const found = (await fleet.deployments({ deviceId })).found.find(({ deploymentId }) => deploymentId === uid);
+  if (found === undefined || isReportOutdated(found)) return [];
+  const { phase, reason = "" } = reportedValue(found.status) ?? {};
+  if (phase !== "failed" || !Object.hasOwn(WORKLOAD_HELP, reason)) return [];
+  // The deployment's own advice covers containers that fail.
+  if (reason === "ContainerFailed" || reason === "RolledBack") return [];
+  const advice = { code: "DeploymentFailed", problem: `${deviceId} cannot run it because of ${reason}` };
+  if (reason !== "SecretMissing") return [{ ...advice, steps: WORKLOAD_HELP[reason]?.steps ?? [] }];
+  const delivered = found.entry?.document.values?.secrets;
+  const unset = namedBy(spec.podmanV0).secrets.filter((name) => memberOf(delivered, name) === undefined);
+  // The advice about that removal knows whose secret it was.
+  if (status.valueChange?.action === "removed" && unset.includes(status.valueChange.name)) return [];
+  const { groups = [] } = (await fleet.store.get("Device", deviceId))?.spec ?? {};
+  return [{ ...advice, steps: missingSecretSteps(unset, spec.allowedGroups.filter((one) => groups.includes(one))) }];
 }

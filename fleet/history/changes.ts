@@ -140,11 +140,11 @@ export interface ExplainedChange extends AnyChange {
 
 /** The changes of one name, newest first. They are ordered by generation, because their times come from several clocks. */
 export function explainChanges(records: readonly AnyChange[]): ExplainedChange[] {
-  const byTime = records.toSorted((a, b) => Date.parse(a.at) - Date.parse(b.at));
-  const position = (record: AnyChange) =>
-    isDeletion(record) ? Infinity : 2 * record.generation + Number(record.valueChange !== undefined);
-  return [...Map.groupBy(byTime, ({ uid }) => uid).values()].flatMap((life) =>
-    life.sort((a, b) => position(a) - position(b)).map((record, index): ExplainedChange => {
+  // A secret may be older than the deployment, so only changes of the spec tell which life of a name came first.
+  const isValue = (record: AnyChange) => Number(record.valueChange !== undefined);
+  const byTime = records.toSorted((a, b) => isValue(a) - isValue(b) || Date.parse(a.at) - Date.parse(b.at));
+  return [...Map.groupBy(byTime, ({ uid }) => uid).values()].map(inOrder).flatMap((life) =>
+    life.map((record, index): ExplainedChange => {
       if (record.valueChange !== undefined) return { ...record, action: "changed", fields: [] };
       const before = life.findLast(({ valueChange }, at) => at < index && valueChange === undefined);
       const { generation, previous = before?.spec, spec } = record;
@@ -154,15 +154,35 @@ export function explainChanges(records: readonly AnyChange[]): ExplainedChange[]
   ).reverse();
 }
 
+/** A secret that was set before a workload named it goes where its time belongs, and not where its rollout began. */
+function inOrder(life: readonly AnyChange[]): AnyChange[] {
+  const edits = life.filter((record) => record.valueChange === undefined && !isDeletion(record));
+  const positionOf = (record: AnyChange) => {
+    if (isDeletion(record)) return Infinity;
+    if (record.valueChange === undefined) return 2 * record.generation;
+    const next = edits.find(({ at, generation }) =>
+      generation <= record.generation && Date.parse(at) > Date.parse(record.at)
+    );
+    return next === undefined ? 2 * record.generation + 1 : 2 * next.generation - 1;
+  };
+  // One edit of a secret begins another rollout whenever it reaches further devices, such as those that join its group.
+  const eventOf = (record: AnyChange) => record.valueChange ? JSON.stringify([record.at, record.valueChange]) : record;
+  const distinct = new Map(life.map((record) => [eventOf(record), record]));
+  return Array.from(distinct.values(), (record) => ({ record, position: positionOf(record) }))
+    .sort((a, b) => a.position - b.position).map(({ record }) => record);
+}
+
 function isDeletion({ spec, tooLarge, valueChange }: AnyChange): boolean {
   return spec === undefined && !tooLarge && valueChange === undefined;
 }
+
+const VALUE_WORDS = { set: "a new value", removed: "the removal", restored: "an earlier value" };
 
 export function changesSection(changes: readonly ExplainedChange[], nowMs: number): Block {
   const lines = changes.flatMap(({ action, at, author, fields, previous, spec = previous, valueChange }) => {
     const who = withDetail(author?.name ?? "an unknown author", author?.login && `login ${author.login}`);
     const details = valueChange !== undefined
-      ? [`a new value of the ${secretText(valueChange)}`]
+      ? [`${VALUE_WORDS[valueChange.action ?? "set"]} of the ${secretText(valueChange)}`]
       : fields.length > 0 || spec === undefined
       ? fields.map(fieldChangeText)
       : [`${contentText(spec)}, revision ${spec.revision ?? 1}, groups ${spec.allowedGroups.join(",")}`];

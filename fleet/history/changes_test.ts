@@ -26,6 +26,19 @@ async function recorded() {
   return { fleet, history: await fleet.bus.bucket(BUCKETS.taskHistory) };
 }
 
+Deno.test("a secret is listed once, at the time when it was set, even if that was before an earlier deployment", () => {
+  const record = (uid: string, generation: number, second: number, more = {}) => (
+    { schema: 1, name: "web", uid, generation, at: new Date(second * 1_000).toISOString(), ...more }
+  );
+  const [edit, set] = [{ tooLarge: true }, { valueChange: { type: "secret", name: "key", group: "edge" } }];
+  const records = [
+    ...[record("old", 1, 2, edit), record("old", 1, 3)],
+    ...[record("new", 1, 4, edit), record("new", 2, 6, edit)],
+    ...[1, 5, 5, 7].map((second) => record("new", 2, second, set)),
+  ];
+  assertEquals(explainChanges(records).map(({ at }) => Date.parse(at) / 1_000), [7, 6, 5, 4, 1, 3, 2]);
+});
+
 Deno.test("each workload is stored once, after the records that name it, and readers put it back", async () => {
   const { fleet, history } = await recorded();
   assertEquals<unknown>(await fleet.access.deploymentChanges("web"), { found: CHANGES, unreadable: [] });

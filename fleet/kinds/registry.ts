@@ -13,11 +13,16 @@ import { DEPLOYMENT_KIND } from "../deployments/kind.ts";
 import type { KindDefinition } from "../kind.ts";
 import { TASK_KIND } from "../tasks/kind.ts";
 import { SCHEDULE_KIND } from "../schedules/kind.ts";
+import { withCause } from "./staged.ts";
 
 export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]> } = {
   Device: DEVICE_KIND,
   AgentRelease: RELEASE_KIND,
-  FleetDeployment: DEPLOYMENT_KIND,
+  FleetDeployment: {
+    ...DEPLOYMENT_KIND,
+    describe: async (deployment, nowMs, fleet) =>
+      await withCause(await DEPLOYMENT_KIND.describe(deployment, nowMs, fleet), deployment, fleet),
+  },
   TaskRun: TASK_KIND,
   TaskSchedule: SCHEDULE_KIND,
 };

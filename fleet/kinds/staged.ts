@@ -3,13 +3,15 @@
  *
  * @module
  */
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
 import { deploymentProgress, describeDeploymentProgress } from "../deployments/kind.ts";
 import { deploymentChange } from "../deployments/rollout.ts";
+import { causeAdvice } from "../devices/workload_advice.ts";
 import type { FleetAccess, History } from "../fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
-import type { Description } from "../kind.ts";
+import { type Description, withoutRepeats } from "../kind.ts";
 import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
 import { releaseChange } from "../releases/rollout.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../resource_store.ts";
@@ -67,9 +69,21 @@ export async function progressOf(
   fleet: FleetAccess,
 ): Promise<{ progress: Progress; description: Description }> {
   const canUndo = await offersUndo(resource, fleet);
-  return resource.kind === "AgentRelease"
-    ? { progress: releaseProgress(resource), description: describeReleaseProgress(resource, canUndo) }
-    : { progress: deploymentProgress(resource), description: describeDeploymentProgress(resource, canUndo) };
+  if (resource.kind === "AgentRelease") {
+    return { progress: releaseProgress(resource), description: describeReleaseProgress(resource, canUndo) };
+  }
+  const description = await withCause(describeDeploymentProgress(resource, canUndo), resource, fleet);
+  return { progress: deploymentProgress(resource), description };
+}
+
+/** Begins a deployment's advice about failed devices with what helps against the reason that they report. */
+export async function withCause(
+  description: Description,
+  deployment: FleetDeployment,
+  fleet: FleetAccess,
+): Promise<Description> {
+  if (!description.advice.some(({ code }) => code === "DevicesFailed")) return description;
+  return { ...description, advice: withoutRepeats([...await causeAdvice(deployment, fleet), ...description.advice]) };
 }
 
 /** Numbers of targets. Those that are `waiting` have not been given the change. */

@@ -48,6 +48,7 @@ import {
   placementWarnings,
   type ResourceRow,
   UPGRADE_UPDATER_STEP,
+  withoutRepeats,
 } from "../kind.ts";
 import {
   holdAdvice,
@@ -249,12 +250,12 @@ export function releaseAdvice(release: AgentRelease, canUndo = false): Advice[] 
   const { metadata: { name }, spec, status } = release;
   if (status === undefined) return [NO_STATUS_ADVICE];
   const isHeld = holdInForce(status.rollout, status.current, status.targets) !== undefined;
-  return [
+  return withoutRepeats([
     ...placementAdvice(release),
-    ...isHeld ? holdAdvice("release", name, status.rollout, canUndo) : [],
+    ...isHeld ? holdAdvice("release", name, status.rollout, canUndo, pendingCount(status) > 0) : [],
     ...failureAdvice(name, status, isStopped(release)),
     ...spec.paused && status.current !== status.targets ? [pausedAdvice("release", name)] : [],
-  ];
+  ]);
 }
 
 function placementAdvice(release: AgentRelease): Advice[] {

@@ -9,6 +9,7 @@ import type { Advice, Field } from "../display/blocks.ts";
 import type { StagedResource } from "../resource_store.ts";
 import { hasSucceeded } from "./conditions.ts";
 import type { RolloutSettings } from "./change.ts";
+import { holdRule } from "./holds.ts";
 import { waveText } from "./places.ts";
 
 /** Also the command under which `fleetctl` steers such a resource. */
@@ -53,6 +54,7 @@ export function holdAdvice(
   name: string,
   rollout: RolloutStatus | undefined,
   canUndo: boolean,
+  isAnyWaiting = true,
 ): Advice[] {
   const hold = rollout?.hold;
   if (hold === undefined) return [];
@@ -60,14 +62,10 @@ export function holdAdvice(
   const look = `find the cause: ${shell`fleetctl describe device ${hold.device ?? "NAME"}`}`;
   const errors = `see the errors: ${command("devices")}`;
   const undo = canUndo ? `apply a fix, or go back: ${command("undo")}` : "apply a fix";
-  const retry = `or try this one again: ${command("retry")}`;
+  const retry = `if the cause was elsewhere, fix that and try again: ${command("retry")}`;
   const byItself = `and the ${noun} continues by itself`;
-  // An agent tries a failed upgrade only once, but keeps trying to pull an image.
-  const download = noun === "release"
-    ? `if downloads failed, try again once the artifact host is back: ${command("retry")}`
-    : "if the registry was down, wait: devices pull again by themselves";
   const steps: Readonly<Record<string, string[]>> = {
-    CanaryFailed: [look, download, undo, retry],
+    CanaryFailed: [look, undo, retry],
     CanaryRestarted: [
       noun === "release" ? `on ${hold.device}, see why the agent ended: journalctl -u fleet-agent` : look,
       undo,
@@ -88,16 +86,18 @@ export function holdAdvice(
     ],
     DevicesRestarting: [look, undo],
     BrakeApplied: [errors, undo],
-    WaveFailed: [errors, download, undo, retry],
+    WaveFailed: [errors, undo, retry],
     WaveStuck: [look, `fix it, ${byItself}`, undo],
   } satisfies Record<HoldReason, string[]>;
-  const proceed = `or accept the risk and continue: ${command("proceed")}`;
+  // If nobody waits, to proceed helps only with a hold that keeps the change from counting as a success.
+  const accept = `or accept the risk and ${isAnyWaiting ? "continue" : "end the hold"}: ${command("proceed")}`;
+  const proceed = isAnyWaiting || holdRule(hold)?.outlastsTargets ? [accept] : [];
   if (hasSucceeded(rollout)) {
     const problem = `The ${noun} has succeeded, but is held for devices that join: ${hold.message}`;
-    return [{ code: hold.reason, problem, steps: [look, `repair those devices, ${byItself}`, retry, proceed] }];
+    return [{ code: hold.reason, problem, steps: [look, `repair those devices, ${byItself}`, retry, ...proceed] }];
   }
   const problem = `The ${noun} is held: ${hold.message}`;
-  return [{ code: hold.reason, problem, steps: [...steps[hold.reason] ?? [look, undo], proceed] }];
+  return [{ code: hold.reason, problem, steps: [...steps[hold.reason] ?? [look, undo], ...proceed] }];
 }
 
 export function pausedAdvice(noun: StagedNoun, name: string): Advice {

@@ -7,15 +7,32 @@ import type { SecretProblem, ValueChange } from "../../contracts/value_change.ts
 import { shell, type ShellCommand } from "../../lib/shell_command.ts";
 import { counted } from "../display/format.ts";
 
-/** The command that takes a change back. A label has none, but can be looked up. */
-export function wayBackOf({ device, group, name, type }: ValueChange): { command: ShellCommand; text: string } {
+/**
+ * The command that takes a change back. A label has none, but can be looked up. `secret undo` takes back only a new
+ * value: it refuses a secret that has none, and after an undo it would go further back, or remove the secret.
+ *
+ * @param problems The deployment's. They show a secret that was deleted after its rollout began
+ */
+export function wayBackOf(
+  { action, device, group, name, type }: ValueChange,
+  problems: readonly SecretProblem[] = [],
+): { command: ShellCommand; text: string } {
   if (type === "label") {
     return { command: shell`fleetctl describe device ${device}`, text: `restoring the label ${name} takes it back` };
   }
+  const isNew = action === undefined && !problems.some(({ reason, secret }) => reason === "NotSet" && secret === name);
+  const verb = isNew ? "undo" : "set";
   const command = device === undefined
-    ? shell`fleetctl secret undo ${name} --group ${group}`
-    : shell`fleetctl secret undo ${name} --device ${device}`;
-  return { command, text: `'${command}' takes it back` };
+    ? shell`fleetctl secret ${verb} ${name} --group ${group}`
+    : shell`fleetctl secret ${verb} ${name} --device ${device}`;
+  return { command, text: `'${command}' ${isNew ? "takes it back" : "sets it again"}` };
+}
+
+/** With a placeholder wherever there is not exactly one choice. */
+export function setSecretCommand(names: readonly string[], groups: readonly string[]): ShellCommand {
+  const name = names.length === 1 ? names[0] : "NAME";
+  const group = groups.length === 1 ? groups[0] : "GROUP";
+  return shell`fleetctl secret set ${name} --group ${group}`;
 }
 
 export function secretProblemText({ devices, reason, secret }: SecretProblem): string {

@@ -4,15 +4,19 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import type { SecretRef, SecretVersion, StoredSecret } from "../../contracts/stored_secret.ts";
+import type { SecretRef, SecretStamp, SecretVersion, StoredSecret } from "../../contracts/stored_secret.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
 
 /** Newest first; none if it was deleted. */
-export type KnownSecret = SecretRef & Pick<StoredSecret, "undone"> & { readonly versions: readonly SecretVersion[] };
+export type KnownSecret = SecretRef & Pick<StoredSecret, "removal" | "undone"> & {
+  readonly versions: readonly SecretVersion[];
+};
 
-export function withoutValues({ device, group, name, type, undone, versions }: StoredSecret): KnownSecret {
-  const bare = versions.map(({ author, setAt, version }) => defined({ version, setAt, author }));
-  return defined({ type, name, group, device, versions: bare, undone });
+export function withoutValues({ device, group, name, removal, type, undone, versions }: StoredSecret): KnownSecret {
+  const bare = versions.map(({ author, isRestored, setAt, version }) =>
+    defined({ version, setAt, author, isRestored })
+  );
+  return defined({ type, name, group, device, versions: bare, undone, removal });
 }
 
 /** A device, with the groups that authorize it now. */
@@ -79,11 +83,29 @@ export class SecretCatalog {
   }
 
   /** What is set for a device. The first one counts: its own, or else that of its first group in ASCII order. */
-  candidates(type: SecretRef["type"], name: string, { groups, id }: Recipient): KnownSecret[] {
+  candidates(type: SecretRef["type"], name: string, recipient: Recipient): KnownSecret[] {
+    return this.#recordsFor(type, name, recipient).filter(({ versions }) => versions.length > 0);
+  }
+
+  /** The record that gave a device this version of a secret, if it has been left without a value since. */
+  removedWith(version: string, name: string, recipient: Recipient): KnownSecret | undefined {
+    return this.#recordsFor("secret", name, recipient).find(({ removal, undone, versions }) =>
+      versions.length === 0 && (undone === version || removal?.versions.includes(version))
+    );
+  }
+
+  /** Undefined for a label, and for a secret that was lost, or that a device has lost with its group. */
+  stampOf({ action, device = "", group, name, type }: ValueChange): SecretStamp | undefined {
+    if (type === "label") return undefined;
+    const [record] = this.#recordsFor(type, name, { id: device, groups: group === undefined ? [] : [group] });
+    return action === "removed" ? record?.removal : record?.versions[0];
+  }
+
+  #recordsFor(type: SecretRef["type"], name: string, { groups, id }: Recipient): KnownSecret[] {
     const scopes = this.#named.get(`${type} ${name}`);
     if (scopes === undefined) return [];
     return [scopes.devices.get(id), ...groups.toSorted().map((group) => scopes.groups.get(group))]
-      .filter((secret): secret is KnownSecret => secret !== undefined && secret.versions.length > 0);
+      .filter((secret) => secret !== undefined);
   }
 }
 
@@ -100,4 +122,11 @@ function versionsIn(secret: KnownSecret | undefined): string[] {
 export function secretText({ device, group, name, type }: SecretRef | ValueChange): string {
   const owner = device === undefined ? `group ${group}` : `device ${device}`;
   return `${type === "login" ? "login to" : type} ${name} of ${owner}`;
+}
+
+const CHANGE_WORDS = { set: "new", removed: "removal of the", restored: "restored" };
+
+/** `new secret db-password of group edge`, or `removal of the secret db-password of group edge` */
+export function valueChangeText(change: ValueChange): string {
+  return `${CHANGE_WORDS[change.action ?? "set"]} ${secretText(change)}`;
 }

@@ -133,23 +133,43 @@ export function latestLogins(workload: PodmanV0, source: ValueSource, held?: Hel
   );
 }
 
+type VersionChange = ValueChange & { readonly version?: string };
+
 /** What takes a device from one set of values to another: secrets first. */
 export function changesBetween(
   from: DeviceValues | undefined,
   to: DeviceValues | undefined,
-  { catalog, id }: ValueSource,
-): (ValueChange & { readonly version?: string })[] {
+  source: ValueSource,
+): VersionChange[] {
   const differing = (part: keyof DeviceValues) =>
     Object.keys({ ...from?.[part], ...to?.[part] })
       .filter((name) => memberOf(from?.[part], name) !== memberOf(to?.[part], name));
   return [
-    ...differing("secrets").map((name) => {
-      const version = memberOf(to?.secrets, name);
-      const { group } = catalog.ofVersion(version ?? "") ?? {};
-      return defined({ type: "secret", name, group, device: group === undefined ? id : undefined, version });
-    }),
-    ...differing("labels").map((name) => ({ type: "label", name, device: id } as const)),
+    ...differing("secrets")
+      .map((name) => secretChange(name, memberOf(from?.secrets, name), memberOf(to?.secrets, name), source)),
+    ...differing("labels").map((name) => ({ type: "label", name, device: source.id } as const)),
   ];
+}
+
+/**
+ * Names the record that was edited. If a device loses its own value and falls back on its group's, the group's secret has
+ * not changed, and nobody must be advised to undo it.
+ */
+function secretChange(
+  name: string,
+  held: string | undefined,
+  version: string | undefined,
+  source: ValueSource,
+): VersionChange {
+  const { catalog, id } = source;
+  const about = ({ group }: Partial<KnownSecret> = {}) =>
+    defined({ type: "secret", name, group, device: group === undefined ? id : undefined } as const);
+  const removed = catalog.removedWith(held ?? "", name, source);
+  if (removed !== undefined || version === undefined || catalog.isForeign(held ?? "", source)) {
+    return { ...about(removed), action: "removed" };
+  }
+  const record = catalog.ofVersion(version);
+  return defined({ ...about(record), version, action: record?.versions[0]?.isRestored ? "restored" : undefined });
 }
 
 /** Each problem of a device, as a reason and the name of a secret. */

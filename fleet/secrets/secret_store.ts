@@ -20,6 +20,7 @@ import {
   SECRET_VERSIONS_MAX,
   secretKey,
   type SecretRef,
+  type SecretStamp,
   type StoredSecret,
   storedSecret,
 } from "../../contracts/stored_secret.ts";
@@ -117,17 +118,24 @@ export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySe
     ? undefined
     : earlier.findLast(({ version }) => !good.has(version)) ?? earlier.at(-1);
   const latest = { ...fresh, version: same?.version ?? fresh.version };
-  return { ...secret, versions: [latest, ...earlier.filter((one) => one !== dropped)] };
+  return defined({ ...secret, versions: [latest, ...earlier.filter((one) => one !== dropped)], removal: undefined });
+}
+
+export function deleted(secret: StoredSecret, stamp: SecretStamp): StoredSecret {
+  return { ...secret, versions: [], removal: { ...stamp, versions: secret.versions.map(({ version }) => version) } };
 }
 
 /** Goes back to the last stable value, or else to the one before. What came later is forgotten. */
 export function undone(
   secret: StoredSecret,
   good: ReadonlySet<string>,
-  stamp: Omit<Version, "version" | "value">,
+  stamp: SecretStamp,
 ): StoredSecret {
   const [latest, ...earlier] = secret.versions;
   const [target, ...rest] = earlier.slice(Math.max(0, earlier.findIndex(({ version }) => good.has(version))));
-  if (target === undefined) return defined({ ...secret, versions: [], undone: latest?.version });
-  return { ...secret, versions: [{ version: target.version, value: target.value, ...stamp }, ...rest] };
+  if (target === undefined) return defined({ ...deleted(secret, stamp), undone: latest?.version });
+  return {
+    ...secret,
+    versions: [{ version: target.version, value: target.value, ...stamp, isRestored: true }, ...rest],
+  };
 }

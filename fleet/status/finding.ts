@@ -140,7 +140,10 @@ function traitLines(tally: Tally, others: string): string[] {
 
 /** Whether most of the failed devices could not download the change, as when an artifact host or a registry is down. */
 export function areDownloadsFailing(tally: Tally | undefined): boolean {
-  const reasons =
-    tally?.reasons().filter(({ reason }) => reason.startsWith("Fetch") || reason === "ImageUnavailable") ?? [];
+  return haveMostFailedWith(tally, (reason) => reason.startsWith("Fetch") || reason === "ImageUnavailable");
+}
+
+export function haveMostFailedWith(tally: Tally | undefined, isMeant: (reason: string) => boolean): boolean {
+  const reasons = tally?.reasons().filter(({ reason }) => isMeant(reason)) ?? [];
   return 2 * reasons.reduce((sum, { devices }) => sum + devices, 0) > (tally?.failed.size ?? 0);
 }

@@ -53,6 +53,8 @@ export class FleetView {
   controlPlane: ControlPlane = {};
   /** The UIDs of the releases and deployments that are in trouble and have something to go back to. */
   undoable: ReadonlySet<string> = new Set();
+  /** When each paused release or deployment was paused, by UID, if its history says so. */
+  pausedAt: ReadonlyMap<string, string> = new Map();
   /** The rollouts that dying devices have held, newest first, including those of deleted resources. */
   deadly: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
 

@@ -14,14 +14,16 @@ import { conditionOf } from "../conditions.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
 import { versionOf } from "../history/content.ts";
+import { targetCounts } from "../kinds/staged.ts";
 import { isPlacedOn } from "../placement.ts";
 import type { StagedResource } from "../resource_store.ts";
 import { dyingText, hasSucceeded, holdInForce } from "../rollout/conditions.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
-import { wayBackOf } from "../secrets/advice.ts";
-import { secretText } from "../secrets/catalog.ts";
-import { areDownloadsFailing, type Finding, silenceLines, silenceStanding } from "./finding.ts";
+import { setSecretCommand, wayBackOf } from "../secrets/advice.ts";
+import { valueChangeText } from "../secrets/catalog.ts";
+import { namedBy } from "../secrets/device_values.ts";
+import { areDownloadsFailing, type Finding, haveMostFailedWith, silenceLines, silenceStanding } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
 
@@ -34,10 +36,15 @@ function valueChangeOf(resource: StagedResource): ValueChange | undefined {
   return resource.kind === "FleetDeployment" ? resource.status?.valueChange : undefined;
 }
 
+function valueWayBack(resource: StagedResource) {
+  if (resource.kind !== "FleetDeployment" || resource.status?.valueChange === undefined) return undefined;
+  return wayBackOf(resource.status.valueChange, resource.status.secretProblems);
+}
+
 /** Such as `Version 1.2.0`. */
 export function changeTitle(resource: StagedResource): string {
   const change = valueChangeOf(resource);
-  if (change !== undefined) return `The new ${secretText(change)}`;
+  if (change !== undefined) return `The ${valueChangeText(change)}`;
   return `${WORDS[resource.kind].content} ${versionOf(resource.spec)}`;
 }
 
@@ -49,28 +56,34 @@ export function holdOn(resource: StagedResource): RolloutHold | undefined {
   return holdInForce(resource.status?.rollout, succeededOn(resource), resource.status?.targets ?? 0);
 }
 
-function cannotDownload({ kind, metadata }: StagedResource, view: FleetView): boolean {
-  if (kind === "AgentRelease") return areDownloadsFailing(view.releaseCounts.of(metadata.name));
-  return areDownloadsFailing(view.deploymentTallies.get(resourceIdentity(metadata).uid));
+/** What helps if most devices have failed for a reason that may lie outside the change. */
+function causeHint(resource: StagedResource, view: FleetView): string | undefined {
+  const { metadata, metadata: { name } } = resource;
+  if (resource.kind === "AgentRelease") {
+    if (!areDownloadsFailing(view.releaseCounts.of(name))) return undefined;
+    // An agent tries a failed upgrade only once, but keeps trying to pull an image.
+    return `once the artifact host is back, '${shell`fleetctl release retry ${name}`}' tries again`;
+  }
+  const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
+  if (areDownloadsFailing(tally)) return "wait if the registry is down, because devices pull again by themselves";
+  const isAboutRemoval = resource.status?.valueChange?.action === "removed" && !hasSucceeded(resource.status.rollout);
+  if (isAboutRemoval || !haveMostFailedWith(tally, (reason) => reason === "SecretMissing")) return undefined;
+  const { allowedGroups, podmanV0 } = resource.spec;
+  return `'${setSecretCommand(namedBy(podmanV0).secrets, allowedGroups)}' delivers the missing secret`;
 }
 
 /** The end of a finding's `next`: what helps, if anything is known to. */
 export function remedyHint(resource: StagedResource, view: FleetView): string {
-  const undo = undoHint(resource, view);
-  if (!cannotDownload(resource, view)) return undo;
-  // An agent tries a failed upgrade only once, but keeps trying to pull an image.
-  const hint = resource.kind === "AgentRelease"
-    ? `once the artifact host is back, '${shell`fleetctl release retry ${resource.metadata.name}`}' tries again`
-    : "wait if the registry is down, because devices pull again by themselves";
-  // A mistyped address looks the same.
-  return `; ${hint}${undo.replace("; ", "; if the change is at fault, ")}`;
+  const [hint, undo] = [causeHint(resource, view), undoHint(resource, view)];
+  // A mistyped address or name looks the same.
+  return hint === undefined ? undo : `; ${hint}${undo.replace("; ", "; if the change is at fault, ")}`;
 }
 
 /** Empty if there is nothing to go back to, or the change is not to blame. */
 function undoHint(resource: StagedResource, { undoable }: FleetView): string {
-  const [{ kind, metadata, status }, change] = [resource, valueChangeOf(resource)];
+  const [{ kind, metadata, status }, wayBack] = [resource, valueWayBack(resource)];
   if (hasSucceeded(status?.rollout)) return "";
-  if (change !== undefined) return `; ${wayBackOf(change).text}`;
+  if (wayBack !== undefined) return `; ${wayBack.text}`;
   return undoable.has(metadata.uid)
     ? `; '${shell`fleetctl ${WORDS[kind].noun} undo ${metadata.name}`}' takes it back`
     : "";
@@ -118,6 +131,12 @@ export function holdFinding(
   const common = { subject, since: conditionOf(resource, "Held")?.lastTransitionTime };
   const why = [`${hold.reason}: ${hold.message}`, ...failures];
   const remedy = remedyHint(resource, view);
+  const next = (forWaiting: string) => {
+    const ending = `, or someone runs '${proceed}'${remedy}`;
+    if (targetCounts(resource).waiting > 0) return forWaiting + ending;
+    if (!holdRule(hold)?.outlastsTargets) return `No device is waiting for it${remedy}`;
+    return `No device is waiting for it, but it stays held until the cause is gone${ending}`;
+  };
   if (hasSucceeded(status?.rollout)) {
     return {
       ...common,
@@ -125,7 +144,7 @@ export function holdFinding(
       urgent: false,
       what: "It has succeeded, but devices that join are held back by trouble on others",
       why,
-      next: `They wait until those devices recover, or someone runs '${proceed}'${remedy}`,
+      next: next("They wait until those devices recover"),
       command: shell`fleetctl ${noun} devices ${name}`,
     };
   }
@@ -137,11 +156,10 @@ export function holdFinding(
       urgent: false,
       what: `${title} is held at ${succeededOn(resource)} of ${counted(status?.targets ?? 0, "device")}`,
       why,
-      next: `No more devices get it until the cause is gone, or someone runs '${proceed}'${remedy}`,
+      next: next("No more devices get it until the cause is gone"),
       command: describe,
     };
   }
-  const change = valueChangeOf(resource);
   const areSilent = hold.reason === "DevicesSilent";
   return {
     ...common,
@@ -152,7 +170,7 @@ export function holdFinding(
     next: areSilent
       ? `No more devices get it until these are heard from again; if they were only switched off, run '${proceed}'`
       : "No more devices get it, but those that have it keep it until someone takes it back",
-    command: change ? wayBackOf(change).command : undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`,
+    command: valueWayBack(resource)?.command ?? (undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`),
   };
 }
 

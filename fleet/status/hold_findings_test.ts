@@ -10,6 +10,7 @@ import {
   silentFor,
   target,
 } from "../../testing/fleetctl/troubled_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { deploymentAdvice, deploymentState } from "../deployments/kind.ts";
 import { releaseAdvice } from "../releases/kind.ts";
 import { DeploymentTally } from "./fleet_view.ts";
@@ -157,4 +158,34 @@ Deno.test("findings and advice name the secret that is being rolled out, whateve
     const [advice] = (await fleet.store.list("FleetDeployment")).flatMap((one) => deploymentAdvice(one));
     assertStringIncludes(advice?.problem ?? "", "db-password");
   }
+});
+
+Deno.test("proceed is offered only if devices wait, or if the hold keeps the change from counting as a success", async () => {
+  const offers = async (reason: "BrakeApplied" | "DevicesSilent", counts: object) => {
+    const fleet = await MemoryFleet.open();
+    await fleet.release("agent", {}, sampleReleaseStatus({ ...counts, rollout: heldRollout(reason) }));
+    const outputs = [await runLine(fleet, "status"), await runLine(fleet, "release status agent")];
+    return outputs.map(({ out }) => /release\s+proceed/.test(out));
+  };
+  assertEquals(await offers("BrakeApplied", { targets: 4, rolledBack: 3 }), [true, true]);
+  assertEquals(await offers("BrakeApplied", { targets: 3, rolledBack: 3 }), [false, false]);
+  assertEquals(await offers("DevicesSilent", { targets: 3, current: 3 }), [true, true]);
+});
+
+Deno.test("advice offers a retry once, however many problems it would help with", async () => {
+  for (const held of [{}, { rollout: heldRollout("CanaryFailed") }, { rollout: heldRollout("BrakeApplied") }]) {
+    const fleet = await MemoryFleet.open();
+    await fleet.release("agent", {}, sampleReleaseStatus({ targets: 9, failed: 1, rolledBack: 1, ...held }));
+    assertEquals((await runLine(fleet, "release status agent")).out.match(/release retry/g)?.length, 1);
+  }
+});
+
+Deno.test("a secret that was deleted during its rollout must be set again, because an undo would be refused", async () => {
+  const { findings } = await reportOn({
+    ...FAILED,
+    rollout: heldRollout("DevicesRestarting"),
+    valueChange: { type: "secret", name: "key", group: "edge" },
+    secretProblems: [{ reason: "NotSet", secret: "key", devices: 3 }],
+  });
+  assertEquals(String(findings[0]?.command), "fleetctl secret set key --group edge");
 });

@@ -13,7 +13,9 @@ import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { overdueLiveness, staleAtMs } from "../liveness.ts";
 import { isReportOutdated } from "../devices/sections.ts";
 import { type FleetAccess } from "../fleet_access.ts";
+import { explainChanges } from "../history/changes.ts";
 import { offersUndo } from "../history/way_back.ts";
+import { STAGED } from "../kinds/staged.ts";
 import { lateFromMs } from "../tasks/history.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { DEPLOYMENT_STUCK_AFTER_MS, talliedDeployments } from "./rollout_findings.ts";
@@ -46,6 +48,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
     await readDeadlyRollouts(view, fleet),
   ];
   await readUndoable(view, fleet);
+  await readPauses(view, fleet);
   for (const run of reportedRuns(view, fleet.nowMs())) problems.push(await readRunTally(view, fleet, run));
   let offlinePending: Map<string, number> | undefined;
   for (const { metadata, status } of talliedDeployments(view)) {
@@ -84,6 +87,20 @@ export async function readUndoable(view: FleetView, fleet: FleetAccess): Promise
     if (await offersUndo(resource, fleet)) undoable.add(resource.metadata.uid);
   }
   view.undoable = undoable;
+}
+
+/** No condition dates a pause: `Progressing` may have been false long before, and stays true while attempts finish. */
+export async function readPauses(view: FleetView, fleet: FleetAccess): Promise<undefined> {
+  const pausedAt = new Map<string, string>();
+  for (const { kind, metadata: { name, uid }, spec } of [...view.releases.values(), ...view.deployments.values()]) {
+    if (!spec.paused) continue;
+    const changes = explainChanges((await STAGED[kind].changes(fleet, name)).found);
+    const last = changes.find(({ action, fields }) =>
+      action === "created" || fields.some(({ path }) => path === "spec.paused")
+    );
+    if (last?.uid === uid && last.spec?.paused) pausedAt.set(uid, last.at);
+  }
+  view.pausedAt = pausedAt;
 }
 
 export async function readDeadlyRollouts(view: FleetView, fleet: FleetAccess): Problem {

@@ -77,6 +77,21 @@ Deno.test("a failing release is urgent only while enough recent failures can sti
   assertEquals(await codes(paused), "ReleaseFailing ReleasePaused");
 });
 
+Deno.test("a pause is dated by its record in the history, and else not at all", async () => {
+  const fleet = await fleetOf(PENDING);
+  const conditions = [conditionSince("Progressing", "False", 90)];
+  await fleet.release("agent", { paused: true }, sampleReleaseStatus({ targets: 1, conditions }));
+  const since = async () => (await reportOf(fleet)).findings.map(({ since }) => since);
+  assertEquals(await since(), [undefined]);
+  const release = await fleet.store.get("AgentRelease", "agent");
+  assert(release !== null);
+  const { metadata: { name, uid }, spec } = release;
+  const at = new Date(FLEET_NOW_MS - 60_000).toISOString();
+  const previous = { ...spec, paused: false };
+  await fleet.access.recordChange("AgentRelease", { schema: 1, name, uid, generation: 2, at, previous, spec });
+  assertEquals(await since(), [at]);
+});
+
 Deno.test("a held release can wait, says why, and has no estimated end", async () => {
   const fleet = await fleetOf(FAILED, PENDING);
   const hold = { id: "1", reason: "BrakeApplied", message: "3 of 3 failed" };

@@ -18,7 +18,7 @@ import { removalProblem } from "../removal_advice.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { secretProblemText } from "../secrets/advice.ts";
-import { secretText } from "../secrets/catalog.ts";
+import { secretText, valueChangeText } from "../secrets/catalog.ts";
 import { areDownloadsFailing, failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { changeTitle, holdFinding, holdOn, remedyHint } from "./hold_findings.ts";
@@ -52,9 +52,11 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
 /** Without this, a reader would look for the cause in the workload. */
 function withValueChange(finding: Finding, { status }: FleetDeployment): Finding {
   if (status?.valueChange === undefined || hasSucceeded(status.rollout)) return finding;
-  const name = secretText(status.valueChange);
-  if (finding.what.includes(name)) return finding;
-  return { ...finding, why: [`What is being rolled out is the new ${name}`, ...finding.why] };
+  if (finding.what.includes(secretText(status.valueChange))) return finding;
+  return {
+    ...finding,
+    why: [`What is being rolled out is the ${valueChangeText(status.valueChange)}`, ...finding.why],
+  };
 }
 
 function* failures(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
@@ -101,6 +103,7 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
   const { ineligible, pending } = view.releaseCounts.countsOf(name);
   const state = releaseState(release);
   const progressingSince = conditionOf(release, "Progressing")?.lastTransitionTime;
+  const degraded = conditionOf(release, "Degraded");
   const conflict = conditionOf(release, "Conflict");
   if (conflict?.status === "True") {
     yield {
@@ -120,7 +123,8 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
       code: "DevicesIneligible",
       what: `${counted(ineligible, "device")} cannot install it`,
       why: ["There is no matching artifact, or no updater that can fetch it"],
-      since: conditionOf(release, "Degraded")?.lastTransitionTime,
+      // While other devices have failed, the condition's time is theirs.
+      since: degraded?.reason === "DevicesFailed" ? undefined : degraded?.lastTransitionTime,
       next: "They keep their agent, and upgrade by themselves once that is fixed",
       command: shell`fleetctl release devices ${name} --phase ineligible`,
     };
@@ -131,7 +135,7 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
       code: "ReleasePaused",
       what: `${counted(pending, "device")} waiting`,
       why: ["The release is paused; its history says by whom"],
-      since: progressingSince,
+      since: view.pausedAt.get(release.metadata.uid),
       next: `Nothing starts until someone runs '${shell`fleetctl release resume ${name}`}'`,
       command: shell`fleetctl release history ${name}`,
     };
@@ -258,7 +262,7 @@ function* deploymentObstacles(deployment: FleetDeployment, view: FleetView): Gen
       code: "DeploymentPaused",
       what: `${counted(status.waiting, "device")} waiting`,
       why: ["The deployment is paused; its history says by whom"],
-      since: conditionOf(deployment, "Progressing")?.lastTransitionTime,
+      since: view.pausedAt.get(metadata.uid),
       next: `Nothing starts until someone runs '${shell`fleetctl deployment resume ${metadata.name}`}'`,
       command: shell`fleetctl deployment history ${metadata.name}`,
     };

@@ -230,7 +230,9 @@ async function proceedCommand(
   const hold = seen.status?.rollout?.hold;
   if (hold === undefined) return await report(`unchanged (not held)${paused}`);
   const fields = { acknowledgedHold: hold.id };
-  const effect = `to ${counted(targetCounts(seen).waiting, "waiting device")}, although ${printable(hold.message)}`;
+  const { waiting } = targetCounts(seen);
+  const whom = waiting === 0 ? "with no device waiting" : `to ${counted(waiting, "waiting device")}`;
+  const effect = `${whom}, although ${printable(hold.message)}`;
   if (dryRun || willAsk(options, terminal)) {
     const { rollouts } = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
     const lines = startLines(rollouts, terminal.paint, qualifiedName(kind, name));

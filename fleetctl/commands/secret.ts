@@ -12,7 +12,7 @@ import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/store
 import { type Column, numberColumn } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
 import { secretText, withoutValues } from "../../fleet/secrets/catalog.ts";
-import { undone, withValue } from "../../fleet/secrets/secret_store.ts";
+import { deleted, undone, withValue } from "../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
 import { checked, outputOption, type OutputOptions } from "../arguments.ts";
@@ -45,7 +45,8 @@ Examples:
   fleetctl secret set --registry registry.example --username robot --group edge`;
 
 const UNDO_HELP = `
-If there is no earlier value, devices go back to the secret that was made on them, if any.
+If there is no earlier value, it removes the secret. Devices then use the next value that applies
+to them, or one that was made on them; containers without either fail until you set it again.
 
 Examples:
   fleetctl secret undo db-password --group edge`;
@@ -168,13 +169,17 @@ async function undoCommand(options: Change, context: CommandContext, signal: Abo
   const { replace, secret } = await secrets.open(options.ref);
   if (secret.versions.length === 0) return await notSet(options.ref, context);
   const next = undone(secret, await secrets.goodVersions(), stampOf(context));
+  if (next.versions.length === 0) {
+    const text = `the ${secretText(options.ref)} has no earlier value, so this undo removes it, also from the devices`;
+    await note(context.terminal, `warning: ${text}`);
+  }
   return await review("undo", next, replace, options, context, signal);
 }
 
 async function deleteCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
   const { replace, secret } = await context.fleet.secrets.open(options.ref);
   if (secret.versions.length === 0) return await notSet(options.ref, context);
-  return await review("delete", { ...secret, versions: [] }, replace, options, context, signal);
+  return await review("delete", deleted(secret, stampOf(context)), replace, options, context, signal);
 }
 
 async function notSet(ref: SecretRef, { terminal }: CommandContext): Promise<ExitCode> {

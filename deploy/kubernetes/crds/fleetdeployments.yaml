@@ -1129,6 +1129,12 @@ spec:
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    action:
+                      description: Absent for a new value. Devices lose a removed secret, and a restored one is back at an earlier value.
+                      type: string
+                      enum:
+                        - removed
+                        - restored
                 secretProblems:
                   description: Why targets may not have the secrets that you expect. Up to 8 items.
                   type: array

@@ -41,6 +41,21 @@ containerTest("deployment undo takes a held and paused change back from the devi
   assertEquals(rows.slice(1).map(generationAndTag), ["4 a", "2 missing", "1 a"]);
 });
 
+containerTest("status dates a pause by the command, however long nothing had been progressing", async (world) => {
+  await world.addMany(2);
+  await world.deploy(image("a"));
+  await world.operator();
+  await world.untilCondition("Ready AllReady");
+  await world.run(30);
+  const pausedAt = new Date(world.clock.nowMs()).toISOString();
+  await fleetctl(world, "deployment pause web");
+  await world.run(30);
+  await world.deploy(image("b"));
+  await world.run(5);
+  const { findings }: StatusReport = JSON.parse(await fleetctl(world, "status -o json"));
+  assertEquals(findings.map(({ code, since }) => [code, since]), [["DeploymentPaused", pausedAt]]);
+});
+
 containerTest("deployment status gives no advice while the first wave soaks", async (world) => {
   await world.addMany(13);
   await world.deploy({ ...image("a"), soakSeconds: 600 });

@@ -54,6 +54,8 @@ interface Host {
 export class ContainerFleet extends SimulatedFleet {
   /** What the devices report, whatever they run. */
   failure: DeploymentReason | undefined;
+  /** Whether devices fail without a delivered secret. By default they have made their own. */
+  needsSecrets = false;
   /** Devices that begin to change to the image `cut`, and are never heard from again. */
   readonly fragile = new Set<string>();
   readonly #hosts = new Map<string, Host>();
@@ -170,7 +172,8 @@ export class ContainerFleet extends SimulatedFleet {
     const hasCrashed = tag.includes("typo") || (tag === "crash" && nowMs - host.startedAtMs >= CRASH_AFTER_MS);
     const support = this.devices.find((device) => device.id === id)?.workloads;
     const unfit = whyUnfit(support, { containers: [...workload?.containers ?? []] });
-    const reason = unfit?.reason ?? FAILURES[tag.split("+")[0] ?? ""] ??
+    const lacksSecret = this.needsSecrets && host.values?.secrets === undefined;
+    const reason = unfit?.reason ?? FAILURES[tag.split("+")[0] ?? ""] ?? (lacksSecret ? "SecretMissing" : undefined) ??
       (hasCrashed ? "ContainerRestarts" : this.failure);
     const isCutOff = tag === "cut" && this.fragile.has(id);
     if (isCutOff) Object.assign(this.devices.find((device) => device.id === id) ?? {}, { isOnline: false });

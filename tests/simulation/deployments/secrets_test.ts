@@ -70,7 +70,7 @@ containerTest("a secret that is changed after the clock was set back still stops
 });
 
 containerTest(
-  "a mistyped secret stops at the canary, others get the last good value, and undo takes it back",
+  "a mistyped secret stops at the canary, others get the last stable value, and undo takes it back",
   async (world) => {
     await running(world, 3, ["c0"]);
     await world.operator();
@@ -102,13 +102,100 @@ containerTest(
     assertEquals((await delivered(world)).length, 6);
     assertMatch(
       await fleetctl(world, "deployment history web"),
-      /by admin: fleetctl secret undo\n +a new value of the secret key of group edge/,
+      /by admin: fleetctl secret undo\n +an earlier value of the secret key of group edge/,
     );
     for (const { name } of BUCKET_SPECS.filter(({ confidential }) => !confidential)) {
       for (const { value } of (await snapshotMap(world.bucket(name), ">")).values()) {
         assert(!new RegExp(`typo|${btoa("typo4")}|"${btoa("two")}"`).test(new TextDecoder().decode(value)), name);
       }
     }
+  },
+);
+
+/** The commands for secrets that the advice and the findings name, without `secret list`. */
+async function advised(world: ContainerFleet): Promise<string[]> {
+  const texts = [];
+  for (const line of ["status", "deployment status web", "describe deployment web"]) {
+    const text = (await fleetctl(world, line)).replaceAll(/\s+/g, " ");
+    const commands = text.match(/secret (?:set|undo) \S+ --\w+ \w+/g) ?? [];
+    assert(commands.length > 0, text);
+    texts.push(...commands);
+  }
+  return [...new Set(texts)];
+}
+
+containerTest("after an undo has removed a secret, the advice is to set it again, and that works", async (world) => {
+  await running(world, 3, ["c0"]);
+  world.needsSecrets = true;
+  assertStringIncludes(await fleetctl(world, "secret undo key --group edge"), "so this undo removes it");
+  await world.untilCondition("Held CanaryFailed");
+  assertStringIncludes(await fleetctl(world, "status"), "The removal of the secret key of group edge is held");
+  assertMatch(
+    await fleetctl(world, "deployment history web"),
+    /by admin: fleetctl secret undo\n +the removal of the secret key of group edge/,
+  );
+  assertEquals(await advised(world), ["secret set key --group edge"]);
+  await set(world, "two");
+  await settled(world);
+});
+
+containerTest("a device that falls back on its group's secret causes no advice to undo that", async (world) => {
+  await running(world, 1);
+  await set(world, "own", "--device d0");
+  await settled(world);
+  await world.deploy({ soakSeconds: 60 });
+  await fleetctl(world, "secret delete key --device d0 --yes");
+  await world.run(3);
+  assertEquals(world.pastOf("d0"), "a+one a+own a+one");
+  world.failure = "ContainerRestarts";
+  await world.untilCondition("Degraded DevicesFailed");
+  await world.run(3);
+  assertEquals(await advised(world), ["secret set key --device d0"]);
+});
+
+containerTest("an undo that fails too causes no advice to undo again, which would remove the secret", async (world) => {
+  await running(world, 3, ["c0"]);
+  await set(world, "two");
+  await settled(world);
+  world.failure = "ContainerRestarts";
+  await fleetctl(world, "secret undo key --group edge");
+  await world.untilCondition("Degraded DevicesFailed");
+  await world.run(3);
+  assertEquals(await advised(world), ["secret set key --group edge"]);
+});
+
+containerTest("a workload that is held for a missing secret names the command that sets it", async (world) => {
+  await running(world, 3, ["c0"]);
+  world.needsSecrets = true;
+  await world.deploy({
+    podmanV0: { containers: [{ name: "app", image: "registry.example/app:b", secrets: [{ name: "token" }] }] },
+  });
+  await world.untilCondition("Held CanaryFailed");
+  assertEquals(await advised(world), ["secret set token --group edge"]);
+  const advice = await fleetctl(world, "deployment status web");
+  assertEquals([advice.match(/deployment undo/g)?.length, advice.match(/registry was down/)], [1, null]);
+  await fleetctl(world, "secret set token --group edge", "one");
+  await settled(world);
+});
+
+containerTest(
+  "the history dates a secret by when it was set, and not by when a workload first named it",
+  async (world) => {
+    await running(world, 2);
+    const setAt = new Date(world.clock.nowMs()).toISOString();
+    await fleetctl(world, "secret set token --group edge", "one");
+    await world.run(30);
+    await world.deploy({
+      podmanV0: { containers: [{ name: "app", image: "registry.example/app:b", secrets: [{ name: "token" }] }] },
+    });
+    await settled(world);
+    const [edit, secret] = JSON.parse(await fleetctl(world, "deployment history web -o json")).changes;
+    assertEquals([edit.generation, edit.valueChange, secret.at, secret.valueChange.name], [
+      2,
+      undefined,
+      setAt,
+      "token",
+    ]);
   },
 );
 
