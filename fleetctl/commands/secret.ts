@@ -11,6 +11,7 @@ import { registryHost, registryOf, registryUser, secretName } from "../../contra
 import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/stored_secret.ts";
 import { type Column, numberColumn } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
+import { holdRule } from "../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../fleet/secrets/catalog.ts";
 import { deleted, undone, withValue } from "../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../lib/printable.ts";
@@ -239,6 +240,11 @@ function markOf(status: FleetDeploymentStatus | undefined, { device }: SecretRef
   return [status?.rollout?.startedAt, ...device === undefined ? [] : [status?.ready, status?.waiting]].join();
 }
 
+/** A hold over failed devices lasts until they have recovered, so it says nothing about a value that they are still trying. */
+function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
+  return failed === 0 && (rollout?.hold?.reason === "CanaryFailed" || holdRule(rollout?.hold)?.ends === "results");
+}
+
 /** @param marks Of the statuses from before the change, by deployment. Each is removed once its status has moved on */
 async function untilReady(
   names: ReadonlySet<string>,
@@ -258,9 +264,11 @@ async function untilReady(
       selector: {},
       for: [{ kind: "condition", type: "Ready", status: "True" }],
       timeoutS,
-      isCurrent: ({ kind, metadata: { name }, status }) => {
-        if (kind === "FleetDeployment" && markOf(status, ref) !== marks.get(name)) marks.delete(name);
-        return !marks.has(name);
+      whyOutdated: ({ kind, metadata: { name }, spec, status }) => {
+        if (kind !== "FleetDeployment") return undefined;
+        if (markOf(status, ref) !== marks.get(name)) marks.delete(name);
+        if (marks.has(name)) return "the operator has not processed this change yet";
+        return status && !spec.paused && isTryingAgain(status) ? "the devices that failed are trying again" : undefined;
       },
     },
     context,

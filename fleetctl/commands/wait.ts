@@ -52,8 +52,8 @@ interface WaitFlags extends Selection {
 
 interface WaitOptions extends Target, WaitFlags {
   readonly timeoutS: number | undefined;
-  /** Whether the status reflects a change that raises no generation. Default true */
-  readonly isCurrent?: (resource: Resource) => boolean;
+  /** Why the status does not show the result of a change that raises no generation. Undefined once it does */
+  readonly whyOutdated?: (resource: Resource) => string | undefined;
 }
 
 export function addWait(root: Command, runner: CommandRunner): void {
@@ -179,7 +179,7 @@ class Waiter {
 
   async #judge(names: readonly string[]): Promise<ExitCode | undefined> {
     const { terminal } = this.#context;
-    const { kind, for: goals, isCurrent, timeoutS } = this.#options;
+    const { kind, for: goals, timeoutS, whyOutdated } = this.#options;
     const mustExist = !wants(this.#options, "create") && !wants(this.#options, "delete");
     if (names.length === 0 && wants(this.#options, "create")) return undefined;
     if (names.length === 0 && mustExist) {
@@ -189,8 +189,9 @@ class Waiter {
     for (const name of names) {
       const { resource, text } = this.#open.get(name) ?? {};
       if (resource === undefined && mustExist) return await notFound(kind, name, this.#context);
-      const verdicts: Verdict[] = resource !== undefined && isCurrent?.(resource) === false
-        ? [{ state: "waiting", text: "the operator has not processed this change yet" }]
+      const outdated = resource && whyOutdated?.(resource);
+      const verdicts: Verdict[] = outdated !== undefined
+        ? [{ state: "waiting", text: outdated }]
         : goals.map((goal) => judgeGoal(goal, resource));
       const unmet = verdicts.find(({ state }) => state === "blocked") ?? verdicts.find(({ state }) => state !== "met");
       if (unmet === undefined) {

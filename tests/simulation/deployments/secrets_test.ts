@@ -387,6 +387,27 @@ containerTest("secret set --wait fails on a typo, also the second time, and pass
   assertStringIncludes(await waited("set unused --group edge", "x"), "nothing to wait for");
 });
 
+containerTest("secret set --wait outlasts the hold that its value is about to end", async (world) => {
+  await running(world, 2, ["c0"]);
+  world.needsSecrets = true;
+  await world.deploy({
+    podmanV0: { containers: [{ name: "app", image: "registry.example/app:b", secrets: [{ name: "token" }] }] },
+  });
+  await world.untilCondition("Held CanaryFailed");
+  const canary = world.devices.find(({ id }) => id === "c0");
+  assert(canary !== undefined);
+  // The operator writes a status before the canary has tried the value.
+  canary.isOnline = false;
+  let text: string | undefined;
+  const command = fleetctl(world, "secret set token --group edge --wait --timeout 1m", "one")
+    .then((printed) => text = printed);
+  while (text === undefined && (await world.deployment()).status?.failed) await world.run(1);
+  await world.run(1);
+  canary.isOnline = true;
+  while (text === undefined) await world.run(1);
+  assertStringIncludes(await command, "web condition met");
+});
+
 containerTest("one device's label has no other device planned again", async (world) => {
   await running(world, 3);
   await world.edit("d0", { site: "north" });
