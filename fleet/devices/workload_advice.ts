@@ -3,7 +3,9 @@
  *
  * @module
  */
+import { accepts } from "../../contracts/codec.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -89,7 +91,8 @@ export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
  */
 export async function causeAdvice({ metadata, spec, status }: FleetDeployment, fleet: FleetAccess): Promise<Advice[]> {
   const deviceId = status?.rollout?.hold?.device ?? status?.lastError?.split(":")[0];
-  if (!status?.failed || deviceId === undefined) return [];
+  // The last error is free text, and reading a device under anything but an id would fail the whole description.
+  if (!status?.failed || !accepts(deviceIdFormat, deviceId)) return [];
   const { uid } = resourceIdentity(metadata);
   const found = (await fleet.deployments({ deviceId })).found.find(({ deploymentId }) => deploymentId === uid);
   if (found === undefined || isReportOutdated(found)) return [];
