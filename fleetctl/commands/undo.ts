@@ -108,7 +108,7 @@ async function undoCommand(
     await terminal.out(`${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
   }
   const cautions = [
-    ...record ? contentWarnings(seen, record, placement) : [],
+    ...record ? contentWarnings(seen, record, placement) : keptWorkloadWarnings(seen),
     ...managerWarnings(seen, record ? STAGED[kind].contentNoun : "spec", fleet.store.namespace),
   ];
   for (const text of cautions) await note(terminal, `warning: ${text}`);
@@ -159,7 +159,12 @@ async function choose(
   if (placement === undefined || resource.kind !== "FleetDeployment") return await lastGood(resource, fleet);
   if (!hasNewerWorkload(resource)) return undefined;
   const { stable: [newest] } = await readWayBack(resource, fleet);
-  return newest && { ...await withContent(newest, resource, fleet), isGood: true };
+  if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
+  // No workload has become stable yet, so the devices keep the one that they were last given.
+  const { uid } = resourceIdentity(resource.metadata);
+  const { found } = await fleet.deploymentRollouts(resource.metadata.name);
+  const given = found.find((one) => one.uid === uid && one.generation <= placement.generation);
+  return given?.podmanV0 && { generation: given.generation, content: { podmanV0: given.podmanV0 }, isGood: false };
 }
 
 function refusal({ kind, metadata }: StagedResource, why: string): FleetError {
@@ -250,6 +255,13 @@ function* contentWarnings(resource: StagedResource, record: Choice, restored?: A
   }
   if ("artifacts" in content && content.artifacts.some(({ url }) => url.includes("?"))) {
     yield "its artifacts' URLs look signed, and may have expired; if downloads fail, apply this version with new ones";
+  }
+}
+
+/** For an undo that puts back only the targets. */
+function* keptWorkloadWarnings(resource: StagedResource): Iterable<string> {
+  if (resource.kind === "FleetDeployment" && hasNewerWorkload(resource)) {
+    yield "no earlier workload is on record, so the devices get the present one; apply the earlier manifest to avoid that";
   }
 }
 

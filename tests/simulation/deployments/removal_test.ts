@@ -145,6 +145,21 @@ removalTest("undo brings the targets back, and the workload only if the same edi
   }
 });
 
+containerTest("undo takes back a workload that came with the misspelt group, also if none is stable", async (world) => {
+  await world.addMany(3);
+  await world.deploy({ ...image("a"), soakSeconds: 600 });
+  await world.operator();
+  assertEquals(await pastsSoon(world), KEPT);
+  const { spec } = await world.deployment();
+  await startWait(world, { ...TYPO, ...image("b") });
+  assertStringIncludes(await fleetctl(world, "deployment undo web"), "app:a) of generation 1");
+  assertEquals([await pastsSoon(world), (await world.deployment()).spec], [KEPT, spec]);
+
+  await startWait(world, { ...TYPO, ...image("b") });
+  await world.lose(BUCKETS.taskHistory);
+  assertStringIncludes(await fleetctl(world, "deployment undo web --dry-run"), "no earlier workload is on record");
+});
+
 removalTest("a workload that came with the misspelt group still goes to the canaries first", async (world) => {
   await world.add("c0");
   await world.run(10);
