@@ -18,6 +18,7 @@ import { byName, type FleetState, inWriteOrder, keyOf, ofKind, whyOutdated } fro
 import { planAll, removalText } from "./preview.ts";
 import { type ChangeOptions, reviewConsequence, willAsk } from "./question.ts";
 import { noteRemovals, readPlacement } from "./removals.ts";
+import { hasEarlierOperator } from "./retention.ts";
 
 /**
  * @returns the documents to apply. Those whose removal from every device was confirmed say so, and the operator does
@@ -67,8 +68,11 @@ export function emptiedBy(inputs: readonly ManifestInput[], before: FleetState):
   });
 }
 
-export function waitText({ metadata: { name } }: FleetDeployment): string {
-  const undo = shell`fleetctl deployment undo ${name}`;
+export function waitText(stored: FleetDeployment): string {
+  if (hasEarlierOperator(stored)) {
+    return "it is left without targets, and an operator of an earlier release removes its containers at once";
+  }
+  const undo = shell`fleetctl deployment undo ${stored.metadata.name}`;
   return "it is left without targets; unless that is confirmed, as by --yes, its containers stay for an hour, " +
     `in which '${undo}' keeps them`;
 }

@@ -35,6 +35,11 @@ export function presentRemoval(deployment: FleetDeployment, devices: readonly De
   return { placement: recordedPlacement(deployment) };
 }
 
+/** Whether its status comes from an earlier operator, which records no placement and lets no device retain it. */
+export function hasEarlierOperator({ status }: FleetDeployment): boolean {
+  return status !== undefined && status.placement === undefined && status.retained === undefined;
+}
+
 /** Whether the workload has been edited since the recorded placement, and so is news to the devices that retain it. */
 export function hasNewerWorkload(deployment: FleetDeployment): boolean {
   return workloadGenerationOf(deployment) > (deployment.status?.placement?.generation ?? 0);
@@ -67,7 +72,7 @@ export function retainedAround(before: FleetState, after: FleetState, nowMs: num
   const will = new Map<string, RemovalVerdict>();
   for (const [name, deployment] of byName(ofKind(after, "FleetDeployment"))) {
     const [stored, earlier] = [former.get(name), was.get(name)];
-    if (stored === undefined || earlier === undefined) continue;
+    if (stored === undefined || earlier === undefined || hasEarlierOperator(stored)) continue;
     const verdict = predictRemoval(deployment, devices, nowMs, earlier.placement);
     const goesOn = earlier.reason === verdict.reason && isSamePlacement(stored.spec, deployment.spec);
     if (goesOn || verdict.reason === "notAccepted") will.set(name, verdict);

@@ -107,6 +107,16 @@ removalTest("a script is told and its removal waits, until it repeats the apply 
   assertEquals(await pastsSoon(world), REMOVED);
 });
 
+removalTest("apply does not count on an earlier operator to keep any container", async (world, stop) => {
+  await stop();
+  const { metadata, status } = await world.deployment();
+  assert(status !== undefined);
+  const { placement: _, ...earlier } = status;
+  await world.store.replaceStatus("FleetDeployment", WEB, earlier, metadata.resourceVersion);
+  assertStringIncludes(await apply(world, TYPO, "--dry-run"), "removes its containers at once");
+  assertStringIncludes(await apply(world, EXPRESSIONS), "remove containers from 3 devices");
+});
+
 const CONFIRMATIONS: Readonly<Record<string, (world: ContainerFleet) => Promise<string>>> = {
   "the question": (world) => apply(world, TYPO, "", true),
   "--yes": (world) => apply(world, TYPO, "--yes"),
