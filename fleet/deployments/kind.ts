@@ -53,7 +53,7 @@ import { procBindWarnings } from "../proc_bind.ts";
 import { pendingRemoval } from "../removal.ts";
 import { removalAdvice } from "../removal_advice.ts";
 import { wayBackOf } from "../secrets/advice.ts";
-import { secretText } from "../secrets/catalog.ts";
+import { secretText, valueChangeText } from "../secrets/catalog.ts";
 import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";
 import { hasSucceeded, rolloutState } from "../rollout/conditions.ts";
 import { packedFileProblems, settingsSections } from "./container_settings.ts";
@@ -200,10 +200,10 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
   const isTroubled = failed > 0 || rollout?.hold !== undefined || Boolean(rollout?.dying);
   const values = change === undefined || !isTroubled || hasSucceeded(rollout) ? [] : [{
     code: "ValueChanged",
-    problem: `What is being rolled out is the new ${secretText(change)}`,
-    steps: [`set a corrected value; ${wayBackOf(change).text}`],
+    problem: `What is being rolled out is the ${valueChangeText(change)}`,
+    steps: [`set a corrected value; ${wayBackOf(change, deployment.status?.secretProblems).text}`],
   }];
-  const hold = holdAdvice("deployment", name, rollout, canUndo);
+  const hold = holdAdvice("deployment", name, rollout, canUndo, waiting > 0);
   const failures: Advice[] = failed === 0 ? [] : [{
     code: "DevicesFailed",
     problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,

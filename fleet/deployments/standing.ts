@@ -128,7 +128,9 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     view;
   const isOnline = status?.liveness === "Online";
   const stage = stageOf(deployment, view, progress);
-  const tookAtMs = progress.isRunning && entry && report ? changedAtMs(entry, report) : undefined;
+  // A container can take the network down before the device has reported that its download is over.
+  const pulledAtMs = report?.reason === "Pulling" ? report.receivedAtMs : undefined;
+  const tookAtMs = progress.isRunning && entry && report ? changedAtMs(entry, report) ?? pulledAtMs : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   const isFailingAlone = hasCrashed(report) && !isSuspectUnproven(deployment, view);
   // A device may be at work on the same entry again long after it got it, as after a reboot. One that fails only repeats itself.
@@ -185,7 +187,9 @@ function faultOf(
   if (entry === undefined) return undefined;
   const suspect = suspectOf(deployment, entry);
   const hasTakenOther = part === "version" ? report?.values === entry.values : hasWorkload(entry, report);
-  const isOvertaken = suspect !== part && suspect !== "device" && hasTakenOther;
+  // A value that was set and taken back while the device was gone has changed nothing there.
+  const hasReported = (report?.receivedAtMs ?? 0) >= (entry.changedAtMs ?? entry.receivedAtMs);
+  const isOvertaken = suspect !== part && suspect !== "device" && hasTakenOther && hasReported;
   if (stage === "failed") {
     if (!isBroken(report) || suspect === "device") return "device";
     if (isOvertaken) return "laterChange";

@@ -15,7 +15,7 @@ import { memoized } from "../../lib/memoized.ts";
 import type { Change } from "../rollout/change.ts";
 import { listedIn } from "../rollout/gate.ts";
 import { isStable } from "../rollout/transitions.ts";
-import { type SecretCatalog, secretText } from "../secrets/catalog.ts";
+import { type SecretCatalog, valueChangeText } from "../secrets/catalog.ts";
 import { changesBetween, interimValues, latestValues, namedBy, type ValueSource } from "../secrets/device_values.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 
@@ -74,7 +74,8 @@ export function unstagedEdit(
 /** Stands for the values of a device that only its report knows of, and that are not set any more. */
 function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): ValueChange {
   const { labels: [label = ""], secrets: [secret] } = namedBy(document.podmanV0);
-  return secret === undefined ? { type: "label", name: label, device } : { type: "secret", name: secret, device };
+  if (secret === undefined) return { type: "label", name: label, device };
+  return { type: "secret", name: secret, device, action: "removed" };
 }
 
 /** @param present The groups that have a device online. The secret of any other gets its own round when one returns */
@@ -110,7 +111,7 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
   const hasWorked = record?.cohorts?.some(({ succeeded, wave }) => wave > 1 || succeeded.length > 0) ?? false;
   return {
     ...deploymentChange(resource),
-    title: `the new ${secretText(round.change)}`,
+    title: `the ${valueChangeText(round.change)}`,
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,
     summary: undefined,

@@ -120,10 +120,12 @@ function stageOf(
   status: DeviceStatus,
 ): Pick<Target, "stage"> & Partial<Pick<Target, "problem">> {
   const { desiredReason, liveness, step, upgrade } = status;
-  // A retry frees no place of a device that fell silent in the middle of its attempt: it may have installed the version.
-  const isCutOff = liveness !== "Online" && upgrade?.targetVersion === spec.version && !isTerminalPhase(upgrade.phase);
+  // A retry or a pause frees no place of a device in the middle of its attempt: it may install the version all the same.
+  const isAtWork = upgrade?.targetVersion === spec.version && !isTerminalPhase(upgrade.phase) &&
+    (liveness !== "Online" || conditionOf({ status }, "UpgradeDeferred") === undefined);
   if (desiredReason === "UpToDate") return { stage: "done" };
-  if (desiredReason === "Pending") return { stage: isCutOff ? "underWay" : "due" };
+  if (isAtWork && (desiredReason === "Pending" || desiredReason === "Paused")) return { stage: "underWay" };
+  if (desiredReason === "Pending") return { stage: "due" };
   if (desiredReason === "Upgrading") return { stage: "underWay" };
   if (desiredReason === "Failed" || desiredReason === "RolledBack" || desiredReason === "Quarantined") {
     const what = { Failed: "failed", RolledBack: "rolled back", Quarantined: "is quarantined" }[desiredReason];

@@ -54,7 +54,7 @@ export function holdAdvice(
   name: string,
   rollout: RolloutStatus | undefined,
   canUndo: boolean,
-  isAnyWaiting = true,
+  isAnyWaiting: boolean,
 ): Advice[] {
   const hold = rollout?.hold;
   if (hold === undefined) return [];

@@ -10,6 +10,7 @@ import type { RolloutFacts } from "./change.ts";
 import { holdRule, type Problem } from "./holds.ts";
 import { kindLabels, type Member, traitOf } from "./sample.ts";
 import { fellSilent, type Silence, SITE_LABEL, SOON_AFTER_MS, type Target, type Targets } from "./target.ts";
+import { Timeline } from "./timeline.ts";
 
 /** Fewest devices in trouble that hold a rollout: one or two may simply be broken. */
 export const BRAKE_FAILURES_MIN = 3;
@@ -21,7 +22,7 @@ const UNLIKE_FACTOR = 2;
 const CHANCE_DEVIATIONS = 3;
 /** More silence than this before a rollout is an outage and not the fleet's habit, and must not excuse the loss of all. */
 const CHURN_MAX_PERCENT = 40;
-/** Devices that all fell silent within this time, in ms, were in one outage, which is no habit either. */
+/** The most devices that fell silent within this time, in ms, were in an outage, and count as one. */
 const OUTAGE_SPREAD_MS = 45_000;
 /** How far back attempts count when no record says since when, and once a rollout has succeeded, in ms. */
 export const LOOK_BACK_MS = 86_400_000;
@@ -66,9 +67,11 @@ export function churnOf(targets: Targets, nowMs: number): number {
   // A device that has this content already may have died of it, which must not excuse it.
   const unchanged = targets.values().filter(({ tookAtMs }) => tookAtMs === undefined).toArray();
   const recent = silenceAmong(unchanged, nowMs - SOON_AFTER_MS, Infinity);
-  const lastMs = unchanged.reduce((last, { silentSinceMs = 0 }) => Math.max(last, silentSinceMs), 0);
-  const isOneOutage = silenceAmong(unchanged, lastMs - OUTAGE_SPREAD_MS, Infinity).hit === recent.hit;
-  return areMany(recent) && !isOneOutage ? Math.min(Math.ceil(100 * shareOf(recent)), CHURN_MAX_PERCENT) : 0;
+  const silences = new Timeline();
+  for (const { silentSinceMs = 0 } of unchanged) silences.add(silentSinceMs, 1);
+  const outage = silences.largestBurst(OUTAGE_SPREAD_MS, nowMs - SOON_AFTER_MS)?.count ?? 1;
+  const habit = { size: recent.size, hit: recent.hit - (outage - 1) };
+  return areMany(habit) ? Math.min(Math.ceil(100 * shareOf(habit)), CHURN_MAX_PERCENT) : 0;
 }
 
 export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {

@@ -46,6 +46,13 @@ Deno.test("the attempt of a device that is no target any more is withdrawn", () 
   assertEquals(judgeAttempt(undefined, undefined, FACTS).result, "withdrawn");
 });
 
+Deno.test("a device that becomes a target again starts its soak over, and has not restarted", () => {
+  const { soak } = judgeAttempt(target(heard(0)), undefined, FACTS);
+  const withdrawn = judgeAttempt(undefined, soak, FACTS);
+  const back = target(heard(SOAK_MS, { id: 2, sinceMs: START_MS + MINUTE_MS }));
+  assertEquals(judgeAttempt(back, withdrawn.soak, FACTS).result, "underWay");
+});
+
 Deno.test("an outage excuses a crash, but not a change that does not start", () => {
   const result = (state: Partial<Target>) =>
     judgeAttempt(target(state), undefined, { ...FACTS, isOutage: true }).result;

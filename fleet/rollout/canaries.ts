@@ -46,6 +46,11 @@ export function chooseCanaries(targets: Targets): Canary[] {
   return ids.sort().slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
 }
 
+/** After a restore, a status can call a canary online that has long been silent. Its next heartbeat, or the lack of one, tells. */
+export function areCanariesKnown(targets: Targets): boolean {
+  return candidatesOf(targets).every(([, { heartbeatAtMs, isOnline }]) => !isOnline || heartbeatAtMs !== undefined);
+}
+
 /** Going back does not wait for canaries. */
 export function absentCanaries(facts: RolloutFacts): Problem | undefined {
   const devices = [...candidatesOf(facts.targets).map(([id]) => id), ...facts.unreadable ?? []].sort();
@@ -64,19 +69,15 @@ export interface JudgedCanary {
 export function judgeCanaries(record: RolloutRecord, facts: RolloutFacts & SoakFacts): JudgedCanary[] {
   return record.members.flatMap(({ id, soak: stored }) => {
     const target = facts.targets.get(id);
-    const isGone = target ? leftBeforeStart(target) : stored === undefined && !listedIn(record).taken.has(id);
+    const isGone = target === undefined
+      ? stored === undefined && !listedIn(record).taken.has(id)
+      : !target.isOnline && (target.stage === "due" || target.stage === "waiting");
     if (isGone) return [];
     const { result, soak } = judgeAttempt(target, stored, facts);
     const withdrawal = facts.retirement(id) ?? `is no longer a target of this ${facts.change.noun}`;
     const hold = target === undefined ? ["CanaryWithdrawn", withdrawal] as const : holdOf(result, target, facts);
-    return { canary: defined({ id, soak: target ? soak : stored }), hasPassed: result === "passed", hold };
+    return { canary: defined({ id, soak }), hasPassed: result === "passed", hold };
   });
-}
-
-/** A restored status can call a device online that has long been silent. It has no heartbeat, and has reported nothing. */
-function leftBeforeStart({ heartbeatAtMs, isOnline, stage, tookAtMs }: Target): boolean {
-  const isUnheardOf = stage === "underWay" && heartbeatAtMs === undefined && tookAtMs === undefined;
-  return !isOnline && (stage === "due" || stage === "waiting" || isUnheardOf);
 }
 
 function holdOf(result: Result, target: Target, { change }: RolloutFacts): JudgedCanary["hold"] {

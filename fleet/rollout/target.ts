@@ -49,7 +49,7 @@ export interface Target {
   readonly isOnHold: boolean;
   /** Set once it has been sent this rollout's attempt: the last time that anything happened to it. */
   readonly toldAtMs: number | undefined;
-  /** When it installed the change, or failed to. A device without this belongs to the baseline. */
+  /** When it installed the change, failed to, or may do so without a word. A device without this belongs to the baseline. */
   readonly tookAtMs: number | undefined;
   /** When it began to crash on what it ran before. */
   readonly failingSinceMs: number | undefined;

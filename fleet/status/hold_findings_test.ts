@@ -189,3 +189,12 @@ Deno.test("a secret that was deleted during its rollout must be set again, becau
   });
   assertEquals(String(findings[0]?.command), "fleetctl secret set key --group edge");
 });
+
+Deno.test("a deployment's advice offers proceed only if devices wait", async () => {
+  for (const waiting of [0, 1]) {
+    const fleet = await MemoryFleet.open();
+    const counts = { ...FAILED, targets: 3 + waiting, pending: waiting, waiting };
+    await fleet.deployment("web", {}, { ...counts, rollout: heldRollout("BrakeApplied") });
+    assertEquals((await runLine(fleet, "deployment status web")).out.includes("proceed"), waiting > 0);
+  }
+});

@@ -148,7 +148,8 @@ function deploymentTargets(
     if (!will.deployments.has(resource.metadata.name)) return undefined;
     const found = entries.get(id);
     const [entry, report] = [found?.entry, found && foundReport(found)];
-    const { heartbeatAtMs, process } = vitals.get(id) ?? {};
+    const assumed = { heartbeatAtMs: device.status?.liveness === "Online" ? nowMs : undefined, process: undefined };
+    const { heartbeatAtMs, process } = vitals.get(id) ?? assumed;
     const info = process && { boot: process.boot, receivedAtMs: process.sinceMs };
     const view = { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs, info, source: undefined };
     return standingOf(staged, recover(staged, { ...view, isUncounted: entry === undefined })).version;

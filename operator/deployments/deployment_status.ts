@@ -5,12 +5,9 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import type { RolloutStatus } from "../../contracts/rollout.ts";
-import type { ValueChange } from "../../contracts/value_change.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
-import type { RemovalVerdict } from "../../fleet/removal.ts";
 import { removalConditions } from "../../fleet/removal_advice.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
@@ -22,12 +19,8 @@ export interface DeploymentStatusFacts extends Partial<DeploymentSurvey> {
   readonly counts: DeploymentFigures;
   /** Whether some affected devices have yet to be placed or removed. */
   readonly placing: boolean;
-  readonly rollout?: RolloutStatus;
-  readonly workloadGeneration?: number;
-  readonly lastGoodGeneration?: number | undefined;
-  readonly valueChange?: ValueChange | undefined;
-  readonly placement?: RemovalVerdict["placement"];
-  readonly retained?: RemovalVerdict["retained"];
+  /** Goes into the status as it is. */
+  readonly given?: Partial<FleetDeploymentStatus>;
 }
 
 /** Counts, the latest error, and conditions that say in one line what is stuck. */
@@ -35,7 +28,7 @@ export function nextDeploymentStatus(
   previous: FleetDeploymentStatus | undefined,
   facts: DeploymentStatusFacts,
 ): FleetDeploymentStatus {
-  const { counts: { targets, ready, failed, pending, waiting }, generation, lastError, nowMs, rollout } = facts;
+  const { counts: { targets, ready, failed, pending, waiting }, generation, lastError, nowMs } = facts;
   return defined({
     targets,
     ready,
@@ -43,21 +36,15 @@ export function nextDeploymentStatus(
     pending,
     waiting: waiting || undefined,
     lastError,
-    rollout,
-    workloadGeneration: facts.workloadGeneration,
-    lastGoodGeneration: facts.lastGoodGeneration,
-    valueChange: facts.valueChange,
     secretProblems: facts.secretProblems,
-    placement: facts.placement,
-    retained: facts.retained,
+    ...facts.given,
     conditions: nextConditions(previous?.conditions, deploymentConditions(facts), nowMs, generation),
     observedGeneration: generation,
   });
 }
 
 function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
-  const { counts: { due, failed, pending, ready, targets, waiting }, isUnderWay = false, placing, rollout, spec } =
-    facts;
+  const { counts: { due, failed, pending, ready, targets, waiting }, isUnderWay = false, placing, spec } = facts;
   // Devices try again, so a failure is final only if it holds the rollout, or if the workload breaks a rule that the
   // API server does not check.
   const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
@@ -66,7 +53,7 @@ function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
   return rolloutConditions({
     noun: "deployment",
     spec,
-    rollout,
+    rollout: facts.given?.rollout,
     isPlacing: placing,
     counts: { targets, succeeded: ready, failed, changing: pending - waiting, waiting },
     isUnderWay,
@@ -75,7 +62,7 @@ function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
       ready: targets === 0 && !placing ? "it is placed on no device" : counted,
       progress: `${pending} pending${failed === 0 ? "" : `, ${failed} failed`}`,
     },
-  }, [degraded(facts), ...placing ? [] : removalConditions(facts.retained), ...invalid]);
+  }, [degraded(facts), ...placing ? [] : removalConditions(facts.given?.retained), ...invalid]);
 }
 
 function degraded({ counts: { failed } }: DeploymentStatusFacts): ConditionInput {

@@ -6,6 +6,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeError } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
 import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
@@ -96,8 +97,8 @@ export class Deployments {
     this.#deployments = queue("deployment", (name) => this.reconcile(name));
     inform(bucketSource(BUCKETS.desiredState, () => bucket(BUCKETS.desiredState), ">"), {
       cachedKeys: () => cache.desiredKeys(),
-      onPut: (entry) => this.#onDesired(entry),
-      onDelete: (key, how) => this.#onDesiredGone(key, how),
+      onPut: (entry) => this.#onDesired(entry.key, entry),
+      onDelete: (key, how) => this.#onDesired(key, null, how),
     });
     inform(bucketSource(BUCKETS.deploymentStatus, () => bucket(BUCKETS.deploymentStatus), ">"), {
       cachedKeys: () => cache.reportKeys(),
@@ -150,18 +151,21 @@ export class Deployments {
     if (record === undefined) return null;
     // `secret set --wait` learns from a new start that the operator has seen the edit, whichever rollout is shown.
     const startedAt = Object.values(deployment.records).map((one) => one?.startedAt ?? "").sort().at(-1) ?? "";
+    const given = defined({
+      rollout: { ...rolloutSummary(record), identity, startedAt },
+      workloadGeneration,
+      lastGoodGeneration: deployment.stable[0]?.generation,
+      valueChange: record.round?.change,
+      placement,
+      retained,
+    });
     const status = nextDeploymentStatus(resource.status, {
       ...survey,
       nowMs: this.#context.time.nowMs(),
       generation: resource.metadata.generation,
       spec: resource.spec,
       placing,
-      placement,
-      retained,
-      rollout: { ...rolloutSummary(record), identity, startedAt },
-      workloadGeneration,
-      lastGoodGeneration: deployment.stable[0]?.generation,
-      valueChange: record.round?.change,
+      given,
     });
     return soonest(await this.#status.write(resource, status), placing ? this.#context.statusWriteIntervalMs : null);
   }
@@ -216,34 +220,24 @@ export class Deployments {
     }
   }
 
-  #onDesired(entry: BusEntry): void {
+  /** @param entry Null if the key is gone */
+  #onDesired(rawKey: string, entry: BusEntry | null, how?: Deletion): void {
     const { interner, malformed } = this.#context;
-    const key = malformed.decodeKey(BUCKETS.desiredState, entry.key, desiredKey);
+    const key = malformed.decodeKey(BUCKETS.desiredState, rawKey, desiredKey);
     if (key === undefined) return;
     const [id, token] = key;
-    if (token !== GENERATION_TOKEN) this.#context.onEntry?.(id);
-    if (this.#cache.desiredRevision(id, token) === entry.revision) return;
+    if (entry !== null && token !== GENERATION_TOKEN) this.#context.onEntry?.(id);
+    if (this.#cache.desiredRevision(id, token) === entry?.revision) return;
     if (token === GENERATION_TOKEN) {
-      const { held, problem } = readGeneration(entry);
-      malformed.report(BUCKETS.desiredState, entry.key, problem);
-      this.#cache.putGeneration(id, held);
+      const read = entry && readGeneration(entry);
+      malformed.report(BUCKETS.desiredState, rawKey, read?.problem);
+      this.#cache.putGeneration(id, read?.held ?? null);
     } else {
-      const { held, problem } = readEntry(entry, token, interner);
-      malformed.report(BUCKETS.desiredState, entry.key, problem);
-      this.#cache.putEntry(id, interner.text(token), held);
+      const read = entry && readEntry(entry, token, interner);
+      malformed.report(BUCKETS.desiredState, rawKey, read?.problem);
+      this.#cache.putEntry(id, interner.text(token), read?.held ?? null);
       this.#touch(id, this.#cache.nameOf(token));
     }
-    this.#enqueueDeviceLater(id);
-  }
-
-  #onDesiredGone(rawKey: string, how: Deletion): void {
-    const key = this.#context.malformed.decodeKey(BUCKETS.desiredState, rawKey, desiredKey);
-    if (key === undefined) return;
-    const [id, token] = key;
-    if (this.#cache.desiredRevision(id, token) === undefined) return;
-    if (token === GENERATION_TOKEN) this.#cache.putGeneration(id, null);
-    else this.#cache.putEntry(id, token, null);
-    this.#touch(id, this.#cache.nameOf(token));
     // A key that the bucket lost is no other operator's write, so there is nothing to wait for.
     if (how === "vanished") this.enqueueDevice(id);
     else this.#enqueueDeviceLater(id);

@@ -94,8 +94,10 @@ export class Staging {
       },
       onOutcome,
     };
+    const hasOtherWork = (resource: FleetDeployment) =>
+      (this.staged(resource).records.values?.phase ?? "Succeeded") !== "Succeeded";
     this.rollouts = {
-      version: new Rollouts(context, { ...kindOf("version", DEPLOYMENT_ROLLOUT_PREFIX), versions }),
+      version: new Rollouts(context, { ...kindOf("version", DEPLOYMENT_ROLLOUT_PREFIX), versions, hasOtherWork }),
       values: new Rollouts(context, kindOf("values", VALUES_ROLLOUT_PREFIX)),
     };
   }
@@ -162,12 +164,13 @@ export class Staging {
 
   /** Begins a round of values if an edit or a retry needs one. @returns false if this operator lags behind */
   async #stageEdits(resource: FleetDeployment): Promise<boolean> {
-    const { fleet, onRound, secrets, store, time } = this.#context;
+    const { enqueueDevice, fleet, onRound, secrets, store, time } = this.#context;
     const { name } = resource.metadata;
     const deployment = this.staged(resource);
     const before = deployment.records.values;
     const standings = this.standings.of(name);
-    const id = standings.entries().find(([, { edit }]) => edit !== undefined)?.[0];
+    const edited = [...standings.keys()].filter((id) => standings.get(id)?.edit !== undefined);
+    const [id] = edited;
     const isRetried = before !== undefined && !isStable(before) &&
       before.round?.revision !== (resource.spec.revision ?? 1);
     if (id === undefined && !isRetried) return true;
@@ -187,6 +190,7 @@ export class Staging {
     const fresh = newRollout(before, { change: valuesChange(deployment, round), targets, nowMs: time.nowMs() });
     if (!await this.rollouts.values.records.write(resource, { ...fresh, round })) return false;
     if (id !== undefined) onRound(resource, round);
+    for (const id of edited) enqueueDevice(id, "low");
     return true;
   }
 

@@ -37,8 +37,10 @@ import { SharedDocuments } from "./shared_documents.ts";
 
 /** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
 const ROLLOUT_STEP_MS = 100;
-/** A step looks at every target, so a larger fleet gets fewer steps: one a second for 100,000 while waves wait for them. */
-const TARGETS_PER_PAUSE_MS = { inWaves: 100, afterWaves: 20 };
+/** A step looks at every target, so a larger fleet gets fewer steps: one a second for 100,000. */
+const TARGETS_PER_PAUSE_MS = 100;
+/** How many times as long the pause is once every wave is open, and no device waits for a step. */
+const OPEN_PAUSE_FACTOR = 5;
 /** How long a new rollout on Kubernetes waits before it chooses its canaries, in ms. */
 const KUBECTL_SETTLE_MS = 2_000;
 
@@ -63,6 +65,8 @@ export interface RolloutKind<R> {
   /** Whether the groups of every device have been looked up, so that the targets are known. */
   hasSeenAll(): boolean;
   heartbeatIntervalMs(): number;
+  /** Whether another rollout advances only after this one's steps, which must then keep their pace. */
+  hasOtherWork?(resource: R): boolean;
   /** Asks for a call of {@link Rollouts.step}. */
   enqueue(name: string): void;
   /** The device's gate may have changed. */
@@ -143,7 +147,8 @@ export class Rollouts<R extends StagedResource> {
     const present = versions?.present(resource);
     const isKnown = this.stableOf(resource)?.some(({ digest }) => digest === present?.digest) ?? false;
     const change = { ...wanted, isStable: isKnown };
-    const targets = await this.#kind.targets(resource, polledIn(stored));
+    const polled = stored?.phase === "Starting" ? this.#context.fleet.canaries : polledIn(stored);
+    const targets = await this.#kind.targets(resource, polled);
     const nowMs = time.nowMs();
     const before = recordAfterStep(currentRollout(stored, { change, targets, nowMs }), steppedMs, nowMs);
     const facts = this.#facts(change, targets, before, nowMs);
@@ -163,8 +168,9 @@ export class Rollouts<R extends StagedResource> {
     const shortestMs = record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS;
     // However many have succeeded, together they cost no more than one.
     const sharers = record.phase === "Succeeded" ? this.#steps.size : 1;
-    const pace = record.cohorts?.some(({ size }) => size !== undefined) ? "inWaves" : "afterWaves";
-    const nextMs = clock.monotonicMs() + Math.max(shortestMs, sharers * targets.size / TARGETS_PER_PAUSE_MS[pace]);
+    const isAwaited = record.cohorts?.some(({ size }) => size !== undefined);
+    const factor = this.#kind.hasOtherWork?.(resource) ? 1 : Math.max(sharers, isAwaited ? 1 : OPEN_PAUSE_FACTOR);
+    const nextMs = clock.monotonicMs() + Math.max(shortestMs, factor * targets.size / TARGETS_PER_PAUSE_MS);
     this.#steps.set(name, { generation: isDone ? generation : 0, nextMs, record, gateState });
     return isDone ? soonest(nextStepMs(record, facts, pollMs), await afterwards?.() ?? null) : LOST_RACE_PAUSE_MS;
   }
@@ -311,7 +317,8 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   const isAwaited = targets.values().some(({ deferral, isOnHold, isOnline, stage }) =>
     isOnline && !isOnHold && (stage === "due" || deferral !== undefined)
   );
-  if (isAwaited || hold !== undefined) return Math.max(pollMs, overdueMs / 3);
+  const maySoak = record.phase === "Waves" && soakingIn(record).length > 0;
+  if (isAwaited || maySoak || hold !== undefined) return Math.max(pollMs, overdueMs / 3);
   return record.phase === "Observing" ? Math.max(overdueMs, Date.parse(stableAt ?? "") + OBSERVATION_MS - nowMs) : null;
 }
 

@@ -49,7 +49,7 @@ export function target(changes: Partial<Target> = {}): Target {
     failingSinceMs: undefined,
     silentSinceMs: undefined,
     extraSilenceMs: 0,
-    heartbeatAtMs: undefined,
+    heartbeatAtMs: START_MS,
     process: undefined,
     deferral: undefined,
     slot: "wants",

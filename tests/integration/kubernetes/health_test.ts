@@ -50,7 +50,7 @@ const EXCUSING = deployment({ name: "web", waitForOffline: false }).spec;
 
 /** The facts of a deployment whose rollout is in this state. */
 function staged(changes: Partial<RolloutStatus>): Partial<DeploymentStatusFacts> {
-  return { rollout: { ...sampleOf("AgentRelease").status.rollout, hold: undefined, ...changes } };
+  return { given: { rollout: { ...sampleOf("AgentRelease").status.rollout, hold: undefined, ...changes } } };
 }
 
 function deployed(ready: number, failed: number, pending: number, facts: Partial<DeploymentStatusFacts> = {}): Sample {

@@ -86,7 +86,8 @@ export class Admin {
     // A dry run reads no secrets, so it cannot know who waits for one.
     const awaitsSecret = kind === "deployment" &&
       truth.targets(kind).some((one) => one.secret && truth.lacksSecret(one));
-    const mayWiden = verb === "proceed" && chronicle.rollouts[kind]?.soaking !== undefined;
+    const { phase, soaking } = chronicle.rollouts[kind] ?? {};
+    const mayWiden = verb === "proceed" && (soaking !== undefined || phase === "Canaries");
     const referee = new PreviewReferee(world, truth, kind);
     const { code, err, out } = await world.fleetctl(line);
     world.note(`fleetctl ${line}: ${`${out}${err}`.trim().replaceAll(/\n\s*/g, " | ")}`);
@@ -162,13 +163,17 @@ export class Admin {
     }
     if (reason === "NoCanaryOnline") {
       const healthy = truth.targets(kind).filter((one) => !truth.failing(kind).includes(one));
-      return healthy.every((one) => !truth.canaries.has(one.id) || !one.hasNetwork && !truth.restless.has(one));
+      // A canary that got a new secret as a repair takes no part in that secret's rollout.
+      const lacking = healthy.filter((one) => kind === "deployment" && truth.lacksSecret(one));
+      const needed = lacking.some(({ id }) => truth.canaries.has(id)) ? lacking : healthy;
+      return needed.every((one) => !truth.canaries.has(one.id) || !one.hasNetwork && !truth.restless.has(one));
     }
     const canary = world.machines.get(device);
     if (canary === undefined || !reason.startsWith("Canary")) return false;
     const reboots = canary.bootedAtMs.filter((atMs) => atMs > this.#finishedAtMs).length;
     const hasFailed = (canary.failedAtMs[kind] ?? 0) > this.#finishedAtMs || truth.failing(kind).includes(canary);
-    return hasFailed || reboots >= 2 || withdrawn.has(device) || lost.has(canary);
+    const isWithdrawn = withdrawn.has(device) || !truth.wishes[kind]?.targets.has(device);
+    return hasFailed || reboots >= 2 || isWithdrawn || lost.has(canary);
   }
 
   /** A version is surely stable if most of ten devices, or of a smaller fleet, run it well. */

@@ -6,7 +6,7 @@
  */
 import { assert } from "@std/assert";
 import type { Finding } from "../../../fleet/status/finding.ts";
-import { isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
+import { contentIn, isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
 import { findingsOn, HARMED_MIN, statusOf } from "./harm_referee.ts";
 import type { Machine } from "./machine.ts";
 import type { Trouble, Truth } from "./truth.ts";
@@ -47,7 +47,10 @@ export class BlameReferee {
     for (const kind of KINDS) {
       for (const finding of findingsOn(kind, findings).filter(isBlame)) {
         const subject = kind === "deployment" && /secret/.test(finding.what + finding.command) ? "secret" : kind;
-        const isGuilty = (this.#guiltyUntilMs[subject] ?? 0) >= sinceMs;
+        // A finding may be about an earlier release, which it names.
+        const namesBadRelease = kind === "release" &&
+          this.#world.flaws.has(contentIn(finding.what.split(" ")[1] ?? ""));
+        const isGuilty = namesBadRelease || (this.#guiltyUntilMs[subject] ?? 0) >= sinceMs;
         assert(
           isGuilty || this.#looksGuilty(subject, sinceMs),
           `status blames a good ${subject} with ${finding.code}: ${finding.why[0]}\n${JSON.stringify(finding)}`,

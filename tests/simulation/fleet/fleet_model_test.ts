@@ -7,7 +7,25 @@
 import { tellStory } from "./story.ts";
 
 /** The first few, and stories that have each shown a wrong rule. */
-const SEEDS = [...Array(12).keys(), 361, 479, 510, 596, 634, 636, 2077, 2171, 3030, 3084, 3156, 3240, 3242];
+const SEEDS = [
+  ...Array(12).keys(),
+  361,
+  479,
+  510,
+  596,
+  634,
+  636,
+  2077,
+  2171,
+  3030,
+  3084,
+  3156,
+  3240,
+  3242,
+  3576,
+  4336,
+  4838,
+];
 
 for (const seed of SEEDS) {
   Deno.test(`bad changes stop and good ones finish, whatever else happens to the fleet (seed ${seed})`, async () => {

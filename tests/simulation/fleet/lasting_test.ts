@@ -1,5 +1,5 @@
 /**
- * Stories in which a deployment meets time, a retry or a secret.
+ * Stories in which a rollout meets time, a retry or a secret.
  *
  * @module
  */
@@ -121,4 +121,39 @@ Deno.test("a secret mistyped during a workload's rollout is named, and an undo k
   const { out } = await shop.fleetctl("deployment undo web --yes");
   const promised = Number(/at once: (\d+)/.exec(out)?.[1] ?? 0);
   await shop.until(`fewer than ${promised} went back`, () => shop.running(1) >= promised);
+});
+
+Deno.test("a workload that silences its devices before they report is held, and a retry reaches no more of them", async () => {
+  await using shop = await Shop.after(1, 24, [1]);
+  shop.flaws.set(2, { symptom: "silences", afterS: 0 });
+  await shop.deploy(2);
+  await shop.run(300);
+  assertEquals((await shop.resource("deployment"))?.status?.rollout?.hold?.reason, "DevicesSilent");
+  await shop.command("deployment retry web --yes");
+  await shop.run(120);
+  assertEquals(shop.running(2), 10);
+});
+
+for (const [moment, seconds] of [["download it", 10], ["are dead, but not yet missed", 60]] as const) {
+  Deno.test(`a retry gives a release no further devices while the first ten ${moment}`, async () => {
+    await using shop = await Shop.after(1, 24, []);
+    shop.flaws.set(2, { symptom: "silences", afterS: 10 });
+    const takers = new Set<string>();
+    shop.onStart = ({ machine }) => takers.add(machine.id);
+    await shop.command("apply -f -", await shop.edited("release", specOf("release", 2)));
+    await shop.run(seconds);
+    await shop.command("release retry agent --yes");
+    await shop.run(300);
+    assertEquals(takers.size, 10);
+  });
+}
+
+Deno.test("a rollout that begins while the heartbeats are lost starts with its canary's next one", async () => {
+  await using shop = await Shop.after(1, 4, [1]);
+  await shop.command("label device till-3 canary=true");
+  await shop.run(10);
+  shop.loseHeartbeats();
+  await shop.deploy(2);
+  await shop.until("nobody starts", () => shop.running(2) > 0);
+  assertEquals([shop.running(2), shop.machines.get("till-3")?.runs.deployment?.content], [1, 2]);
 });
