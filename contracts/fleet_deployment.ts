@@ -41,7 +41,8 @@ export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
   ),
   waitForOffline,
   acknowledgedHold: described(
-    "Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does.",
+    "Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. " +
+      "The id in the Stalled condition, such as removal-7, confirms a removal that waits.",
     optional(shortText),
   ),
 });

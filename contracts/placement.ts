@@ -24,10 +24,14 @@ export const targetSelector: Decoder<TargetSelector> = described(
     // Nullable, so that an empty `matchLabels:` reaches the admission policy instead of being dropped.
     matchLabels: described("A device must have all of these labels.", optional(selectedLabels), { nullable: true }),
     // Unless it is nullable, the API server drops an empty `matchExpressions:`, and the selector fails open.
-    matchExpressions: described("Not supported: if present, even empty, no device matches.", optional(anything), {
-      nullable: true,
-      "x-kubernetes-preserve-unknown-fields": true,
-    }),
+    matchExpressions: described(
+      "Not supported: if present, even empty, no device matches. A deployment stays where it runs.",
+      optional(anything),
+      {
+        nullable: true,
+        "x-kubernetes-preserve-unknown-fields": true,
+      },
+    ),
   }),
   { "x-kubernetes-map-type": "atomic" },
 );

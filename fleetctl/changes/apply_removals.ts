@@ -14,6 +14,7 @@ import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { type DeploymentImpact, fleetImpact } from "./impact.ts";
+import { groupsOf, misspelledGroups } from "./misspelled_groups.ts";
 import { byName, type FleetState, inWriteOrder, keyOf, ofKind, whyOutdated } from "./plan.ts";
 import { planAll, removalText } from "./preview.ts";
 import { type ChangeOptions, reviewConsequence, willAsk } from "./question.ts";
@@ -42,6 +43,10 @@ export async function reviewRemovals(
   const { deployments, removals = 0 } = fleetImpact(before, after, itemized, fleet.nowMs());
   const losses = deployments.filter(({ lost }) => lost > 0);
   const isAsked = removals > 0 && willAsk(options, terminal);
+  // Only an edit of the targets has read every device, and so knows every group.
+  const retargeted = byName(retargetedBy(applied, before));
+  const narrowed = losses.filter(({ deployment }) => retargeted.has(deployment));
+  for (const text of typoWarnings(narrowed, after)) await note(terminal, text);
   if (isAsked) {
     const consequence = { action: "Apply", effect: removalText(removals), details: losses.map(lossLine) };
     await reviewConsequence(consequence, options, terminal);
@@ -113,6 +118,16 @@ function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly
     const acknowledgedHold = removalId(resourceIdentity(stored.metadata).generation + 1);
     return { ...input, spec: { ...input.spec, acknowledgedHold } };
   });
+}
+
+/** A misspelled group is the usual cause of a loss that nobody meant, so it is named before the question. */
+function typoWarnings(losses: readonly DeploymentImpact[], after: FleetState): string[] {
+  const groups = groupsOf(ofKind(after, "Device"));
+  return ofKind(after, "FleetDeployment")
+    .filter(({ metadata }) => losses.some(({ deployment }) => deployment === metadata.name))
+    .flatMap((one) =>
+      misspelledGroups(one.spec.allowedGroups, groups).map((text) => `warning: ${keyOf(one)}: ${text}`)
+    );
 }
 
 function lossLine({ deployment, lost, targets }: DeploymentImpact): string {

@@ -18,6 +18,7 @@ import { collect, outputOption, type OutputOptions } from "../arguments.ts";
 import { emptiedBy, reviewRemovals, waitText } from "../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../changes/batch.ts";
 import { confirmTasks, readFleet } from "../changes/confirm.ts";
+import { groupsOf, misspelledGroups } from "../changes/misspelled_groups.ts";
 import {
   type ApplyResult,
   byName,
@@ -41,7 +42,6 @@ import { FLEETCTL_PROBLEMS_MAX, type PlacedProblem, readManifest, repeatedInputs
 import { indented } from "../render/description.ts";
 import { note, type Terminal } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
-import { groupsOf, misspelledGroups } from "./listing.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
 

@@ -64,18 +64,6 @@ export async function notFound(kind: ResourceKind, name: string, context: Comman
   return EXIT.notFound;
 }
 
-export function groupsOf(devices: readonly Device[]): string[] {
-  return [...new Set(devices.flatMap(({ spec }) => spec.groups))];
-}
-
-/** A warning for each group that is not `known`, but close to one that is. Any other may simply have no device yet. */
-export function misspelledGroups(given: readonly string[], known: readonly string[]): string[] {
-  return given.flatMap((group) => {
-    const hint = known.includes(group) ? "" : suggestion(group, known);
-    return hint === "" ? [] : [`no device is in group ${group}${hint}`];
-  });
-}
-
 export function tableColumns<K extends ResourceKind>(
   kind: K,
   { output, showLabels }: TableOptions,

@@ -18,6 +18,7 @@ import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../
 import { checkPublished, pushAgents, type RegistryOptions } from "../artifacts/publish.ts";
 import { pinnedUrl, plannedArtifacts, type PushPlan } from "../artifacts/push_plan.ts";
 import { readReleaseFolder, type ReleaseFolder } from "../artifacts/release_folder.ts";
+import { misspelledGroups } from "../changes/misspelled_groups.ts";
 import { impactText, releasePreviewLines } from "../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -28,7 +29,7 @@ import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 import { applyCommand, readPreview } from "./apply.ts";
 import { addPushOptions } from "./artifact.ts";
-import { misspelledGroups, similarName } from "./listing.ts";
+import { similarName } from "./listing.ts";
 
 /** Long enough for the failures that take minutes to show, which the soak of a bare manifest misses. */
 const SOAK_DEFAULT_S = 600;

@@ -87,7 +87,9 @@ failures hold it again. It retries no failed device, and ends no pause.${kind ==
 Examples:
 ${example("proceed")} --dry-run  show what you would accept
 ${example("proceed")}`;
-  addChangeOptions(named("proceed")).description(`continue a ${noun} that a canary, a wave or the brake holds`)
+  const orRemoval = kind === "FleetDeployment" ? ", or confirm its removal" : "";
+  addChangeOptions(named("proceed"))
+    .description(`continue a ${noun} that a canary, a wave or the brake holds${orRemoval}`)
     .addHelpText("after", proceedHelp)
     .action((name: string, options: ChangeOptions) => runner.connected(proceedCommand, { ...options, kind, name }));
   addUndo(named("undo"), kind, runner);

@@ -40,6 +40,7 @@ import {
   targetOf,
 } from "../arguments.ts";
 import { confirmTasks } from "../changes/confirm.ts";
+import { groupsOf, misspelledGroups } from "../changes/misspelled_groups.ts";
 import { byName, conflictError } from "../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
 import { offlineCanariesText, previewRun, renderTaskPreview } from "../changes/task_preview.ts";
@@ -49,7 +50,7 @@ import { renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { getCommand } from "./get.ts";
-import { groupsOf, isSelected, misspelledGroups, notFound, printTargets } from "./listing.ts";
+import { isSelected, notFound, printTargets } from "./listing.ts";
 import { WATCH_FORMATS, watchCommand } from "./watch.ts";
 
 const HELP = `

@@ -83,6 +83,10 @@ async function undoCommand(
   const seen = await fleet.store.get(kind, name);
   if (seen === null) return await notFound(kind, name, context);
   const placement = await placementToRestore(seen, context);
+  if (placement === undefined && hasNoTargets(seen)) {
+    const limit = "undo brings targets back only while their removal waits";
+    await note(terminal, `warning: ${subject} targets no device, and ${limit}; apply the earlier manifest for that`);
+  }
   const record = await choose(seen, to, placement, fleet);
   const content = record?.content ?? contentOf(seen.spec);
   const isResumed = record !== undefined && seen.spec.paused;
@@ -146,6 +150,10 @@ async function placementToRestore(resource: StagedResource, context: CommandCont
   // The operator has yet to see the edit.
   const devices = ofKind(await readFleet(["Device"], context), "Device");
   return predictRemoval(resource, devices, context.fleet.nowMs()).reason === undefined ? undefined : placement;
+}
+
+function hasNoTargets({ kind, metadata, status }: StagedResource): boolean {
+  return kind === "FleetDeployment" && status?.targets === 0 && status.observedGeneration === metadata.generation;
 }
 
 /** Undefined if only the targets go back. A workload that came with the same edit goes back with them. */

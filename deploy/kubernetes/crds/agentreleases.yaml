@@ -206,7 +206,7 @@ spec:
                         pattern: ^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$
                         nullable: true
                     matchExpressions:
-                      description: "Not supported: if present, even empty, no device matches."
+                      description: "Not supported: if present, even empty, no device matches. A deployment stays where it runs."
                       nullable: true
                       x-kubernetes-preserve-unknown-fields: true
                 priority:

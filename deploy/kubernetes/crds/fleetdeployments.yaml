@@ -115,7 +115,7 @@ spec:
                         pattern: ^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$
                         nullable: true
                     matchExpressions:
-                      description: "Not supported: if present, even empty, no device matches."
+                      description: "Not supported: if present, even empty, no device matches. A deployment stays where it runs."
                       nullable: true
                       x-kubernetes-preserve-unknown-fields: true
                 podmanV0:
@@ -890,8 +890,9 @@ spec:
                   description: If false, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default they do.
                   type: boolean
                 acknowledgedHold:
-                  description: Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. One line
-                    of text, up to 128 characters.
+                  description: Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. The id
+                    in the Stalled condition, such as removal-7, confirms a removal that waits. One line of text, up to
+                    128 characters.
                   type: string
                   maxLength: 128
                   pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$

@@ -317,3 +317,21 @@ removalTest("the preview knows which devices run a deployment that cannot be rea
   const regrouped = { kind: "Device", metadata: { name: "d0" }, spec: { groups: ["other"] } };
   assertStringIncludes(await preview(regrouped), "remove containers from 1 device");
 });
+
+removalTest("apply names a misspelled group once, whether or not it asks", async (world) => {
+  const hints = (text: string) => text.match(/no device is in group .*/g);
+  const hint = ["no device is in group Edge; did you mean edge?"];
+  assertEquals(hints(await apply(world, TYPO, "", false)), hint);
+  assertEquals(hints(await apply(world, TYPO, "--dry-run")), hint);
+  assertEquals(hints(await apply(world, TYPO)), hint);
+  assertEquals(hints(await apply(world, { ...REVERT, ...only("d0") })), null);
+});
+
+removalTest("undo says that it cannot bring the targets back once the containers are gone", async (world) => {
+  const warning = "undo brings targets back only while their removal waits; apply the earlier manifest";
+  await startWait(world);
+  assert(!(await fleetctl(world, "deployment undo web --dry-run")).includes(warning));
+  await fleetctl(world, "deployment proceed web");
+  assertEquals(await pastsSoon(world), REMOVED);
+  assertStringIncludes(await fleetctl(world, "deployment undo web"), warning);
+});
