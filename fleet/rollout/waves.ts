@@ -107,8 +107,9 @@ function judgePlaces(cohort: Cohort, facts: WaveFacts): Place[] {
 
 function roleOf(result: Result, target: Target | undefined, nowMs: number): Role {
   if (result === "passed") return "passed";
-  const { deferral, isOnline, stage, toldAtMs = nowMs } = target ?? {};
-  const isLate = nowMs - toldAtMs >= LATE_AFTER_MS;
+  const { deferral, isOnline, silentSinceMs, stage, toldAtMs } = target ?? {};
+  // A device that took the change before a retry has not been told again.
+  const isLate = nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
   if (result === "paused") return isLate ? "lost" : "paused";
   if (result !== "underWay") return "lost";
   // A soak may be as long as the spec says.

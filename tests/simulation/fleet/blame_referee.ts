@@ -5,6 +5,7 @@
  * @module
  */
 import { assert } from "@std/assert";
+import { RESTARTS_IN_A_ROW_MIN } from "../../../fleet/devices/vitals.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { contentIn, isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
 import { findingsOn, HARMED_MIN, statusOf } from "./harm_referee.ts";
@@ -70,7 +71,10 @@ export class BlameReferee {
     const isAsBefore = silences.every(({ machine }) => this.#truth.restless.has(machine));
     const isExplained = isAsBefore || this.#isOutage(subject === "secret" ? "deployment" : subject, silences, subject);
     const counted = own.filter(({ symptom }) => symptom !== "silence" || !isExplained);
-    return new Set(counted.map(({ machine }) => machine)).size >= HARMED_MIN;
+    // An agent restarts with its machine, whatever makes that reboot.
+    const rebooting = this.#world.machines.values()
+      .filter(({ bootedAtMs }) => subject === "release" && bootedAtMs.length >= RESTARTS_IN_A_ROW_MIN);
+    return new Set([...counted.map(({ machine }) => machine), ...rebooting]).size >= HARMED_MIN;
   }
 
   #wasBroken(machine: Machine): boolean {

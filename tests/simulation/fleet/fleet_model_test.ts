@@ -25,6 +25,7 @@ const SEEDS = [
   3576,
   4336,
   4838,
+  5330,
 ];
 
 for (const seed of SEEDS) {

@@ -34,7 +34,7 @@ export class HarmReferee {
   readonly #truth: Truth;
   readonly #tolls = new Map<string, Toll>();
   readonly #secrets = new Map<Machine, string | undefined>();
-  /** Contents that had silenced devices before a restore, so that nothing shows any more what those had taken. */
+  /** Contents that had harmed devices before a restore which cannot say what they run: silent ones, and old agents. */
   readonly #forgotten = new Set<number | undefined>();
   #judged = 0;
 
@@ -47,7 +47,8 @@ export class HarmReferee {
   excuseRestore(): void {
     const truth = this.#truth;
     for (const kind of KINDS) {
-      if (this.#harmed(kind).some(({ isSilenced }) => isSilenced)) this.#forgotten.add(truth.wishes[kind]?.content);
+      const isUntold = ({ isSilenced, traits }: Machine) => isSilenced || (kind === "deployment" && traits.isOld);
+      if (this.#harmed(kind).some(isUntold)) this.#forgotten.add(truth.wishes[kind]?.content);
     }
     for (const toll of this.#tolls.values()) {
       const targets = truth.targets(toll.kind);
@@ -71,7 +72,12 @@ export class HarmReferee {
   #judgeStart({ content, kind, machine, revision, wasFailing }: Start): void {
     const [flaw, wish] = [machine.flawOf(content), this.#truth.wishes[kind]];
     if (flaw === undefined || wish?.content !== content) return;
-    assert(!this.#isPlainlyBad(kind), `${machine.id} takes ${kind} ${content}, long after it began to harm devices`);
+    // A device that has its place already tries again with a corrected secret.
+    const attempts = this.#truth.starts.filter((one) =>
+      one.machine === machine && one.content === content && one.revision === revision
+    );
+    const isAllowed = (kind === "deployment" && wasFailing && attempts.length > 1) || !this.#isPlainlyBad(kind);
+    assert(isAllowed, `${machine.id} takes ${kind} ${content}, long after it began to harm devices`);
     // A download that fails harms nobody. It must stop all the same if it fails everywhere.
     const isHarmless = flaw.symptom === "unavailable" && (flaw.only !== undefined || flaw.spares !== undefined);
     const wasBroken = !machine.canDownload || kind === "deployment" && (wasFailing || machine.isUnhealthy);

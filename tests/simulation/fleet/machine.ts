@@ -118,14 +118,12 @@ export class Machine {
 
   tick(): void {
     const nowMs = this.#world.nowMs();
+    if (nowMs >= (this.#bootsAtMs ?? Infinity)) this.#comeUp();
     if (this.isOnline !== this.contact.isOnline) {
       this.contact = { isOnline: this.isOnline, sinceMs: nowMs };
       this.pace.wake();
     }
-    if (this.#bootsAtMs !== undefined) {
-      if (nowMs < this.#bootsAtMs) return;
-      this.#comeUp();
-    }
+    if (this.isRebooting) return;
     if (this.#upgrade !== undefined && nowMs >= this.#upgrade.endsAtMs) this.#endUpgrade(this.#upgrade.attempt);
     this.workload.tick();
     if (this.#task !== undefined && nowMs >= this.#task.rebootsAtMs) {

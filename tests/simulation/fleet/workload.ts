@@ -10,7 +10,7 @@ import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../..
 import { REPLACE_RETRY_MS } from "../../../agent/workloads/slot_history.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import type { DeploymentPhase, DeploymentReason } from "../../../contracts/fleet_deployment.ts";
-import { contentIn, type Flaw, isTypo, type Kind, type Traits } from "./changes.ts";
+import { contentIn, type Flaw, isTypo, type Kind, type Subject, type Traits } from "./changes.ts";
 import type { Pace } from "./pace.ts";
 
 /** A current agent takes a container back after this many restarts. */
@@ -42,7 +42,7 @@ interface Host {
   readonly runs: { deployment?: Program | undefined };
   readonly harmedSinceMs: { deployment?: number | undefined };
   readonly failedAtMs: { deployment?: number };
-  readonly changed: { secret?: { readonly fromMs: number; readonly untilMs: number } };
+  readonly changed: Partial<Record<Subject, { readonly fromMs: number; readonly untilMs: number }>>;
   flawOf(content: number): Flaw | undefined;
   begin(kind: Kind, content: number, revision?: number): number;
   run(kind: Kind, content: number): void;
@@ -112,6 +112,8 @@ export class Workload {
     if (isSame && (this.isPulling || !isRekeyed && !isRetried)) return this.#report(this.#outcome);
     this.#pullEndsAtMs = this.#triesAgainAtMs = undefined;
     const container = machine.runs.deployment;
+    // Nobody else knows which container it has gone back to, or has kept.
+    if (!isSame) machine.changed.deployment = { fromMs: this.#world.nowMs(), untilMs: this.#world.nowMs() };
     if (container?.content !== content) {
       this.#pullEndsAtMs = machine.begin("deployment", content, entry.revision);
       this.#report({ phase: "progressing", reason: "Pulling" });
