@@ -75,8 +75,11 @@ function causeHint(resource: StagedResource, view: FleetView): string | undefine
 /** The end of a finding's `next`: what helps, if anything is known to. */
 export function remedyHint(resource: StagedResource, view: FleetView): string {
   const [hint, undo] = [causeHint(resource, view), undoHint(resource, view)];
+  const undoIfAtFault = undo.replace("; ", "; if the change is at fault, ");
   // A mistyped address or name looks the same.
-  return hint === undefined ? undo : `; ${hint}${undo.replace("; ", "; if the change is at fault, ")}`;
+  if (hint !== undefined) return `; ${hint}${undoIfAtFault}`;
+  // A version is stable only if few devices have failed because of it. The others were failing before.
+  return resource.status?.rollout?.phase === "Observing" ? undoIfAtFault : undo;
 }
 
 /** Empty if there is nothing to go back to, or the change is not to blame. */

@@ -26,6 +26,8 @@ const SEEDS = [
   4336,
   4838,
   5330,
+  6167,
+  6215,
 ];
 
 for (const seed of SEEDS) {

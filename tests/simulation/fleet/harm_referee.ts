@@ -37,6 +37,7 @@ export class HarmReferee {
   /** Contents that had harmed devices before a restore which cannot say what they run: silent ones, and old agents. */
   readonly #forgotten = new Set<number | undefined>();
   #judged = 0;
+  #restoredAtMs = 0;
 
   constructor(world: World, truth: Truth) {
     this.#world = world;
@@ -46,6 +47,7 @@ export class HarmReferee {
   /** A restore forgets what devices have taken since the backup, if they are offline, on hold or no targets any more. */
   excuseRestore(): void {
     const truth = this.#truth;
+    this.#restoredAtMs = this.#world.nowMs();
     for (const kind of KINDS) {
       const isUntold = ({ isSilenced, traits }: Machine) => isSilenced || (kind === "deployment" && traits.isOld);
       if (this.#harmed(kind).some(isUntold)) this.#forgotten.add(truth.wishes[kind]?.content);
@@ -83,7 +85,9 @@ export class HarmReferee {
     const wasBroken = !machine.canDownload || kind === "deployment" && (wasFailing || machine.isUnhealthy);
     if (isHarmless || wasBroken || flaw.afterS >= wish.soakS) return;
     // A retry starts the waves over, but the devices that fell silent still count.
-    const silent = this.#harmed(kind).filter(({ isSilenced }) => isSilenced && flaw.symptom === "silences");
+    const silent = this.#harmed(kind).filter(({ harmedSinceMs, isSilenced }) =>
+      isSilenced && flaw.symptom === "silences" && (harmedSinceMs[kind] ?? 0) > this.#restoredAtMs
+    );
     this.#count(kind, `${kind} ${content}, revision ${revision},`, machine, silent);
   }
 
