@@ -5,7 +5,7 @@
  * @module
  */
 import { canonicalJson } from "./canonical_json.ts";
-import { type ContainerSettings, FILE_MODE_DEFAULT } from "./container_settings.ts";
+import { type ContainerSettings, FILE_MODE_DEFAULT, SECRET_MODE_DEFAULT } from "./container_settings.ts";
 import { defined } from "./defined.ts";
 import {
   CONTAINER_STOP_DEFAULT_S,
@@ -44,6 +44,10 @@ interface ContentSecret {
   readonly env: string;
   /** The file's path, if it is not `/run/secrets/NAME`. */
   readonly target?: string;
+  /** These three are absent if they have their defaults. */
+  readonly mode?: string;
+  readonly uid?: number;
+  readonly gid?: number;
 }
 
 /** Absent members are left to the image or to Podman. */
@@ -108,10 +112,21 @@ function laterContent({ healthCheck, limits = {}, secrets = [] }: WorkloadContai
         startPeriodS: healthCheck.startPeriodSeconds ?? 0,
       },
     }),
-    ...(secrets.length === 0
-      ? {}
-      : { secrets: secrets.map(({ env = "", name, target }) => defined({ name, env, target })) }),
+    ...(secrets.length === 0 ? {} : { secrets: secrets.map(secretContent) }),
   };
+}
+
+function secretContent(secret: NonNullable<WorkloadContainer["secrets"]>[number]): ContentSecret {
+  const { env = "", gid, name, target, uid } = secret;
+  const mode = secret.mode?.padStart(4, "0");
+  return defined({
+    name,
+    env,
+    target,
+    mode: mode === SECRET_MODE_DEFAULT ? undefined : mode,
+    uid: uid || undefined,
+    gid: gid || undefined,
+  });
 }
 
 /** Omits the members that are unused, whether absent, empty or false. */
@@ -150,6 +165,12 @@ export function usesSettings(container: WorkloadContainer): boolean {
   const { secrets = [] } = container;
   return secrets.some(({ target }) => target !== undefined) ||
     Object.keys(settingsContent(container)).length > 0;
+}
+
+/** Whether a container uses anything that entry schema 5 has added. */
+export function needsSchema5({ devices = [], secrets = [] }: WorkloadContainer): boolean {
+  return secrets.map(secretContent).some(({ gid, mode, uid }) => (mode ?? uid ?? gid) !== undefined) ||
+    devices.some(({ source, target }) => source.includes(":") || target?.includes(":"));
 }
 
 /** Whether a workload uses members that a schema 1 agent would ignore. Such an agent must not run it. */

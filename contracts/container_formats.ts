@@ -41,10 +41,19 @@ export const mountTarget = text({
   pattern: new RegExp(`^${SEGMENTS}$`),
 });
 
+/** Every link in a `by-path` folder has colons. A path with one requires entry schema 5. */
+const DEVICE_SEGMENTS = String.raw`(?:/\.*[^\u0000-\u001f\u007f,/.][^\u0000-\u001f\u007f,/]*)+`;
+
 export const devicePath = text({
-  what: "a path under /dev without a final slash, . or .. segments, colons and commas",
+  what: "a path under /dev without a final slash, . or .. segments and commas",
   maxChars: VOLUME_PATH_MAX_CHARS,
-  pattern: new RegExp(`^/dev${SEGMENTS}$`),
+  pattern: new RegExp(`^/dev${DEVICE_SEGMENTS}$`),
+});
+
+export const deviceTarget = text({
+  what: "an absolute path without a final slash, . or .. segments and commas",
+  maxChars: VOLUME_PATH_MAX_CHARS,
+  pattern: new RegExp(`^${DEVICE_SEGMENTS}$`),
 });
 
 /** Index of the first duplicate. */

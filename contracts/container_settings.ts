@@ -20,6 +20,7 @@ import {
   containerName,
   containerPath,
   devicePath,
+  deviceTarget,
   environmentName,
   mountTarget,
   NO_DOT_SEGMENTS,
@@ -48,6 +49,8 @@ const OWNER_ID_MAX = 65_535;
 /** The address in `extraHosts` that stands for the device. */
 export const HOST_GATEWAY = "host-gateway";
 export const FILE_MODE_DEFAULT = "0644";
+/** Podman's default: readable by any user in the container. */
+export const SECRET_MODE_DEFAULT = "0444";
 
 /** Linux's capabilities without `CAP_`. SYS_ADMIN is left out: with it a container is as good as privileged. */
 export const ADDABLE_CAPABILITIES: readonly string[] = `AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF
@@ -102,13 +105,20 @@ const dependency = object({
   ),
 });
 
+/** The members that say who may use a mounted file. */
+export function fileAccess(defaultMode: string) {
+  return {
+    mode: described(`The permissions. Default '${defaultMode}'.`, optional(mode)),
+    uid: described("The owner in the container. Default 0.", optional(integer(0, OWNER_ID_MAX))),
+    gid: described("The group in the container. Default 0.", optional(integer(0, OWNER_ID_MAX))),
+  };
+}
+
 const fileShape = object({
   target: described("The file's path in the container.", mountTarget),
   content: described("The content, as text.", optional(text({ what: "text", maxChars: FILE_MAX_CHARS, minChars: 0 }))),
   base64: described("The content, if it is not text.", optional(paddedBase64)),
-  mode: described(`The permissions. Default '${FILE_MODE_DEFAULT}'.`, optional(mode)),
-  uid: described("The owner in the container. Default 0.", optional(integer(0, OWNER_ID_MAX))),
-  gid: described("The group in the container. Default 0.", optional(integer(0, OWNER_ID_MAX))),
+  ...fileAccess(FILE_MODE_DEFAULT),
 });
 const ONE_CONTENT = "must have either content or base64";
 const file = withRules(
@@ -123,7 +133,7 @@ export const containerFiles = list(file, FILES_MAX);
 
 const device = object({
   source: described("A device node, a link to one, or a folder of them.", devicePath),
-  target: described("The path in the container. Defaults to the source.", optional(mountTarget)),
+  target: described("The path in the container. Defaults to the source.", optional(deviceTarget)),
 });
 
 function capabilityList(names: readonly string[]) {

@@ -42,6 +42,11 @@ pure("podmanV0 names the field and the problem of a bad setting", () => {
     [{ capabilities: { add: ["ALL"] } }, "capabilities.add[0]: is ALL, which would make the container privileged"],
     [{ ulimits: [{ name: "nofile", soft: 2, hard: 1 }] }, "ulimits[0].soft: is 2, at most hard: 1"],
     [{ secrets: [{ name: "a", env: "A", target: "/a" }] }, "secrets[0]: has both env and target"],
+    [{ secrets: [{ name: "a", env: "A", uid: 0 }] }, "secrets[0]: has both env and uid"],
+    [
+      { secrets: [{ name: "a", env: "A" }, { name: "a", mode: "0400" }, { name: "a", target: "/a" }] },
+      "secrets[2]: must have the same mode, uid and gid as the other mount of that secret",
+    ],
     [{ dependsOn: [{ name: "x" }] }, "dependsOn[0].name: is x, which is no container of the deployment"],
     [{ dependsOn: [{ name: "app" }] }, "dependsOn: leads into a cycle, so these would never start: app"],
     [

@@ -7,7 +7,7 @@
  * @module
  */
 import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
-import { needsLaterAgent, usesSettings } from "./container_content.ts";
+import { needsLaterAgent, needsSchema5, usesSettings } from "./container_content.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from "./formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, IN_FLIGHT_MAX, SOAK_MAX_S } from "./limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
@@ -139,10 +139,11 @@ export type DesiredGeneration = {
 export const DESIRED_ENTRY_SCHEMA = 1;
 /**
  * Newest entry schema that this program understands. It is raised for members that must not be ignored: schema 2 adds a
- * container's `limits`, `healthCheck` and `secrets`, schema 3 `healthCheck.restart`, and schema 4 the deployment's
- * network, start order, files, devices and kernel settings.
+ * container's `limits`, `healthCheck` and `secrets`, schema 3 `healthCheck.restart`, schema 4 the deployment's
+ * network, start order, files, devices and kernel settings, and schema 5 a secret's owner and mode, and colons in the
+ * paths of devices.
  */
-export const DESIRED_ENTRY_SCHEMA_NEWEST = 4;
+export const DESIRED_ENTRY_SCHEMA_NEWEST = 5;
 
 /**
  * The oldest entry schema that can express a workload. Older agents thus run what they fully understand, and nothing
@@ -151,6 +152,7 @@ export const DESIRED_ENTRY_SCHEMA_NEWEST = 4;
  * @param workload The workload
  */
 export function entrySchemaOf(workload: PodmanV0): number {
+  if (workload.containers.some(needsSchema5)) return 5;
   if (workload.containers.some(usesSettings)) return 4;
   if (workload.containers.some(({ healthCheck }) => healthCheck?.restart)) return 3;
   return needsLaterAgent(workload) ? 2 : DESIRED_ENTRY_SCHEMA;

@@ -210,6 +210,16 @@ pure("an entry requires the oldest agent that supports all its fields", () => {
     assertEquals(schemaOf(unused), 1);
   }
   for (const used of [{ sharedNetwork: true }, { secrets: [{ name: "s", target: "/s" }] }, { hostname: "a" }]) {
+    assertEquals(schemaOf(used), 4);
+  }
+  assertEquals(schemaOf({ secrets: [{ name: "s", mode: "444", uid: 0, gid: 0 }] }), 2);
+  for (
+    const used of [
+      ...[{ mode: "0400" }, { uid: 1 }, { gid: 1 }].map((access) => ({ secrets: [{ name: "s", ...access }] })),
+      { devices: [{ source: "/dev/serial/by-path/usb-0:1:1.0" }] },
+      { devices: [{ source: "/dev/ttyS0", target: "/dev/a:b" }] },
+    ]
+  ) {
     assertEquals(schemaOf(used), DESIRED_ENTRY_SCHEMA_NEWEST);
   }
 });

@@ -26,7 +26,7 @@ import {
   mountTarget,
   NO_DOT_SEGMENTS,
 } from "./container_formats.ts";
-import { CONTAINER_SETTINGS } from "./container_settings.ts";
+import { CONTAINER_SETTINGS, fileAccess, SECRET_MODE_DEFAULT } from "./container_settings.ts";
 import { labels } from "./formats.ts";
 import { image } from "./image_reference.ts";
 import {
@@ -187,14 +187,20 @@ const usedSecretShape = object({
   ),
   // Requires entry schema 4.
   target: described("The path to mount it at instead.", optional(mountTarget)),
+  // These require entry schema 5.
+  ...fileAccess(SECRET_MODE_DEFAULT),
 });
 /** Decodes a reference to a secret. */
 const usedSecret = withRules(
   refined(usedSecretShape, (secret, path) => {
-    if (secret.env !== undefined && secret.target !== undefined) throw decodeError(path, "has both env and target");
+    const ofFile = (["target", "mode", "uid", "gid"] as const).find((member) => secret[member] !== undefined);
+    if (secret.env !== undefined && ofFile !== undefined) throw decodeError(path, `has both env and ${ofFile}`);
     return secret;
   }),
-  { rule: "!has(self.env) || !has(self.target)", message: "must not have both env and target" },
+  {
+    rule: "!has(self.env) || !has(self.target) && !has(self.mode) && !has(self.uid) && !has(self.gid)",
+    message: "must not have env together with target, mode, uid or gid",
+  },
 );
 
 const ownLabels = refined(labels, (value, path) => {
@@ -285,7 +291,14 @@ export type WorkloadContainer = {
     readonly startPeriodSeconds?: number;
     readonly restart?: boolean;
   };
-  readonly secrets?: { readonly name: string; readonly env?: string; readonly target?: string }[];
+  readonly secrets?: {
+    readonly name: string;
+    readonly env?: string;
+    readonly target?: string;
+    readonly mode?: string;
+    readonly uid?: number;
+    readonly gid?: number;
+  }[];
   readonly sharedNetwork?: boolean;
   readonly aliases?: string[];
   readonly hostname?: string;

@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import type { ContentVolume } from "../../contracts/container_content.ts";
-import { STOP_SIGNALS } from "../../contracts/container_settings.ts";
+import { SECRET_MODE_DEFAULT, STOP_SIGNALS } from "../../contracts/container_settings.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { AnonymousVolume, ContainerSpec } from "./port.ts";
 
@@ -185,12 +185,15 @@ function healthOf({ healthCheck }: ContainerSpec): Record<string, unknown> {
   };
 }
 
-/** Podman's default: readable by any user in the container. */
-const SECRET_MODE = 0o444;
-
 function secretsOf({ secrets = [] }: ContainerSpec, files: readonly MountedSecret[]): Record<string, unknown> {
   const mounted = secrets.filter(({ env }) => env === "")
-    .map(({ name, target = name }) => ({ Source: name, Target: target, UID: 0, GID: 0, Mode: SECRET_MODE }));
+    .map(({ gid = 0, mode = SECRET_MODE_DEFAULT, name, target = name, uid = 0 }) => ({
+      Source: name,
+      Target: target,
+      UID: uid,
+      GID: gid,
+      Mode: parseInt(mode, 8),
+    }));
   const variables = secrets.filter(({ env }) => env !== "");
   return {
     ...(mounted.length + files.length === 0 ? {} : { secrets: [...mounted, ...files] }),

@@ -62,7 +62,7 @@ function plainSecret(secret: UsedSecret, deviceId: string, { secrets }: DeviceVa
   if (version === undefined) return secret;
   const name = secret.name.slice(0, NAME_KEPT_CHARS) + markOf(deviceId) + version;
   return secret.env === undefined
-    ? { name, target: secret.target ?? defaultSecretTarget(secret.name) }
+    ? { ...secret, name, target: secret.target ?? defaultSecretTarget(secret.name) }
     : { ...secret, name };
 }
 

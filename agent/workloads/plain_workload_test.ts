@@ -25,13 +25,16 @@ Deno.test("plainState() makes variables of the device's ID and labels, and refus
 
 Deno.test("plainState() mounts a delivered secret under its own name, and leaves a local one as it is", () => {
   const [long, version] = ["n".repeat(63), "0123456789abcdef"];
-  const secrets = [{ name: long }, { name: long, env: "KEY" }, { name: long, target: "/key" }, { name: "local" }];
+  const access = { mode: "0400", uid: 999, gid: 999 };
+  const secrets = [{ name: long, ...access }, { name: long, env: "KEY" }, { name: long, target: "/key", ...access }, {
+    name: "local",
+  }];
   const container = workloadContainer(plain({ secrets }, { secrets: { [long]: version } }), "");
   const name = container.secrets?.[0]?.name ?? "";
   assertEquals(container.secrets, [
-    { name, target: `/run/secrets/${long}` },
+    { name, target: `/run/secrets/${long}`, ...access },
     { name, env: "KEY" },
-    { name, target: "/key" },
+    { name, target: "/key", ...access },
     { name: "local" },
   ]);
   assertEquals([deliveredVersion(name, "pump-7"), deliveredVersion(name, "pump-8")], [version, undefined]);

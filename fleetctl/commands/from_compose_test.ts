@@ -239,6 +239,26 @@ Deno.test("from-compose points out passwords without repeating them, and reads n
   assert(!err.includes("hunter2"));
 });
 
+Deno.test("from-compose carries over the mode and owner of a secret", async () => {
+  const { first } = await converted(
+    web(`secrets: [{source: key, uid: "999", gid: 70, mode: 0400}]`, "secrets: {key: {external: true}}"),
+  );
+  assertEquals(first.secrets, [{ name: "key", mode: "0400", uid: 999, gid: 70 }]);
+});
+
+Deno.test("from-compose keeps the colons in the path of a device", async () => {
+  const link = "/dev/serial/by-path/platform-usb-0:1:1.0-port";
+  const { first } = await converted(
+    web(`devices: ["${link}0", "${link}1:rw", "${link}2:/dev/a:rwm", {source: "${link}3", target: /dev/b}]`),
+  );
+  assertEquals(first.devices, [
+    { source: `${link}0` },
+    { source: `${link}1` },
+    { source: `${link}2`, target: "/dev/a" },
+    { source: `${link}3`, target: "/dev/b" },
+  ]);
+});
+
 Deno.test("from-compose prints no manifest if --secret misses its variable", async () => {
   const { code, err } = await convert(web("environment: [PASSWORD=hunter2]"), {}, "--secret PASWORD=db");
   assertEquals(code, EXIT.badDocument);

@@ -6,7 +6,7 @@
 import { relative, resolve } from "node:path";
 import { shell } from "../../lib/shell_command.ts";
 import type { Field } from "./field.ts";
-import { statIfPresent } from "./local_files.ts";
+import { accessOf, statIfPresent } from "./local_files.ts";
 import { readEnvFile } from "./project.ts";
 import { truth } from "./units.ts";
 
@@ -96,5 +96,5 @@ function mountedSecret(item: Field, declared: Field, groups: readonly string[]) 
   const name = declaration.get("name").text() ?? source;
   item.note(`the value stays out of the manifest; deliver it with '${setCommand(name, groups)}'`);
   const target = resolve("/run/secrets", (item.isMapping ? item.get("target").text() : undefined) ?? source);
-  return { name, target: target === `/run/secrets/${name}` ? undefined : target };
+  return { name, target: target === `/run/secrets/${name}` ? undefined : target, ...accessOf(item) };
 }

@@ -6,11 +6,13 @@
 import { Buffer, isUtf8 } from "node:buffer";
 import { join, posix, relative } from "node:path";
 import { FILE_MAX_CHARS, FILES_MAX } from "../../contracts/container_settings.ts";
+import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { ContainerFile } from "../../lib/packed_files.ts";
 import { inputError } from "../../lib/program.ts";
 import { readInput } from "../manifest/read_input.ts";
 import type { Field } from "./field.ts";
+import { decimal, fileMode } from "./units.ts";
 
 /** These only keep a folder in Git. */
 const GIT_NAMES = [".git", ".gitignore", ".gitkeep", ".keep"];
@@ -23,6 +25,16 @@ export async function statIfPresent(path: string): Promise<Deno.FileInfo | undef
     if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory) return undefined;
     throw inputError(`Cannot read ${path}: ${errorText(error)}`, error);
   }
+}
+
+/** The mode and owner that an item of a service's `configs` or `secrets` asks for. */
+export function accessOf(item: Field): Pick<ContainerFile, "mode" | "uid" | "gid"> {
+  if (!item.isMapping) return {};
+  return defined({
+    mode: item.get("mode").read(fileMode),
+    uid: item.get("uid").read(decimal),
+    gid: item.get("gid").read(decimal),
+  });
 }
 
 /** The files at or below `path`. What cannot be carried is reported on `field`. */

@@ -14,8 +14,8 @@ import type { ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { holdsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
-import { readLocalFiles, statIfPresent } from "./local_files.ts";
-import { decimal, fileMode, mebibytes, numericMode, truth } from "./units.ts";
+import { accessOf, readLocalFiles, statIfPresent } from "./local_files.ts";
+import { fileMode, mebibytes, numericMode, truth } from "./units.ts";
 
 /** An item of a service's `volumes`. */
 interface Mount {
@@ -209,11 +209,7 @@ async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
   const option = (key: string) => item.isMapping ? item.get(key) : undefined;
   const source = (option("source") ?? item).text() ?? "";
   const target = posix.resolve("/", option("target")?.text() ?? source);
-  const access = defined({
-    mode: option("mode")?.read(fileMode),
-    uid: option("uid")?.read(decimal),
-    gid: option("gid")?.read(decimal),
-  });
+  const access = accessOf(item);
   const declared = root.get("configs").get(source);
   declared.get("name");
   const [file, variable] = [declared.get("file"), declared.get("environment")];
@@ -243,10 +239,13 @@ function shortTmpfs(item: Field) {
   return defined({ target: posix.normalize(target).replace(/\/$/, ""), sizeMiB, mode });
 }
 
+/** Only a colon before the target or the permissions separates. Others belong to the path, as in `by-path` links. */
+const DEVICE_SEPARATOR_REGEXP = /:(?=\/|[rwm]+$)/;
+
 function deviceOf(item: Field) {
   const parts = item.isMapping
     ? ["source", "target", "permissions"].map((key) => item.get(key).text())
-    : item.text()?.split(":");
+    : item.text()?.split(DEVICE_SEPARATOR_REGEXP);
   if (parts === undefined) return [];
   const permissions = /^[rwm]+$/.test(parts.at(-1) ?? "") ? parts.pop() : "rw";
   const [source = "", target = source] = parts;

@@ -177,7 +177,11 @@ export const BAD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.capabilities`, [{ add: ["ALL"] }, { add: ["SYS_ADMIN"] }, { drop: ["CAP_KILL"] }]],
   ["FleetDeployment", `${APP}.sysctls`, [{ "kernel.shmmax": "1" }]],
   ["FleetDeployment", `${APP}.ulimits`, [[{ name: "nofile", soft: 2, hard: 1 }]]],
-  ["FleetDeployment", `${APP}.secrets`, [[{ name: "a", env: "A", target: "/a" }]]],
+  ["FleetDeployment", `${APP}.secrets`, [[{ name: "a", env: "A", target: "/a" }], [{
+    name: "a",
+    env: "A",
+    mode: "0400",
+  }]]],
   ["FleetDeployment", `${APP}.workingDir`, ["/a/.."]],
   ["TaskSchedule", "spec.schedule", [{}, { daily: { at: "24:00" } }, { daily: { at: "02:00" }, cron: "0 2 * * *" }]],
   ["TaskSchedule", "spec.schedule", crons("@daily", "0 0 2 * * *", "0 2 1 * 1", "0 2 */2 * 1", "TZ=UTC 2 * * *")],
@@ -191,7 +195,11 @@ export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
   ["AgentRelease", "spec.paused", [null]],
   // Beyond CEL's cost budget.
   ["FleetDeployment", `${APP}.ports`, [times(2, () => ({ containerPort: 80, hostPort: 80 }))]],
-  ["FleetDeployment", `${APP}.secrets`, [[{ name: "a" }, { name: "a" }]]],
+  ["FleetDeployment", `${APP}.secrets`, [[{ name: "a" }, { name: "a" }], [{ name: "a" }, {
+    name: "a",
+    target: "/a",
+    uid: 1,
+  }]]],
   ["FleetDeployment", `${APP}.tmpfs`, [[{ target: "/etc/shop" }]]],
   ["FleetDeployment", `${APP}.dependsOn`, [[{ name: "metrics", condition: "healthy" }]]],
   // CEL has no size as JSON, no length in UTF-16, and another URL parser.

@@ -12,6 +12,7 @@ const PROBES = [
   ["cat /data/conf/packed", "inside a volume"],
   ["cat /etc/app/key", "s3cr3t"],
   ["cat /run/secrets/key", "s3cr3t"],
+  ["busybox stat -c '%a %u %g' /etc/app/key", "400 1000 70"],
   ["busybox od -An -tx1 private", " 00 01 ff"],
   ["busybox stat -c '%a %u %g' private", "600 1000 1000"],
   ["busybox wc -w <empty", "0"],
@@ -28,6 +29,8 @@ const PROBES = [
 
 export const SETTINGS_PROBE_OUTPUT: readonly string[] = PROBES.map(([, line]) => line);
 
+const KEY = { name: "key", mode: "0400", uid: 1_000, gid: 70 };
+
 export const SETTINGS_PROBE: WorkloadContainer = {
   name: "probe",
   image: "localhost/app:1",
@@ -35,7 +38,7 @@ export const SETTINGS_PROBE: WorkloadContainer = {
   restartPolicy: "no",
   user: "1000:1000",
   volumes: [{ type: "named", source: "probe", target: "/data" }],
-  secrets: [{ name: "key", target: "/etc/app/key" }, { name: "key" }],
+  secrets: [{ ...KEY, target: "/etc/app/key" }, KEY],
   files: [
     { target: "/etc/app/app.conf", content: "größe = 1\n" },
     { target: "/etc/app/private", base64: "AAH/", mode: "0600", uid: 1_000, gid: 1_000 },

@@ -2,12 +2,12 @@ import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { packFiles } from "../../lib/packed_files.ts";
 import { workload } from "./deployment_documents.ts";
 
-/** A container with every member of entry schema 4. It depends on one named `metrics`. */
+/** A container with every member of entry schemas 4 and 5. It depends on one named `metrics`. */
 export const STACK_CONTAINER: WorkloadContainer = {
   name: "broker",
   image: "registry.example/broker:2",
   sharedNetwork: true,
-  secrets: [{ name: "password", target: "/etc/broker/password" }],
+  secrets: [{ name: "password", target: "/etc/broker/password", mode: "0400", uid: 1883, gid: 1883 }],
   aliases: ["mqtt", "Home_Broker.local"],
   hostname: "broker-1",
   extraHosts: [{ name: "device", address: "host-gateway" }, { name: "plc", address: "192.0.2.7" }],

@@ -404,7 +404,7 @@ spec:
                                 type: boolean
                           secrets:
                             description: Secrets set with 'fleetctl secret set', or created on the device with 'podman secret create'. Up to 64
-                              items. Must not have both env and target.
+                              items. Must not have env together with target, mode, uid or gid.
                             type: array
                             maxItems: 64
                             items:
@@ -412,8 +412,8 @@ spec:
                               required:
                                 - name
                               x-kubernetes-validations:
-                                - rule: "!has(self.env) || !has(self.target)"
-                                  message: must not have both env and target
+                                - rule: "!has(self.env) || !has(self.target) && !has(self.mode) && !has(self.uid) && !has(self.gid)"
+                                  message: must not have env together with target, mode, uid or gid
                               properties:
                                 name:
                                   description: The secret's name in the fleet, or else in Podman. The name of a secret (letters, digits and . _ -), up to
@@ -436,6 +436,24 @@ spec:
                                   minLength: 1
                                   maxLength: 1024
                                   pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                                mode:
+                                  description: The permissions. Default '0444'. An octal mode in quotes, such as "0644", up to 4 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 4
+                                  pattern: ^[01]?[0-7]{3}$
+                                uid:
+                                  description: The owner in the container. Default 0. From 0 to 65535.
+                                  type: integer
+                                  format: int64
+                                  minimum: 0
+                                  maximum: 65535
+                                gid:
+                                  description: The group in the container. Default 0. From 0 to 65535.
+                                  type: integer
+                                  format: int64
+                                  minimum: 0
+                                  maximum: 65535
                           sharedNetwork:
                             description: Whether it joins the deployment's own network, where containers find each other by name. Default false.
                             type: boolean
@@ -578,18 +596,18 @@ spec:
                               properties:
                                 source:
                                   description: A device node, a link to one, or a folder of them. A path under /dev without a final slash, . or ..
-                                    segments, colons and commas, up to 1024 characters.
+                                    segments and commas, up to 1024 characters.
                                   type: string
                                   minLength: 1
                                   maxLength: 1024
-                                  pattern: ^\/dev(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                                  pattern: ^\/dev(?:\/\.*[^\x{0000}-\x{001f}\x{007f},/.][^\x{0000}-\x{001f}\x{007f},/]*)+$
                                 target:
-                                  description: The path in the container. Defaults to the source. An absolute path without a final slash, . or ..
-                                    segments, colons and commas, up to 1024 characters.
+                                  description: The path in the container. Defaults to the source. An absolute path without a final slash, . or .. segments
+                                    and commas, up to 1024 characters.
                                   type: string
                                   minLength: 1
                                   maxLength: 1024
-                                  pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                                  pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f},/.][^\x{0000}-\x{001f}\x{007f},/]*)+$
                           deviceEnv:
                             description: "Environment variables whose values differ by device. Up to 32 entries. Each key: the name of an
                               environment variable, up to 256 characters."

@@ -74,7 +74,7 @@ workloadTest("an emptied bucket, a lost generation and an interrupted snapshot r
 workloadTest("reports an entry that it cannot carry out", async ({ desired, engine, fixture }) => {
   await desired.write([
     { schema: 1, deploymentId: uuidOf(1), name: "other", generation: 1, wasmV3: {} },
-    { ...entryDocument(2, [APP], 4), schema: 5 },
+    { ...entryDocument(2, [APP], 4), schema: 99 },
     entryDocument(3, [{ ...APP, image: "no-registry" }]),
     entryDocument(4, [APP]),
     entryDocument(5, [containerOf("app", { volumes: [{ type: "bind", source: "/etc/harmony-fleet", target: "/e" }] })]),
@@ -88,7 +88,7 @@ workloadTest("reports an entry that it cannot carry out", async ({ desired, engi
     "web-5 1 failed InvalidWorkload",
   ]);
   const errors = reported.map(({ error = "", name }) => `${name}: ${error}`).join("\n");
-  assertMatch(errors, /web-2: the entry has schema 5, this agent supports up to 4/);
+  assertMatch(errors, /web-2: the entry has schema 99, this agent supports up to 5/);
   assertMatch(errors, /web-3: podmanV0\.containers\[0\]\.image: /);
   assertMatch(errors, /web-5: podmanV0\.containers\[0\]\.volumes\[0\]\.source: \/etc\/harmony-fleet, which no /);
   assertEquals(engine.all.map(({ name }) => name), ["web-4.app"]);

@@ -99,8 +99,8 @@ Deno.test({
       const engine = new PodmanEngine(service.socket);
       await engine.secretStore.create("key", new TextEncoder().encode("s3cr3t\n"));
       await engine.secretStore.create("fleet-file-server", new Uint8Array(1));
-      // A link such as those in /dev/serial/by-id may lead to another node after a boot.
-      const link = `${service.directory}/by-id`;
+      // A link such as those in /dev/serial/by-path may lead to another node after a boot.
+      const link = `${service.directory}/usb-0:1:1.0`;
       await Deno.symlink("/dev/null", link);
       const devices = [{ source: link, target: "/dev/radio" }];
       const content = containerContent({ ...SETTINGS_PROBE, image: service.image, devices });
