@@ -7,6 +7,7 @@
 readonly -A CONDA_TOOLS=(
   ['etcd kube-apiserver kubectl']='etcd=3.4.16 kubernetes-server=1.34.3 kubernetes-client=1.34.3'
   [actionlint]='actionlint=1.7.12'
+  ['docker-compose']='docker-compose=5.5.1'
   [helm]='kubernetes-helm=4.2.0'
   [lua]='lua=5.1.5'
   [node22]='nodejs=22'

@@ -165,6 +165,84 @@ services:
   assertEquals((await converted(compose, files, "--profile debug")).others[0]?.env, first.env);
 });
 
+Deno.test("from-compose resolves extends in each file, before the files override each other", async () => {
+  const { first, others: [worker] } = await converted(
+    web("user: first, environment: {A: first}", "  worker: {extends: web}"),
+    {
+      "site.yaml": "services: {web: {extends: {file: base.yaml, service: base}, user: site}}",
+      "base.yaml": "services: {base: {extends: empty, user: base, environment: {A: base}}, empty: null}",
+    },
+    "@/site.yaml",
+  );
+  assertEquals([first.user, first.env, worker?.user, worker?.env], ["site", { A: "base" }, "first", { A: "first" }]);
+});
+
+Deno.test("from-compose lets an override repeat, replace or leave what the file before says", async () => {
+  const { first } = await converted(
+    web(
+      `user: app, command: [run], env_file: [a.env, b.env], secrets: [key], ports: ["80:80"], environment: {C: c},
+      ulimits: {nofile: {soft: 1, hard: 2}}, depends_on: {job: {condition: service_completed_successfully}}`,
+      "  job: {image: a}\nsecrets: {key: {external: true}}",
+    ),
+    {
+      "a.env": "A=a\nB=$C",
+      "b.env": "A=b",
+      "site.yaml": web(`user: null, command: null, env_file: a.env, secrets: [key], ports: ["0.0.0.0:80:80"],
+        ulimits: {nofile: 8}, depends_on: [job]`),
+    },
+    "@/site.yaml",
+  );
+  assertEquals([first.user, first.command, first.env], ["app", undefined, { A: "b", B: "c", C: "c" }]);
+  assertEquals([first.secrets, first.dependsOn, first.ports?.length], [[{ name: "key" }], [{ name: "job" }], 1]);
+  assertEquals(first.ulimits, [{ name: "nofile", soft: 8, hard: 8 }]);
+});
+
+Deno.test("from-compose obeys !reset and !override, also through anchors and in a list of variables", async () => {
+  const { err, first, others } = await converted(
+    web(
+      `privileged: true, ports: ["80:80"], cap_add: [NET_RAW], environment: [A=1, B=2], user: app`,
+      "  old: {image: a}",
+    ),
+    {
+      "site.yaml": `x-tame: &tame {privileged: !reset null}
+x-ports: &ports !override ["8080:80"]
+services:
+  old: !reset
+  web:
+    <<: *tame
+    extends: {file: base.yaml, service: base}
+    ports: *ports
+    environment: {A: !reset null}
+    cap_add: !override
+      - CHOWN
+      - SYS_TIME`,
+      // A reset in a base does not reach the files before.
+      "base.yaml": `services: {base: {ports: ["81:81"], user: !reset null}}`,
+    },
+    "@/site.yaml",
+  );
+  assertEquals([first.ports, first.env, first.user], [[{ containerPort: 80, hostPort: 8080 }], { B: "2" }, "app"]);
+  assertEquals([first.capabilities, others], [{ add: ["CHOWN", "SYS_TIME"] }, []]);
+  assertStringIncludes(err, "site.yaml:12: note: services.web.cap_add[1]");
+});
+
+Deno.test("from-compose reads an included project with its own folder and variables", async () => {
+  const { first, others: [app] } = await converted(
+    `include: [{path: [db/compose.yaml, db/site.yaml]}]\nservices: {app: {extends: db, volumes: !reset []}, db: {user: top}}`,
+    {
+      ".env": "TAG=top",
+      "db/.env": "TAG=own\nNAME=own",
+      "db/compose.yaml": `services: {db: {image: "$NAME:$TAG", volumes: ["./conf:/conf:ro", "data:/data"]}}
+volumes: {data: null}`,
+      "db/site.yaml": "services: {db: {hostname: $COMPOSE_PROJECT_NAME}}",
+      "db/conf": "beside the database",
+    },
+  );
+  assertEquals([first.image, first.user, first.hostname], ["docker.io/library/own:top", "top", "shop"]);
+  assertEquals([first.files?.[0]?.content, first.volumes?.[0]?.source], ["beside the database", "shop_data"]);
+  assertEquals([app?.image, app?.user, app?.volumes], [first.image, "top", undefined]);
+});
+
 Deno.test("from-compose carries the project's files, and gives what is written a volume", async () => {
   const { first } = await converted(
     web(
@@ -303,6 +381,13 @@ Deno.test("from-compose names the cause of a wrong file, which no waiver excuses
     [web("user: '${ID:?}'"), "needs a value for ID"],
     [web("env_file: none.env"), "there is no file"],
     [web("extends: web"), "leads in a circle"],
+    [web("extends: db"), '"db", which is not a service of this file'],
+    [web("extends: {file: none.yaml, service: db}"), "extends.file: there is no file"],
+    [web("", "include: [compose.yaml]"), "compose.yaml:3: error: include[0]: leads in a circle"],
+    [web("", "include: [none.yaml]"), "include[0]: there is no file"],
+    [web("", "include: ['oci://r.example/stack']"), "is not fetched"],
+    [web("", "include: [{file: a.yaml}]"), "needs a path"],
+    [web("user: !remove a"), "Unresolved tag: !remove"],
     [web("depends_on: [db]"), "db is not a service"],
     [web("volumes: ['db:/db']"), "not under the top-level volumes"],
     [web("healthcheck: often"), "must be a mapping"],
@@ -345,6 +430,17 @@ Deno.test("from-compose stops a project that multiplies its files, keys or varia
       "base.yaml": `x-list: &list [${"A,".repeat(5_000)}]\nservices:\n  b10: {image: nginx}\n` +
         lines(10, (index) => `  b${index}: {environment: *list, extends: b${index + 1}}`),
     }],
+    "files that each include the next twice": [
+      web("", "include: [0.yaml]"),
+      Object.fromEntries(Array.from({ length: 31 }, (_, index) => [
+        `${index}.yaml`,
+        index === 30 ? "services: {}" : `include: [${index + 1}.yaml, ${index + 1}.yaml]`,
+      ])),
+    ],
+    "a reset in every service, of a long list": [
+      services("extends: {file: base.yaml, service: base}, environment: {A: !reset null}"),
+      { "base.yaml": `services: {base: {environment: [${"A,".repeat(10_000)}]}}` },
+    ],
     "a variable in every service": [services("environment: {A: $LARGE}"), { ".env": large }],
     "a variable that is passed on": [services("environment: [LARGE]"), { ".env": large }],
     "a variable in every line of .env": [web(""), { ".env": large + lines(60, (index) => `A${index}=$LARGE`) }],

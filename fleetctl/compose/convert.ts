@@ -23,7 +23,6 @@ import { truth } from "./units.ts";
 import { reportUnread } from "./unsupported.ts";
 
 export interface ConvertOptions extends ProjectOptions, SecretOptions {
-  readonly name: string;
   readonly waive?: readonly string[];
 }
 
@@ -32,6 +31,8 @@ const CONDITIONS = new Map([
   ["service_healthy", "healthy"],
   ["service_completed_successfully", "completed"],
 ]);
+/** What a name in a list means. In an override file, it takes back the condition of the file before. */
+const PLAIN_DEPENDENCY = { condition: "service_started", required: true };
 
 /** The manifest counts only if no finding is an error, and all losses are waived. */
 export async function convertCompose(options: ConvertOptions): Promise<{ manifest: unknown; findings: Finding[] }> {
@@ -96,7 +97,7 @@ function isKept(service: Field, waivers: readonly string[]): boolean {
 
 function dependenciesOf(service: Field, services: readonly Field[], root: Field) {
   const links = linksOf(service).map(({ field, name }) => ({ field, name, condition: undefined, isRequired: true }));
-  const listed = service.get("depends_on").pairs().map((field) => {
+  const listed = service.get("depends_on").pairs(/=/, PLAIN_DEPENDENCY).map((field) => {
     if (field.get("restart").read(truth)) {
       field.get("restart").note(`a change of ${field.key} does not restart this one`);
     }

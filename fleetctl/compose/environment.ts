@@ -5,9 +5,9 @@
  */
 import { relative, resolve } from "node:path";
 import { shell } from "../../lib/shell_command.ts";
+import { readEnvFile } from "./env_files.ts";
 import type { Field } from "./field.ts";
 import { accessOf, statIfPresent } from "./local_files.ts";
-import { readEnvFile } from "./project.ts";
 import { truth } from "./units.ts";
 
 const SECRET_NAME_REGEXP = /(?:pass(?:word|wd|phrase)|secret|token|(?:^|[_.-])(?:pass|pwd|psk)|(?:api|[_.-])key)$/i;
@@ -32,18 +32,21 @@ function setCommand(name: string, groups: readonly string[]): string {
 export async function environmentOf(service: Field, root: Field, { group, secret: delivered }: SecretOptions) {
   const variables = new Map<string, { field: Field; value: () => string | undefined }>();
   const fromFiles = new Map<string, string>();
-  for (const field of service.get("env_file").items()) {
-    for (const [name, value] of await envFileOf(field, fromFiles)) {
+  const listed = new Map(service.get("environment").pairs().map((field) => [field.key, field]));
+  // Compose reads these files last, so an included one sees the variables of the outermost project.
+  const known = (name: string) => root.file.variables.get(name) ?? listed.get(name)?.text() ?? fromFiles.get(name);
+  for (const field of service.get("env_file").distinctItems((item) => `${item.file.folder}/${envFileName(item)}`)) {
+    for (const [name, value] of await envFileOf(field, known)) {
       fromFiles.set(name, value);
       variables.set(name, { field, value: () => value });
     }
   }
-  for (const field of service.get("environment").pairs()) {
+  for (const field of listed.values()) {
     variables.set(field.key, { field, value: () => field.isSet ? field.text() : passedOn(field) });
   }
 
   const env = new Map<string, string>();
-  const secrets: { name: string; env?: string }[] = service.get("secrets").items().map((item) =>
+  const secrets: { name: string; env?: string }[] = service.get("secrets").distinctItems(secretTarget).map((item) =>
     mountedSecret(item, root.get("secrets"), group)
   );
   for (const [name, { field, value }] of variables) {
@@ -70,14 +73,16 @@ function passedOn(field: Field): string | undefined {
     field.note(`has no value, so it is not set; pass --env ${field.key}=VALUE`);
 }
 
-async function envFileOf(item: Field, earlier: ReadonlyMap<string, string>): Promise<Map<string, string>> {
-  const name = (item.isMapping ? item.get("path") : item).text() ?? "";
+function envFileName(item: Field): string {
+  return (item.isMapping ? item.get("path") : item).text() ?? "";
+}
+
+async function envFileOf(item: Field, get: (name: string) => string | undefined): Promise<Map<string, string>> {
   const isRequired = !item.isMapping || (item.get("required").read(truth) ?? true);
   const isRaw = item.isMapping && item.get("format").text() === "raw";
-  const path = relative(".", resolve(item.file.folder, name));
+  const path = relative(".", resolve(item.file.folder, envFileName(item)));
   if ((await statIfPresent(path))?.isFile) {
-    const outer = { ...item.variables, get: (name: string) => item.variables.get(name) ?? earlier.get(name) };
-    return await readEnvFile(path, outer, isRaw ? parseRaw : undefined);
+    return await readEnvFile(path, { ...item.variables, get }, isRaw ? parseRaw : undefined);
   }
   if (isRequired) item.error(`there is no file ${path}`);
   return new Map();
@@ -88,6 +93,11 @@ function parseRaw(text: string): Map<string, string> {
   return new Map([...text.matchAll(/^[ \t]*([^\s#=]+)=(.*)/gm)].map(([, name = "", value = ""]) => [name, value]));
 }
 
+function secretTarget(item: Field): string {
+  const name = item.isMapping ? item.get("target").text() ?? item.get("source").text() : item.text();
+  return resolve("/run/secrets", name ?? "");
+}
+
 function mountedSecret(item: Field, declared: Field, groups: readonly string[]) {
   const source = (item.isMapping ? item.get("source") : item).text() ?? "";
   // The value is never read here, wherever Compose would find it.
@@ -95,6 +105,6 @@ function mountedSecret(item: Field, declared: Field, groups: readonly string[]) 
   if (!declaration.isSet) item.error(`names ${JSON.stringify(source)}, which is not under the top-level secrets`);
   const name = declaration.get("name").text() ?? source;
   item.note(`the value stays out of the manifest; deliver it with '${setCommand(name, groups)}'`);
-  const target = resolve("/run/secrets", (item.isMapping ? item.get("target").text() : undefined) ?? source);
+  const target = secretTarget(item);
   return { name, target: target === `/run/secrets/${name}` ? undefined : target, ...accessOf(item) };
 }

@@ -20,7 +20,7 @@ export interface ComposeFile {
   readonly lineOf: (path: string) => number;
 }
 
-/** A value as one file has it. Override files and `extends` give a field several, of which the last is the strongest. */
+/** A value as one file has it. `merge.ts` gives a field several, of which the last is the strongest. */
 export interface Layer {
   readonly value: unknown;
   readonly file: ComposeFile;
@@ -31,6 +31,8 @@ export interface Layer {
 const LOCATED_MAX = 500;
 /** More than any list of a container may have. Mounts are compared with each other, so their number must be small. */
 const ITEMS_MAX = 256;
+/** The keys of a service whose value is replaced as a whole, even by null. Other lists and mappings are merged. */
+const REPLACED_REGEXP = /^(?:command|entrypoint|healthcheck\.test|ulimits\.\w+)$/;
 
 export class Field {
   /** The keys that were asked for. */
@@ -66,7 +68,7 @@ export class Field {
 
   get(key: string): Field {
     if (this.#members.size === 0 && this.isSet && !this.isMapping) this.error("must be a mapping of keys to values");
-    const member = this.#members.get(key) ?? this.#child(key, this.layers.flatMap((layer) => below(layer, key)));
+    const member = this.#members.get(key) ?? this.#child(key, this.#layersOf(key));
     this.#members.set(key, member);
     return member;
   }
@@ -85,8 +87,23 @@ export class Field {
     return this.#items = layers.slice(0, ITEMS_MAX).map((layer, index) => this.#child(index, [layer]));
   }
 
-  /** The members of a mapping that may also be written as a list of `NAME` or `NAME=VALUE`. */
-  pairs(separator = /=/): Field[] {
+  /** The items, where one takes the place of an earlier one with the same identity. */
+  distinctItems(identityOf: (item: Field) => string): Field[] {
+    const winners = new Map<string, Field>();
+    for (const item of this.items()) {
+      const identity = identityOf(item);
+      winners.get(identity)?.settle();
+      winners.set(identity, item);
+    }
+    return [...winners.values()];
+  }
+
+  /**
+   * The members of a mapping that may also be written as a list of `NAME` or `NAME=VALUE`.
+   *
+   * @param implied The value that a `NAME` alone stands for
+   */
+  pairs(separator = /=/, implied: unknown = null): Field[] {
     const pairs = new Map<string, Layer[]>();
     const add = (key: string, layers: Layer[]) => {
       const all = pairs.get(key) ?? [];
@@ -102,21 +119,16 @@ export class Field {
       if (text === undefined) continue;
       const at = text.search(separator);
       // The value is interpolated already.
-      const value = at < 0 ? null : text.slice(at + 1).replaceAll("$", () => "$$");
+      const value = at < 0 ? implied : text.slice(at + 1).replaceAll("$", () => "$$");
       add(at < 0 ? text : text.slice(0, at), [{ ...item, value }]);
     }
     for (const [key, layers] of pairs) if (!this.#members.has(key)) this.#members.set(key, this.#child(key, layers));
     return [...this.#members.values()];
   }
 
-  /** Only the strongest layer, for a list that replaces others instead of extending them. */
-  strongest(): Field {
-    return new Field(this.path, this.layers.slice(-1), this.findings);
-  }
-
-  /** Puts `bases` beneath a member, which then inherits from them. */
-  extend(key: string, bases: readonly Layer[]): Field {
-    const member = this.#child(key, [...bases, ...this.get(key).layers]);
+  /** Gives a member other layers than its own, such as those of the services that it extends too. */
+  replace(key: string, layers: readonly Layer[]): Field {
+    const member = this.#child(key, layers);
     this.#members.set(key, member);
     return member;
   }
@@ -192,6 +204,15 @@ export class Field {
     return [...own.map((key) => ({ field: this.get(key), known })), ...inner];
   }
 
+  #layersOf(key: string): Layer[] {
+    const layers = this.layers.flatMap((layer) => below(layer, key));
+    const [section, , ...inService] = [...this.path, key];
+    if (section === "services" && REPLACED_REGEXP.test(inService.join("."))) return layers.slice(-1);
+    // A key without a value leaves the earlier value in force.
+    const set = layers.filter(({ value }) => value !== null);
+    return set.length > 0 ? set : layers;
+  }
+
   #keys(): string[] {
     return [...new Set(this.layers.flatMap(keysOf))];
   }
@@ -207,7 +228,7 @@ export class Field {
   }
 }
 
-function isMapping(value: unknown): value is Record<string, unknown> {
+export function isMapping(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 

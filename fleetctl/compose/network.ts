@@ -91,7 +91,9 @@ function portsOf(field: Field) {
     field.note(`root must allow low ports on each device: ${shell`install.sh --lowest-port ${lowest}`}`);
   }
   // An override file may repeat a port.
-  return [...new Map(ports.map((port) => [JSON.stringify(port), port])).values()];
+  return [
+    ...new Map(ports.map((port) => [JSON.stringify({ ...port, hostIp: port.hostIp ?? "0.0.0.0" }), port])).values(),
+  ];
 }
 
 const PORT_REGEXP = /^(?:(?:(?<hostIp>.*):)?(?<published>[\d-]*):)?(?<target>[\d-]+)(?:\/(?<protocol>\w+))?$/;

@@ -55,7 +55,7 @@ function commandOf(service: Field) {
 
 function wordsOf(field: Field, split: (line: string) => string[]): string[] | undefined {
   if (!Array.isArray(field.written)) return field.read(split);
-  return field.strongest().items().map((word) => word.text() ?? "");
+  return field.items().map((word) => word.text() ?? "");
 }
 
 export function lifecycleOf(service: Field) {
@@ -156,7 +156,7 @@ export function rightsOf(service: Field) {
     const [, name, value = "true"] = /^([^:=]*)(?:[:=](.*))?$/s.exec(item.text() ?? "") ?? [];
     if (name === "no-new-privileges") return item.attempt(() => truth(value));
     return item.loss("containers keep Podman's default confinement; remove it");
-  }).includes(true);
+  }).findLast((value) => value !== undefined);
   const sysctls = service.get("sysctls").pairs().filter((field) =>
     field.key.startsWith("net.") || field.loss("only the sysctls of the container's network, net.*, can be set")
   );

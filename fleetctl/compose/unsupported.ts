@@ -36,7 +36,6 @@ const LOSSES: Reasons = [
   ["volumes_from", "mount the same named volumes in both services instead"],
   ["post_start pre_stop", "devices run no hooks; do it in the entrypoint, or in a service that others depend on"],
   ["uid gid mode", "a secret belongs to the container's root, and all its users can read it; remove it"],
-  ["include", "is not followed; join the files with 'docker compose config', or name them all"],
 ];
 
 /** Reports every key that the conversion has not read. */

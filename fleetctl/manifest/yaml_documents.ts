@@ -1,12 +1,24 @@
 /**
  * Parses the documents of a YAML or JSON file within limits, keeping the line of every field.
  *
- * JSON is parsed as YAML, so both get the same errors. The version is YAML 1.2, where `yes` and `on` are strings. Tags,
- * duplicate keys and recursive anchors are rejected; other anchors and merge keys (`<<: *anchor`) work.
+ * JSON is parsed as YAML, so both get the same errors. The version is YAML 1.2, where `yes` and `on` are strings. Unknown
+ * tags, duplicate keys and recursive anchors are rejected; other anchors and merge keys (`<<: *anchor`) work.
  *
  * @module
  */
-import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, visit } from "yaml";
+import {
+  type Document,
+  isMap,
+  isNode,
+  isScalar,
+  isSeq,
+  LineCounter,
+  Pair,
+  parseAllDocuments,
+  Scalar,
+  visit,
+  YAMLMap,
+} from "yaml";
 import { decodeError } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
@@ -38,6 +50,8 @@ export interface YamlBounds {
   readonly maxDocuments: number;
   /** Reads a number as the text that it is written as, so that `1.10` and `0440` keep their zeros. */
   readonly numbersAsText?: boolean;
+  /** Tags to accept. `!tag VALUE` is read as a mapping with the one key `!tag`. */
+  readonly tags?: readonly string[];
 }
 
 /**
@@ -84,6 +98,7 @@ export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDo
     const [start = 0, , end = source.length] = document.range ?? [];
     const invisible = () => invisibleCharacter(texts ??= source.split("\n"), lineOf(start), lineOf(end));
     if (bounds.numbersAsText) keepNumbersAsText(document);
+    if (bounds.tags !== undefined) wrapTagged(document, bounds.tags, source);
     return [{ ...readDocument(document, index + 1, source, lineOf, aliases), invisible }];
   });
 }
@@ -92,6 +107,26 @@ function keepNumbersAsText(document: Document): void {
   visit(document, {
     Scalar: (_, node) => {
       if (typeof node.value === "number") node.value = node.source;
+    },
+  });
+}
+
+/** Stands for a tag, so that aliases and merge keys carry it along. Paths have no step for it. */
+class TagWrapper extends YAMLMap {}
+
+function wrapTagged(document: Document, tags: readonly string[], source: string): void {
+  document.warnings = document.warnings.filter(({ code, pos }) =>
+    code !== "TAG_RESOLVE_FAILED" || !tags.includes(source.slice(...pos))
+  );
+  visit(document, {
+    Value: (key, node) => {
+      if (key === "key" || node.tag === undefined || !tags.includes(node.tag)) return undefined;
+      const wrapper = new TagWrapper();
+      Object.assign(wrapper, { anchor: node.anchor, range: node.range });
+      wrapper.items.push(new Pair(new Scalar(node.tag), node));
+      delete node.tag;
+      delete node.anchor;
+      return wrapper;
     },
   });
 }
@@ -192,6 +227,7 @@ function locate(document: Document, path: string): { offset: number | undefined;
   let offset = offsetOf(node);
   let rest = path;
   while (rest !== "") {
+    if (node instanceof TagWrapper) node = node.items[0]?.value;
     const step = isMap(node) ? mapStep(node.items, rest) : isSeq(node) ? listStep(node.items, rest) : undefined;
     if (step === undefined) return { offset, plainSource: undefined };
     offset = step.offset ?? offset;

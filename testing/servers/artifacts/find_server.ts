@@ -6,7 +6,13 @@
 import { findProgram } from "../../find_program.ts";
 
 /** The programs that tests may need. */
-export type ServerName = "nginx" | "docker-registry" | "promtool" | "amtool" | "squid";
+export type ServerName = "nginx" | "docker-registry" | "promtool" | "amtool" | "squid" | "docker-compose";
+
+const WAYS_TO_INSTALL: Partial<Record<ServerName, string>> = {
+  // Squid needs system libraries, so it cannot be unpacked.
+  "squid": "install it with apt",
+  "docker-compose": "see ./dev setup --all",
+};
 
 /** The path of a server, or null. */
 export function findServer(name: ServerName): string | null {
@@ -22,9 +28,6 @@ export function findServer(name: ServerName): string | null {
  */
 export function testWith(server: ServerName, name: string, fn: (program: string) => Promise<void>): void {
   const program = findServer(server);
-  // Squid needs system libraries, so it cannot be unpacked.
-  const absent = `${name} (skipped: no ${server} here, ${
-    server === "squid" ? "install it with apt" : "see ./dev setup"
-  })`;
+  const absent = `${name} (skipped: no ${server} here, ${WAYS_TO_INSTALL[server] ?? "see ./dev setup"})`;
   Deno.test({ name: program === null ? absent : name, ignore: program === null, fn: () => fn(program ?? "") });
 }

@@ -1,0 +1,60 @@
+/**
+ * Reads the YAML documents of Compose files.
+ *
+ * @module
+ */
+import { isFleetError } from "../../contracts/errors.ts";
+import { readInput } from "../manifest/read_input.ts";
+import { readYamlDocuments, type YamlDocument } from "../manifest/yaml_documents.ts";
+import { FILE_MAX_BYTES, unreadable } from "./budget.ts";
+import type { ComposeFile, Layer } from "./field.ts";
+import type { Finding } from "./findings.ts";
+import { type Resets, TAGS, untagged } from "./resets.ts";
+
+const YAML_BOUNDS = { maxBytes: FILE_MAX_BYTES, maxDocuments: 16, numbersAsText: true, tags: TAGS };
+
+export interface ComposeDocument {
+  readonly layer: Layer;
+  readonly resets: Resets | undefined;
+}
+
+/** @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all */
+export async function readDocuments(
+  names: readonly string[],
+  project: Pick<ComposeFile, "budget" | "folder" | "variables">,
+  findings: Finding[],
+): Promise<ComposeDocument[]> {
+  const documents: ComposeDocument[] = [];
+  for (const name of names) {
+    const bytes = await readInput(name, FILE_MAX_BYTES);
+    project.budget.spendOnFile(bytes);
+    for (const document of parse(name, bytes)) {
+      check(name, document, findings);
+      // Aliases may have made it much larger than the file.
+      project.budget.counted(JSON.stringify(document.value));
+      const { resets, value } = untagged(document.value);
+      documents.push({ layer: { value, path: [], file: { ...project, name, lineOf: document.lineOf } }, resets });
+    }
+  }
+  return documents;
+}
+
+function parse(name: string, bytes: Uint8Array): YamlDocument[] {
+  try {
+    return readYamlDocuments(bytes, YAML_BOUNDS);
+  } catch (error) {
+    throw isFleetError(error, "E_DECODE") ? unreadable(error.message.replace(/^file/, () => name)) : error;
+  }
+}
+
+function check(name: string, { invisible, problem, value }: YamlDocument, findings: Finding[]): void {
+  const pasted = invisible();
+  if (pasted !== undefined) {
+    const [place, message] = [`${name}:${pasted.line}`, `has a ${pasted.name}, which is not whitespace in YAML`];
+    const isRecognized = ["services", "include"].some((key) => Object.hasOwn(value ?? {}, key));
+    if (!isRecognized) throw unreadable(`${place}: ${message}`);
+    // It may be harmless, as in a comment.
+    findings.push({ kind: "note", place, path: [], message });
+  }
+  if (problem !== undefined) throw unreadable(`${name}:${problem.line}: ${problem.message}`);
+}

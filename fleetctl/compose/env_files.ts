@@ -1,0 +1,51 @@
+/**
+ * Reads the files that define variables: `.env`, `--env-file` and `env_file`.
+ *
+ * @module
+ */
+import { join, relative } from "node:path";
+import { writtenText } from "../../lib/config/written_text.ts";
+import { readInput } from "../manifest/read_input.ts";
+import { FILE_MAX_BYTES, unreadable } from "./budget.ts";
+import type { ComposeFile } from "./field.ts";
+import type { Finding } from "./findings.ts";
+import { statIfPresent } from "./local_files.ts";
+import { parseEnvFile, type Variables } from "./variables.ts";
+
+/**
+ * The variables of a project. Those that it has already win over those of its files.
+ *
+ * @param names By default `.env` in its folder
+ */
+export async function readVariables(
+  { budget, folder, variables }: Pick<ComposeFile, "budget" | "folder" | "variables">,
+  names: readonly string[] | undefined,
+  findings: Finding[],
+): Promise<Map<string, string>> {
+  const beside = relative(".", join(folder, ".env"));
+  const values = new Map<string, string>();
+  for (const place of names ?? ((await statIfPresent(beside))?.isFile ? [beside] : [])) {
+    const onUnset = (name: string) =>
+      findings.push({ kind: "note", place, path: [], message: `${name} is not set, so it is empty` });
+    const read = await readEnvFile(place, { get: (name) => variables.get(name) ?? values.get(name), onUnset, budget });
+    for (const [name, value] of read) values.set(name, value);
+  }
+  budget.spend({ uses: variables.size });
+  return new Map([...values, ...variables]);
+}
+
+/** @throws {FleetError} `E_USAGE` or `E_MANIFEST` */
+export async function readEnvFile(name: string, outer: Variables, parse = parseEnvFile): Promise<Map<string, string>> {
+  const bytes = await readInput(name, FILE_MAX_BYTES);
+  if (bytes.length > FILE_MAX_BYTES) throw unreadable(`${name}: has more than ${FILE_MAX_BYTES} bytes`);
+  outer.budget.spendOnFile(bytes);
+  const text = writtenText(bytes);
+  if (/[\0\ufffd]/.test(text)) throw unreadable(`${name}: is not UTF-8`);
+  try {
+    const values = parse(text, outer);
+    outer.budget.spend({ uses: values.size });
+    return values;
+  } catch (error) {
+    throw error instanceof SyntaxError ? unreadable(`${name}: ${error.message}`) : error;
+  }
+}

@@ -1,0 +1,150 @@
+/**
+ * Puts the layers of a project in Compose's order. Each document is completed on its own, first with what it includes
+ * and then with what its services extend. Only then does it override the documents before it.
+ *
+ * @module
+ */
+import { dirname, relative, resolve } from "node:path";
+import { type ComposeDocument, readDocuments } from "./documents.ts";
+import { readVariables } from "./env_files.ts";
+import { Field, type Layer } from "./field.ts";
+import type { Finding } from "./findings.ts";
+import { statIfPresent } from "./local_files.ts";
+import { type Resets, resetsOfService, without } from "./resets.ts";
+import { reportUnread } from "./unsupported.ts";
+
+/** Longer chains of `extends` are taken for a circle. */
+const EXTENDS_MAX = 16;
+const EXTENDS_KEY: Resets = new Map([["extends", "all"]]);
+const REMOTE_REGEXP = /^(?:[a-z]+:\/\/|git@)/;
+
+/** Layers are listed from the weakest to the strongest. */
+export interface Merged {
+  /** Whole documents. */
+  readonly layers: readonly Layer[];
+  /** Each service has layers of its own, since it may inherit from others. */
+  readonly services: ReadonlyMap<string, readonly Layer[]>;
+}
+
+/** Where `extends` looks for a service. */
+interface Source extends Merged {
+  readonly resets: Resets | undefined;
+}
+
+const NOTHING: Merged = { layers: [], services: new Map() };
+
+/**
+ * @param including The paths of the files whose `include` has led here
+ * @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all
+ */
+export async function mergeDocuments(
+  documents: readonly ComposeDocument[],
+  findings: Finding[],
+  including: readonly string[] = [],
+): Promise<Merged> {
+  const inheritance = new Inheritance(findings);
+  let merged = NOTHING;
+  for (const { layer, resets } of documents) {
+    let included = NOTHING;
+    for (const item of new Field([], [layer], findings).get("include").items()) {
+      // Of two included projects, the first wins.
+      included = overlaid(await includedBy(item, [...including, resolve(layer.file.name)]), included);
+    }
+    const source = { ...overlaid(included, asWritten(layer, findings), resets), resets };
+    const services = new Map<string, Layer[]>();
+    for (const name of source.services.keys()) services.set(name, await inheritance.layersOf(name, source));
+    merged = overlaid(merged, { layers: source.layers, services }, resets);
+  }
+  return merged;
+}
+
+function asWritten(document: Layer, findings: Finding[]): Merged {
+  const services = new Field([], [document], findings).get("services").members();
+  return { layers: [document], services: new Map(services.map(({ key, layers }) => [key, layers])) };
+}
+
+/** @param resets Those of the stronger one */
+function overlaid(weaker: Merged, stronger: Merged, resets?: Resets): Merged {
+  const services = new Map<string, Layer[]>();
+  for (const name of new Set([...weaker.services.keys(), ...stronger.services.keys()])) {
+    const kept = without(weaker.services.get(name) ?? [], resetsOfService(resets, name));
+    const layers = [...kept, ...stronger.services.get(name) ?? []];
+    layers[0]?.file.budget.spend({ uses: layers.length });
+    if (layers.length > 0) services.set(name, layers);
+  }
+  return { layers: [...without(weaker.layers, resets), ...stronger.layers], services };
+}
+
+/** An included project has its own folder and `.env`. The variables of the including one win. */
+async function includedBy(item: Field, including: readonly string[]): Promise<Merged> {
+  const { file, findings } = item;
+  const option = (key: string) => item.isMapping ? item.get(key) : undefined;
+  const names = await filesNamedBy(option("path")?.items() ?? [item]);
+  const envFiles = option("env_file")?.items() ?? [];
+  const envNames = await filesNamedBy(envFiles.filter((field) => field.text() !== "/dev/null"));
+  const directory = option("project_directory")?.read((path) => resolve(file.folder, path));
+  if (item.isMapping) reportUnread(item);
+  if (names === undefined || envNames === undefined) return NOTHING;
+  if (names[0] === undefined) return item.error("needs a path") ?? NOTHING;
+  if (names.some((name) => including.includes(resolve(name)))) return item.error("leads in a circle") ?? NOTHING;
+  const folder = directory ?? dirname(resolve(names[0]));
+  const variables = await readVariables({ ...file, folder }, envFiles.length > 0 ? envNames : undefined, findings);
+  const documents = await readDocuments(names, { budget: file.budget, folder, variables }, findings);
+  return await mergeDocuments(documents, findings, including);
+}
+
+/** Undefined if one of them is missing, which is reported. */
+async function filesNamedBy(fields: readonly Field[]): Promise<string[] | undefined> {
+  const names: string[] = [];
+  for (const field of fields) {
+    const written = field.text() ?? "";
+    if (REMOTE_REGEXP.test(written)) return field.error("is not fetched; download the file, and name its path");
+    const name = relative(".", resolve(field.file.folder, written)) || ".";
+    if (!(await statIfPresent(name))?.isFile) return field.error(`there is no file ${name}`);
+    names.push(name);
+  }
+  return names;
+}
+
+/** Follows `extends` within one project. */
+class Inheritance {
+  /** The files that have been read so far, by name. */
+  readonly #files = new Map<string, Source>();
+
+  constructor(readonly findings: Finding[]) {}
+
+  /** A service's own layers, on top of those that it inherits. None of them has `extends` any more. */
+  async layersOf(name: string, source: Source, depth = 0): Promise<Layer[]> {
+    const own = source.services.get(name) ?? [];
+    const link = new Field(["services", name], own, this.findings).get("extends");
+    if (link.layers.length === 0) return [...own];
+    const inherited = link.isSet ? await this.#inherited(link, source, depth) : [];
+    const resets = resetsOfService(source.resets, name);
+    // A service that overrides an earlier one as a whole still inherits.
+    return [...without(inherited, resets === "all" ? undefined : resets), ...without(own, EXTENDS_KEY)];
+  }
+
+  async #inherited(link: Field, source: Source, depth: number): Promise<Layer[]> {
+    if (depth === EXTENDS_MAX) return link.error("leads in a circle") ?? [];
+    const name = (link.isMapping ? link.get("service") : link).text() ?? "";
+    const home = link.isMapping && link.get("file").isSet ? await this.#read(link.get("file")) : source;
+    if (home === undefined) return [];
+    if (home.services.has(name)) return await this.layersOf(name, home, depth + 1);
+    const where = home === source ? "this file; name its file too" : "that file";
+    return link.error(`names ${JSON.stringify(name)}, which is not a service of ${where}`) ?? [];
+  }
+
+  /** Relative paths start beside such a file, and Compose does not follow its `include`. */
+  async #read(field: Field): Promise<Source | undefined> {
+    const [name] = await filesNamedBy([field]) ?? [];
+    if (name === undefined) return undefined;
+    if (this.#files.has(name)) return this.#files.get(name);
+    const documents = await readDocuments([name], { ...field.file, folder: dirname(resolve(name)) }, this.findings);
+    let source: Source = { ...NOTHING, resets: undefined };
+    for (const { layer, resets } of documents) {
+      source = { ...overlaid(source, asWritten(layer, this.findings), resets), resets };
+    }
+    this.#files.set(name, source);
+    return source;
+  }
+}

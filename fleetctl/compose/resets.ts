@@ -1,0 +1,63 @@
+/**
+ * The tags `!reset` and `!override`. Both remove what weaker layers say about a key, and `!reset` has no value of its own.
+ *
+ * @module
+ */
+import { isMapping, type Layer } from "./field.ts";
+
+const RESET = "!reset";
+export const TAGS = [RESET, "!override"];
+
+/** What a document removes: all of a value, or something below some of its keys. */
+export type Resets = "all" | ReadonlyMap<string, Resets>;
+
+/** Separates a parsed value from its tags. The value of a `!reset` is undefined, and its list or mapping lacks it. */
+export function untagged(written: unknown): { value: unknown; resets?: Resets } {
+  if (Array.isArray(written)) {
+    return { value: written.map((item) => untagged(item).value).filter((item) => item !== undefined) };
+  }
+  if (!isMapping(written)) return { value: written };
+  const [first = "", ...others] = Object.keys(written);
+  if (others.length === 0 && TAGS.includes(first)) {
+    return { value: first === RESET ? undefined : untagged(written[first]).value, resets: "all" };
+  }
+  const members: [string, unknown][] = [];
+  const resets = new Map<string, Resets>();
+  for (const [key, member] of Object.entries(written)) {
+    const inner = untagged(member);
+    if (inner.value !== undefined) members.push([key, inner.value]);
+    if (inner.resets !== undefined) resets.set(key, inner.resets);
+  }
+  return { value: Object.fromEntries(members), ...resets.size > 0 && { resets } };
+}
+
+export function resetsOfService(resets: Resets | undefined, name: string): Resets | undefined {
+  const below = (outer: Resets | undefined, key: string) => outer === "all" ? outer : outer?.get(key);
+  return below(below(resets, "services"), name);
+}
+
+/** What is left of the layers. They stay as they are, since other services may inherit from them. */
+export function without(layers: readonly Layer[], resets: Resets | undefined): Layer[] {
+  if (resets === "all") return [];
+  return layers.map((layer) => {
+    layer.file.budget.spend({});
+    return resets === undefined ? layer : { ...layer, value: remainder(layer.value, resets, layer) };
+  });
+}
+
+function remainder(value: unknown, resets: ReadonlyMap<string, Resets>, layer: Layer): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  const { budget } = layer.file;
+  budget.spend({ uses: Object.keys(value).length });
+  if (Array.isArray(value)) {
+    // A list of `NAME=VALUE` stands for a mapping. Null keeps the other items at their lines.
+    const isReset = (item: string) => resets.get(budget.counted(item).split("=", 1).join()) === "all";
+    return value.map((item) => typeof item === "string" && isReset(item) ? null : item);
+  }
+  const members = Object.entries(value).flatMap(([key, member]) => {
+    const inner = resets.get(key);
+    if (inner === "all") return [];
+    return [[key, inner === undefined ? member : remainder(member, inner, layer)]];
+  });
+  return Object.fromEntries(members);
+}
