@@ -281,6 +281,46 @@ Deno.test("from-compose carries no file into a read-only volume, where runc coul
   assertStringIncludes(err, "shop_folder_out; this service can write there too");
 });
 
+Deno.test("from-compose lets a deeper mount hide the files of a folder, in whichever order they are listed", async () => {
+  const { first } = await converted(
+    web(`volumes: ["./site.ini:/app/app.ini:ro", /app/modules, "./app:/app:ro"], tmpfs: /app/run`),
+    { "site.ini": "site", "app/app.ini": "default", "app/main": "main", "app/modules/a": "a", "app/run/pid": "1" },
+  );
+  assertEquals(first.files, [{ target: "/app/app.ini", content: "site" }, { target: "/app/main", content: "main" }]);
+});
+
+Deno.test("from-compose notes each mount that is left out or means something else", async () => {
+  const files = { "conf/a": "a", "conf/sub/b": "b", "empty/.gitkeep": "" };
+  const job = (volumes: string) => `  job: {image: a, volumes: [${volumes}]}`;
+  const notes: [volumes: string, message: string, rest?: string][] = [
+    ["./conf:/conf:ro", "the files of ./conf do not hide the image's in /conf"],
+    ["./conf:/conf", "the files of ./conf do not hide the image's in /conf"],
+    ["./empty:/conf.d:ro", "is left out, since ./empty has no file to carry"],
+    ["/a:/data, /b:/data/", "a later mount has the target /data too"],
+    ["/cache", "becomes the named volume shop_anonymous_web_cache"],
+    ["/tmp/cache:/cache", "/tmp/cache must exist on each device"],
+    ["{type: tmpfs, target: /run, read_only: true}", "read_only is left out"],
+    ["./data:/data, ./data/logs:/logs", "would not show what web writes to /logs"],
+    ["./data/logs:/logs, ./data:/data", "would not show what web writes to /data"],
+    ["./conf/sub:/sub:ro", "would not show what job writes to /conf", job("./conf:/conf")],
+    ["./conf/a:/a:ro", "would not show what job writes to /b", job("./conf/a:/b")],
+  ];
+  for (const [volumes, message, rest] of notes) {
+    const { err } = await converted(web(`volumes: [${volumes}]`, rest), files, "--waive job.volumes");
+    const own = err.split("\n").filter((line) => line.includes("note: services.web.volumes[0]"));
+    assertStringIncludes(own.join("\n"), message);
+  }
+  const { err } = await converted(web("volumes: [./data:/data, ./data/logs:/data/logs]", job("./data/logs:/logs")));
+  assert(!err.includes("would not show"), err);
+  const blind = await convert(web("volumes: [./out/new:/in]", job("./out:/out")));
+  assertStringIncludes(blind.err, "error: services.web.volumes[0]: would not show what job writes to /out");
+});
+
+Deno.test("from-compose points out a volume that 'docker compose config' has named after a folder", async () => {
+  const { err } = await converted(web("volumes: [db:/db]", "name: build-7\nvolumes: {db: {name: build-7_db}}"));
+  assertStringIncludes(err, "volumes.db.name: ties the volume to the project's name; remove it to get shop_db");
+});
+
 Deno.test("from-compose only notes an override file that was not named, and a pasted space in a comment", async () => {
   const { err, first } = await converted(`# shop\n${web("user: a # note\u00a0: x\n  ")}`, {
     "compose.override.yaml": web("user: b"),
@@ -356,6 +396,7 @@ Deno.test("from-compose fails on a key that changes the stack, until it is waive
     ["volumes: ['/:/host:ro']", "web.volumes", "no container may mount"],
     ["volumes: ['./app.conf:/app.conf']", "web.volumes", "app.conf is not in the project"],
     ["volumes: ['$PWD/db:/db']", "web.volumes", "PWD is not set"],
+    ["volumes: [./a/b:/one, ./a_b:/two]", "web.volumes", "would share the volume shop_folder_a_b"],
     ["network_mode: 'service:db'", "web.network_mode", "cannot share", other],
     ["networks: [front]", "web.networks", "web and db would reach each other", other],
     ["networks: {lan: {ipv4_address: 10.0.0.2}}", "web.networks", "Podman chooses"],

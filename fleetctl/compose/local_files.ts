@@ -37,10 +37,19 @@ export function accessOf(item: Field): Pick<ContainerFile, "mode" | "uid" | "gid
   });
 }
 
-/** The files at or below `path`. What cannot be carried is reported on `field`. */
-export async function readLocalFiles(path: string, target: string, field: Field): Promise<ContainerFile[]> {
+/**
+ * The files at or below `path`. What cannot be carried is reported on `field`.
+ *
+ * @param hidden Paths in the container where other mounts hide them
+ */
+export async function readLocalFiles(
+  path: string,
+  target: string,
+  field: Field,
+  hidden: readonly string[] = [],
+): Promise<ContainerFile[]> {
   try {
-    return await readFiles(path, target, field);
+    return await readFiles(path, target, field, hidden);
   } catch (error) {
     // A stack that has run here leaves data that belongs to its containers' users.
     const cause = isFleetError(error) ? error.cause : error;
@@ -49,9 +58,15 @@ export async function readLocalFiles(path: string, target: string, field: Field)
   }
 }
 
-async function readFiles(path: string, target: string, field: Field): Promise<ContainerFile[]> {
+async function readFiles(
+  path: string,
+  target: string,
+  field: Field,
+  hidden: readonly string[],
+): Promise<ContainerFile[]> {
   const files: ContainerFile[] = [];
-  for await (const found of walk(path, await Deno.stat(path))) {
+  const skipped = new Set(hidden.map((inner) => join(path, posix.relative(target, inner))));
+  for await (const found of walk(path, await Deno.stat(path), skipped)) {
     const shown = relative(field.file.folder, found.path);
     field.file.budget.counted(found.path);
     if (files.length === FILES_MAX) return field.loss(`has more than ${FILES_MAX} files; ${TOO_MUCH}`) ?? [];
@@ -82,10 +97,13 @@ async function readFiles(path: string, target: string, field: Field): Promise<Co
 async function* walk(
   path: string,
   info: Deno.FileInfo,
+  skipped: ReadonlySet<string>,
   depth = 0,
 ): AsyncGenerator<{ path: string; info: Deno.FileInfo }> {
   const entries = info.isDirectory ? await Array.fromAsync(Deno.readDir(path), ({ name }) => name) : [];
   const names = entries.filter((name) => !GIT_NAMES.includes(name)).sort();
   if (!info.isDirectory || names.length === 0 && depth > 0) yield { path, info };
-  for (const name of names) yield* walk(join(path, name), await Deno.lstat(join(path, name)), depth + 1);
+  for (const inner of names.map((name) => join(path, name))) {
+    if (!skipped.has(inner)) yield* walk(inner, await Deno.lstat(inner), skipped, depth + 1);
+  }
 }

@@ -15,6 +15,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { holdsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { accessOf, readLocalFiles, statIfPresent } from "./local_files.ts";
+import { isBelow, reportOverlap } from "./nested_mounts.ts";
 import { fileMode, mebibytes, numericMode, truth } from "./units.ts";
 
 /** An item of a service's `volumes`. */
@@ -38,7 +39,7 @@ interface MountContext {
 type Mounted = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
 
 /** Every device has these. */
-const STANDARD_PATH_REGEXP = /^\/(?:etc\/(?:localtime|timezone)$|(?:proc|sys|tmp)(?:\/|$))/;
+const STANDARD_PATH_REGEXP = /^\/(?:(?:etc\/localtime|etc\/timezone|tmp)$|(?:proc|sys)(?:\/|$))/;
 const ENGINE_SOCKET_REGEXP = /\/(?:docker|balena(?:-engine)?)\.sock$/;
 /** SELinux labels and macOS caching, which change nothing on a Debian device, and the defaults. */
 const PLAIN_OPTIONS = ["ro", "rw", "z", "Z", "cached", "delegated", "consistent", "rprivate"];
@@ -46,9 +47,11 @@ const PLAIN_OPTIONS = ["ro", "rw", "z", "Z", "cached", "delegated", "consistent"
 /** Of two mounts with one target, the later wins. */
 export function mountsOf(service: Field): Mount[] {
   const mounts = service.get("volumes").items().flatMap((field) => field.attempt(() => parseMount(field)) ?? []);
-  const winners = [...new Map(mounts.map((mount) => [mount.target, mount])).values()];
-  for (const mount of mounts) if (!winners.includes(mount)) mount.field.settle();
-  return winners;
+  const winners = new Map(mounts.map((mount) => [mount.target, mount]));
+  for (const { field, target } of mounts.filter((mount) => winners.get(mount.target) !== mount)) {
+    field.settle().note(`is left out, as Compose would: a later mount has the target ${target} too`);
+  }
+  return [...winners.values()];
 }
 
 function parseMount(field: Field): Mount {
@@ -90,7 +93,9 @@ function longMount(field: Field) {
 export async function mountedBy(service: Field, own: readonly Mount[], context: MountContext): Promise<Mounted> {
   const parts: Mounted[] = [];
   for (const mount of own) parts.push(await convertMount(mount, service, context));
-  for (const item of service.get("configs").items()) parts.push({ files: await configFiles(item, context.root) });
+  for (const item of service.get("configs").distinctItems(configTarget)) {
+    parts.push({ files: await configFiles(item, context.root) });
+  }
   parts.push({ tmpfs: service.get("tmpfs").items().flatMap((item) => item.attempt(() => shortTmpfs(item)) ?? []) });
   parts.push({ devices: service.get("devices").items().flatMap(deviceOf) });
   const devices = lastByTarget(parts.flatMap(({ devices = [] }) => devices));
@@ -112,14 +117,19 @@ function lastByTarget<T extends { target?: string; source?: string }>(items: rea
 
 async function convertMount(mount: Mount, service: Field, context: MountContext): Promise<Mounted> {
   const { field, kind, source, target } = mount;
-  if (kind === "local") return await localMount(mount, context);
+  if (kind === "local") return await localMount(mount, service, context);
   if (kind === "device path") return devicePathMount(mount);
   if (kind === "tmpfs") {
+    if (mount.readOnly) field.note("read_only is left out: the container can write to a tmpfs");
     const options = field.get("tmpfs");
     const [sizeMiB, mode] = [options.get("size").read(mebibytes), options.get("mode").read(numericMode)];
     return { tmpfs: [defined({ target, sizeMiB, mode })] };
   }
-  if (source === "") return volume(mount, "named", volumeName(context.deployment, "anonymous", service.key + target));
+  if (source === "") {
+    const name = volumeName(context.deployment, "anonymous", service.key + target);
+    field.note(`becomes the named volume ${name}, whose data outlasts the container`);
+    return volume(mount, "named", name);
+  }
   const declared = context.root.get("volumes").get(source);
   if (declared.layers.length === 0) field.error(`names ${source}, which is not under the top-level volumes`);
   const external = declared.get("external");
@@ -131,6 +141,12 @@ async function convertMount(mount: Mount, service: Field, context: MountContext)
   const name = (external.isMapping ? external : declared).get("name").text() ??
     (isExternal ? source : `${context.deployment}_${source}`);
   if (isExternal) external.note(`a device that has no volume ${name} creates an empty one`);
+  else if (name !== `${context.deployment}_${source}` && name === `${context.root.get("name").text()}_${source}`) {
+    // This is how `docker compose config` writes every volume.
+    declared.get("name").note(
+      `ties the volume to the project's name; remove it to get ${context.deployment}_${source}`,
+    );
+  }
   return volume(mount, "named", name);
 }
 
@@ -159,13 +175,15 @@ function devicePathMount(mount: Mount): Mounted {
   return volume(mount, "bind", source);
 }
 
-async function localMount(mount: Mount, { deployment, mounts, root }: MountContext): Promise<Mounted> {
+async function localMount(mount: Mount, service: Field, { deployment, mounts, root }: MountContext): Promise<Mounted> {
   const { field, source, target } = mount;
   // `~` is a home on the machine that runs the stack, and nothing of this user's belongs in a manifest.
   const isHome = source.startsWith("~");
-  const shown = isHome ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
+  const shown = shownSource(mount, root);
   const info = isHome ? undefined : await statIfPresent(source);
-  const files = info === undefined ? [] : checked(field, await readLocalFiles(source, target, field));
+  const hidden = targetsOf(service, mounts).filter((other) => isBelow(other, target));
+  const files = info === undefined ? [] : checked(field, await readLocalFiles(source, target, field, hidden));
+  const locals = mounts.filter(({ kind }) => kind === "local");
   if (files.length > 0 && shown.startsWith("../")) {
     field.note(`${shown} is outside the project; check that it may be carried`);
   }
@@ -173,20 +191,29 @@ async function localMount(mount: Mount, { deployment, mounts, root }: MountConte
     if (!mount.readOnly) {
       field.note(`${shown} travels in the manifest, so changes to it do not last; add :ro if there are none`);
     }
+    reportOverlap(mount, locals, "file");
     return { files };
   }
   const isWritten = mounts.some((other) => other.source === source && !other.readOnly);
   if (info === undefined && (!isWritten || /[^/]\.[a-z]{2,}$/.test(target))) {
     return field.loss(`${shown} is not in the project; put it there, or name an absolute path on the device`) ?? {};
   }
-  const inner = mounts.find((other) =>
-    other.kind === "local" && other.source.startsWith(`${source}/`) && !other.readOnly
-  );
-  if (inner !== undefined && inner.field.path[1] !== field.path[1]) {
-    field.loss(`would not show what ${inner.field.path[1]} writes below ${shown}; mount the same folder in both`);
+  reportOverlap(mount, locals, files.length > 0 ? "files" : "nothing");
+  if (files.length > 0) {
+    field.note(`unlike a mounted folder, the files of ${shown} do not hide the image's in ${target}`);
   }
-  if (!isWritten) return { files };
-  const name = volumeName(deployment, "folder", shown);
+  if (!isWritten) {
+    if (files.length === 0) {
+      field.note(`is left out, since ${shown} has no file to carry; ${target} stays as in the image`);
+    }
+    return { files };
+  }
+  const nameOf = (local: Mount) => volumeName(deployment, "folder", shownSource(local, root));
+  const name = nameOf(mount);
+  const namesake = locals.find((other) => other.source !== source && !other.readOnly && nameOf(other) === name);
+  if (namesake !== undefined) {
+    field.loss(`${shown} and ${shownSource(namesake, root)} would share the volume ${name}; rename one`);
+  }
   field.note(
     files.length === 0
       ? `${shown} becomes the volume ${name}, which starts with what the image has there`
@@ -198,6 +225,18 @@ async function localMount(mount: Mount, { deployment, mounts, root }: MountConte
   return { files, ...volume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name) };
 }
 
+function shownSource({ source }: Mount, root: Field): string {
+  root.file.budget.counted(source);
+  return source.startsWith("~") ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
+}
+
+/** Where the service mounts something. That hides what a folder further up has there. */
+function targetsOf(service: Field, mounts: readonly Mount[]): string[] {
+  const own = mounts.filter(({ field }) => field.path[1] === service.key);
+  const tmpfs = service.get("tmpfs").texts().map((text) => posix.resolve("/", text.replace(/:.*/s, "")));
+  return [...own.map(({ target }) => target), ...tmpfs];
+}
+
 function checked(field: Field, files: ContainerFile[]): ContainerFile[] {
   for (const { target } of files.filter(({ content = "" }) => holdsPassword(content))) {
     field.note(`${target} seems to hold a password, and manifests are not secret; see 'fleetctl secret set --help'`);
@@ -205,10 +244,14 @@ function checked(field: Field, files: ContainerFile[]): ContainerFile[] {
   return files;
 }
 
+function configTarget(item: Field): string {
+  const name = item.isMapping ? item.get("target").text() ?? item.get("source").text() : item.text();
+  return posix.resolve("/", name ?? "");
+}
+
 async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
-  const option = (key: string) => item.isMapping ? item.get(key) : undefined;
-  const source = (option("source") ?? item).text() ?? "";
-  const target = posix.resolve("/", option("target")?.text() ?? source);
+  const source = (item.isMapping ? item.get("source") : item).text() ?? "";
+  const target = configTarget(item);
   const access = accessOf(item);
   const declared = root.get("configs").get(source);
   declared.get("name");
