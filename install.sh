@@ -677,6 +677,17 @@ check_systemd() {
     die "cannot install: systemd $SYSTEMD_MIN or newer is required, found ${check_systemd:-an unknown version}"
 }
 
+# Only a warning, since the device may have a policy of its own for the programs.
+check_selinux() {
+  if [ "$live" = yes ]; then
+    grep -qs 1 "$root/sys/fs/selinux/enforce" || return 0
+  else
+    grep -qs '^SELINUX="\{0,1\}enforcing' "$root/etc/selinux/config" || return 0
+  fi
+  warn 'SELinux is enforcing, which is not supported: the programs probably cannot start, since they need execmem.' \
+    'To make it permissive, set SELINUX=permissive in /etc/selinux/config and reboot'
+}
+
 take_lock() {
   [ "$live" = yes ] && [ "$dry" = no ] || return 0
   has flock || return 0
@@ -1094,6 +1105,7 @@ require_idle() {
 
 install() {
   check_systemd
+  check_selinux
   [ "$configured" = no ] || plan_configuration
   complete_proxy
   fetch_through_proxy
@@ -1523,6 +1535,7 @@ EOF
 put_podman() {
   has podman || return 0
   check_podman_network
+  check_memory_controller
   if ! has newuidmap; then
     warn 'newuidmap is missing: install the uidmap package for rootless containers'
     return 0
@@ -1564,7 +1577,25 @@ check_podman_network() {
     '') network_needs passt pasta slirp4netns && network_needs iptables iptables nft ;;
     *) network_needs passt pasta && network_needs nftables nft ;;
   esac
-  case $network_major in [0-3]) ;; *) network_needs aardvark-dns aardvark-dns dnsname ;; esac
+  case $network_major in
+    [0-3]) warn 'Podman is older than 4: containers with sharedNetwork will not run, such as those of a Compose file' ;;
+    *) network_needs aardvark-dns aardvark-dns dnsname ;;
+  esac
+}
+
+# Raspberry Pi OS boots without it. An image cannot be asked, so its boot files tell.
+check_memory_controller() {
+  memory_file=/boot/firmware/cmdline.txt
+  [ -d "$root/boot/firmware" ] || memory_file=/boot/cmdline.txt
+  if [ "$live" = yes ]; then
+    memory_controllers=$root/sys/fs/cgroup/cgroup.controllers
+    [ -f "$memory_controllers" ] && ! grep -qw memory "$memory_controllers" || return 0
+    [ -f "$root$memory_file" ] || memory_file=''
+  else
+    [ -f "$root/etc/rpi-issue" ] && ! grep -qsw cgroup_enable=memory "$root$memory_file" || return 0
+  fi
+  warn 'the memory controller is off, so containers with limits.memoryMiB will not run:' \
+    "add cgroup_enable=memory to the end of the kernel's command line${memory_file:+ in $memory_file}, and reboot"
 }
 
 # network_needs PACKAGE PROGRAM...: warns unless one of the programs is installed.
@@ -1596,6 +1627,7 @@ put_image_podman() {
   [ "$podman" = true ] || image_has podman || return 0
   image_has podman || warn 'the image has no Podman: install it there, or the agent will not become READY'
   ! image_has podman || check_podman_network
+  check_memory_controller
   image_has newuidmap || warn 'the image has no newuidmap: install the uidmap package there for rootless containers'
   for podman_kind in uid gid; do
     ! grep -qs "^$ACCOUNT:" "$root/etc/sub$podman_kind" || continue

@@ -80,6 +80,10 @@ export const workloadSupport: Decoder<WorkloadSupport> = object({
   ),
   lowestPort: described("The lowest port that containers can publish. Absent if unknown.", optional(integer(0))),
   missingPackages: described("What the networks of deployments lack.", optional(capabilities)),
+  missingFeatures: described(
+    "The fields of a container that cannot work here: limits.memoryMiB, sharedNetwork.",
+    optional(capabilities),
+  ),
 });
 /** An agent's support for deployments. */
 export type WorkloadSupport = {
@@ -91,6 +95,8 @@ export type WorkloadSupport = {
   readonly lowestPort?: number;
   /** The packages that the networks of deployments need, and the device lacks. */
   readonly missingPackages?: string[];
+  /** The fields of a container that the device's kernel or Podman cannot serve: `limits.memoryMiB`, `sharedNetwork`. */
+  readonly missingFeatures?: string[];
 };
 
 /** Decodes device info, which is published at each start before READY and whenever it changes. */

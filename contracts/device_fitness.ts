@@ -9,9 +9,29 @@ import type { PodmanV0, WorkloadContainer } from "./podman_workload.ts";
 
 /** Why a device cannot run a workload until someone changes the device. */
 export interface Unfitness {
-  readonly reason: "PodmanDisabled" | "UnknownWorkload" | "NotGranted" | "PackageMissing" | "LabelMissing";
+  readonly reason:
+    | "PodmanDisabled"
+    | "UnknownWorkload"
+    | "NotGranted"
+    | "PackageMissing"
+    | "FeatureMissing"
+    | "LabelMissing";
   readonly error: string;
 }
+
+/** Named in `missingFeatures` if the kernel does not let Podman limit memory. */
+export const FEATURE_MEMORY_LIMIT = "limits.memoryMiB";
+/** Named in `missingFeatures` if Podman cannot keep a deployment's network apart from the others. */
+export const FEATURE_SHARED_NETWORK = "sharedNetwork";
+
+const FEATURES: readonly { name: string; needs: string; isUsedBy: (container: WorkloadContainer) => boolean }[] = [
+  { name: FEATURE_SHARED_NETWORK, needs: "Podman 4 or newer", isUsedBy: ({ sharedNetwork }) => sharedNetwork === true },
+  {
+    name: FEATURE_MEMORY_LIMIT,
+    needs: "the kernel's memory controller (cgroup_enable=memory)",
+    isUsedBy: ({ limits }) => limits?.memoryMiB !== undefined,
+  },
+];
 
 /** Undefined if nothing that the device has reported stands in the way. */
 export function whyUnfit(support: WorkloadSupport | undefined, workload: PodmanV0): Unfitness | undefined {
@@ -21,6 +41,15 @@ export function whyUnfit(support: WorkloadSupport | undefined, workload: PodmanV
   }
   if (support.schema < entrySchemaOf(workload)) {
     return { reason: "UnknownWorkload", error: "the agent is too old for some fields of the workload" };
+  }
+  const lacking = FEATURES.filter(({ isUsedBy, name }) =>
+    support.missingFeatures?.includes(name) && workload.containers.some(isUsedBy)
+  );
+  if (lacking.length > 0) {
+    return {
+      reason: "FeatureMissing",
+      error: lacking.map(({ name, needs }) => `${name} needs ${needs}`).join(", and "),
+    };
   }
   const options = missingGrants(support, workload.containers);
   if (options.length > 0) return { reason: "NotGranted", error: `it needs install.sh ${options.join(" ")}` };

@@ -34,3 +34,17 @@ pure("a missing package stands in the way of the deployment's own network only",
   );
   assertEquals(why(support, {}), undefined);
 });
+
+pure("a missing feature stands in the way of only the containers that use it, and comes before a package", () => {
+  const support = {
+    missingFeatures: ["limits.memoryMiB", "sharedNetwork", "newer"],
+    missingPackages: ["aardvark-dns"],
+  };
+  assertEquals(why(support, { sharedNetwork: true }), "FeatureMissing: sharedNetwork needs Podman 4 or newer");
+  assertEquals(
+    why(support, { limits: { memoryMiB: 64 } }),
+    "FeatureMissing: limits.memoryMiB needs the kernel's memory controller (cgroup_enable=memory)",
+  );
+  assertEquals(why(support, { limits: { cpuPercent: 50 } }), undefined);
+  assertEquals(why({}, { limits: { memoryMiB: 64 }, sharedNetwork: true }), undefined);
+});

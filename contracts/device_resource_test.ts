@@ -33,6 +33,7 @@ pure("a device's spec and status validate every field", () => {
     allowedDevices: ["/dev/ttyS*"],
     lowestPort: 80,
     missingPackages: ["a"],
+    missingFeatures: ["sharedNetwork"],
   };
   assertStrictDecoder(deviceStatus, {
     ...status,

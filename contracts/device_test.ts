@@ -13,6 +13,7 @@ pure("a device info validates every field", () => {
     allowedDevices: ["/dev/ttyS*"],
     lowestPort: 80,
     missingPackages: ["a"],
+    missingFeatures: ["sharedNetwork"],
   };
   assertStrictDecoder(deviceInfo, {
     ...info,

@@ -262,6 +262,7 @@ export const DEPLOYMENT_REASONS = [
   "PodmanDisabled",
   "NotGranted",
   "PackageMissing",
+  "FeatureMissing",
   "HardwareMissing",
   "LabelMissing",
 ] as const;

@@ -17,6 +17,6 @@ spec:
           - { containerPort: 8080, hostPort: 8080 }
         volumes: # a named volume outlives the container and the deployment
           - { type: named, source: shop-data, target: /var/lib/shop }
-        limits: { memoryMiB: 256 }
+        limits: { memoryMiB: 256 } # on a Raspberry Pi, boot with cgroup_enable=memory
         healthCheck: # must pass before the container counts as running
           command: [wget, -q, --spider, "http://localhost:8080/health"]

@@ -55,6 +55,21 @@ export const inspectedImage = object({
 });
 export const listedVolumes = list(object({ Name: anyString, Anonymous: optional(flag) }), Number.MAX_SAFE_INTEGER);
 export const info = object({ store: object({ graphRoot: anyString, graphDriverName: anyString }) });
+export const cgroupInfo = object({
+  host: object({
+    cgroupManager: optional(anyString),
+    cgroupVersion: optional(anyString),
+    /** Those that Podman's user may use. Podman 3.0 lists none. */
+    cgroupControllers: optional(nullable(list(anyString, 64))),
+  }),
+});
+
+/** With version 1, or without systemd to delegate a cgroup, a rootless container may well start, without its limit. */
+export function lacksMemoryController({ host }: Decoded<typeof cgroupInfo>): boolean {
+  if (host.cgroupVersion === "v1" || host.cgroupManager !== "systemd") return false;
+  return host.cgroupControllers?.includes("memory") === false;
+}
+
 export const pullSettings = object({
   host: object({ arch: anyString }),
   store: object({ graphRoot: anyString }),

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { hasSucceeded } from "../workloads/plan_slots.ts";
-import { containerOf } from "./podman_answers.ts";
+import { cgroupInfo, containerOf, lacksMemoryController } from "./podman_answers.ts";
 
 const JOB = { Id: "1", Names: ["job"], State: "exited", StartedAt: 100, ExitCode: 0 };
 
@@ -13,4 +13,17 @@ Deno.test("containerOf() does not take the exit of an earlier run for the end of
   for (const ExitedAt of [0, 99, 100]) {
     assertEquals(hasSucceeded(containerOf({ ...JOB, Exited: false, ExitedAt })), false);
   }
+});
+
+Deno.test("only a Podman that would fail on a memory limit lacks the controller", () => {
+  const pi = { cgroupManager: "systemd", cgroupVersion: "v2", cgroupControllers: ["cpu", "pids"] };
+  const lacks = (changes: object) => lacksMemoryController(cgroupInfo({ host: { ...pi, ...changes } }, ""));
+  assertEquals([lacks({}), lacks({ cgroupControllers: [] })], [true, true]);
+  const others = [
+    { cgroupControllers: ["memory", "pids"] },
+    { cgroupControllers: null },
+    { cgroupVersion: "v1" },
+    { cgroupManager: "cgroupfs" },
+  ];
+  assertEquals(others.filter(lacks), []);
 });

@@ -13,12 +13,14 @@ import { ContainerFiles } from "./container_files.ts";
 import { engineError } from "./engine_error.ts";
 import {
   anyString,
+  cgroupInfo,
   containerOf,
   info,
   inspectedContainer,
   inspectedImage,
   inspectedRuns,
   keepsRunning,
+  lacksMemoryController,
   listed,
   listedVolumes,
 } from "./podman_answers.ts";
@@ -115,6 +117,17 @@ export class PodmanEngine implements ContainerEngine {
   async version(signal?: AbortSignal): Promise<string> {
     const request = { what: "reach Podman", path: "/libpod/version" };
     return (await this.#api.get(request, object({ Version: anyString }), signal)).Version;
+  }
+
+  async lacksMemoryController(): Promise<boolean> {
+    try {
+      const request = { what: "read Podman's cgroups", path: "/libpod/info" };
+      return lacksMemoryController(await this.#api.get(request, cgroupInfo));
+    } catch (error) {
+      // The request also probes the host, and can fail for unrelated reasons.
+      if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
+      return false;
+    }
   }
 
   async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {

@@ -123,6 +123,8 @@ export interface ContainerEngine {
   readonly secretStore: SecretStore;
   /** Also serves as a reachability check. */
   version(signal?: AbortSignal): Promise<string>;
+  /** Whether a container with a memory limit would fail to start. False if Podman does not say. It can take seconds. */
+  lacksMemoryController(): Promise<boolean>;
   /** Containers in any phase that have all the labels, unordered. A null value matches any value. */
   list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]>;
   /** @throws {FleetError} `E_ENGINE_NO_CONTAINER` */

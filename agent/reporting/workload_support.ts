@@ -1,5 +1,5 @@
 /**
- * Finds out what containers can do on this device: what root has granted, and what Podman's networks lack.
+ * Finds out what containers can do on this device: what root has granted, and what Podman and the kernel lack.
  *
  * @module
  */
@@ -8,6 +8,7 @@ import { accepts } from "../../contracts/codec.ts";
 import { ALLOWED_DEVICES_MAX, allowedDevice } from "../../contracts/container_formats.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { WorkloadSupport } from "../../contracts/device.ts";
+import { FEATURE_MEMORY_LIMIT, FEATURE_SHARED_NETWORK } from "../../contracts/device_fitness.ts";
 import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
 import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { AgentConfig } from "../config.ts";
@@ -15,24 +16,27 @@ import type { ContainerEngine } from "../podman/port.ts";
 
 /** Linux reserves no port from this one up. */
 const FIRST_FREE_PORT = 1_024;
-/** How long a heartbeat waits for Podman's version, in ms. A later answer serves the next one. */
-const VERSION_WAIT_MS = 2_000;
+/** How long a heartbeat waits for Podman's answers, in ms. A later answer serves the next one. */
+const PODMAN_WAIT_MS = 2_000;
 /** Where Podman finds its helper programs. `install.sh` looks in the same places. */
 const PROGRAM_FOLDERS = ["bin", "sbin", "lib/podman", "libexec/podman", "lib/cni", "libexec/cni"]
   .flatMap((folder) => [`/usr/${folder}`, `/usr/local/${folder}`]);
 
+type Engine = Pick<ContainerEngine, "version" | "lacksMemoryController">;
+
 export class SupportProbe {
   readonly #config: Pick<AgentConfig, "podman" | "root">;
-  readonly #engine: Pick<ContainerEngine, "version"> | null;
+  readonly #engine: Engine | null;
   readonly #mayListen: (port: number) => boolean;
   readonly #clock: Clock;
   #lowestPort = FIRST_FREE_PORT;
   #podmanVersion: string | undefined;
+  #lacksMemoryController: boolean | undefined;
   #isAsking = false;
 
   constructor(
     config: Pick<AgentConfig, "podman" | "root">,
-    engine: Pick<ContainerEngine, "version"> | null,
+    engine: Engine | null,
     mayListen = tryListening,
     clock: Clock = systemClock,
   ) {
@@ -49,8 +53,15 @@ export class SupportProbe {
     const granted = defined({ ...support, allowedDevices: nonEmpty(this.#allowedDevices()) });
     // Another socket may lead to a Podman with other rights than the agent's.
     if (this.#config.podman === null || this.#config.podman.socket !== undefined) return granted;
-    const missingPackages = nonEmpty(await this.#missingPackages());
-    return defined({ ...granted, lowestPort: this.#findLowestPort(), missingPackages });
+    if (this.#lacksMemoryController === undefined && !this.#isAsking) {
+      await withDeadline(PODMAN_WAIT_MS, "ask Podman", () => this.#askPodman(), { clock: this.#clock }).catch(() => {});
+    }
+    return defined({
+      ...granted,
+      lowestPort: this.#findLowestPort(),
+      missingPackages: nonEmpty(this.#missingPackages()),
+      missingFeatures: nonEmpty(this.#missingFeatures()),
+    });
   }
 
   #allowedDevices(): string[] {
@@ -77,15 +88,9 @@ export class SupportProbe {
     return this.#lowestPort = allowed;
   }
 
-  async #missingPackages(): Promise<string[]> {
+  #missingPackages(): string[] {
     const has = (name: string) => PROGRAM_FOLDERS.some((folder) => existsSync(`${this.#config.root}${folder}/${name}`));
     const dns = has("aardvark-dns") || has("dnsname") ? [] : ["aardvark-dns"];
-    if (has("iptables") && has("nft")) return dns;
-    if (this.#podmanVersion === undefined && !this.#isAsking) {
-      await withDeadline(VERSION_WAIT_MS, "ask Podman", () => this.#askVersion(), { clock: this.#clock }).catch(
-        () => {},
-      );
-    }
     if (this.#podmanVersion === undefined) return dns;
     // Debian's Podman 4 uses iptables and its Podman 5 nftables. Neither falls back to the other.
     const [program, firewall] = Number.parseInt(this.#podmanVersion) < 5
@@ -94,11 +99,26 @@ export class SupportProbe {
     return has(program) ? dns : [...dns, firewall];
   }
 
-  /** Never aborted: Podman would go on working, and a new request at every heartbeat would swamp a slow device. */
-  async #askVersion(): Promise<void> {
+  #missingFeatures(): string[] {
+    // Podman 3 rejects the option that isolates a network.
+    const isOld = this.#podmanVersion !== undefined && Number.parseInt(this.#podmanVersion) < 4;
+    return [...this.#lacksMemoryController ? [FEATURE_MEMORY_LIMIT] : [], ...isOld ? [FEATURE_SHARED_NETWORK] : []];
+  }
+
+  /**
+   * The answers last until the agent restarts, since a new kernel or system comes with a reboot. Never aborted: Podman
+   * would go on working, and a new request at every heartbeat would swamp a slow device.
+   */
+  async #askPodman(): Promise<void> {
     this.#isAsking = true;
-    this.#podmanVersion = await this.#engine?.version().catch(() => undefined);
-    this.#isAsking = false;
+    try {
+      this.#podmanVersion ??= await this.#engine?.version();
+      this.#lacksMemoryController = await this.#engine?.lacksMemoryController();
+    } catch {
+      // The next heartbeat asks again.
+    } finally {
+      this.#isAsking = false;
+    }
   }
 }
 

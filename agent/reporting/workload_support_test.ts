@@ -16,7 +16,7 @@ Deno.test("the agent reports grants, the lowest port and missing packages as the
   const probe = (version: string, podman = {}) =>
     new SupportProbe(
       agentConfig({ deviceId: "d", nats: { servers: ["nats://n"] }, root, podman: { enabled: true, ...podman } }, ""),
-      { version: () => Promise.resolve(version) },
+      { version: () => Promise.resolve(version), lacksMemoryController: () => Promise.resolve(false) },
       (port) => port >= limit && taken.push(port) > 0,
     );
   const [old, base] = [probe("4.3.1"), { enabled: true, schema: 5 }];
@@ -46,7 +46,12 @@ Deno.test("a slow Podman is asked for its version once, and its late answer is u
     return "4.3.1";
   };
   const config = agentConfig({ deviceId: "d", nats: { servers: ["nats://n"] }, root, podman: { enabled: true } }, "");
-  const probe = new SupportProbe(config, { version }, () => false, clock);
+  const probe = new SupportProbe(
+    config,
+    { version, lacksMemoryController: () => Promise.resolve(false) },
+    () => false,
+    clock,
+  );
   const missingAfter = async (ms: number) => {
     const reading = probe.read();
     await clock.advance(ms);
@@ -56,4 +61,19 @@ Deno.test("a slow Podman is asked for its version once, and its late answer is u
   assertEquals(await missingAfter(8_000), ["aardvark-dns"]);
   assertEquals(await missingAfter(0), ["aardvark-dns", "iptables"]);
   assertEquals(asked, 1);
+});
+
+Deno.test("the agent reports what Podman 3 and a kernel without the memory controller lack, once Podman answers", async () => {
+  const config = agentConfig({ deviceId: "d", nats: { servers: ["nats://n"] }, podman: { enabled: true } }, "");
+  let asked = 0;
+  const lacksMemoryController = () => ++asked === 1 ? Promise.reject(new Error("away")) : Promise.resolve(true);
+  const probe = new SupportProbe(
+    config,
+    { version: () => Promise.resolve("3.4.4"), lacksMemoryController },
+    () => false,
+  );
+  assertEquals((await probe.read()).missingFeatures, ["sharedNetwork"]);
+  assertEquals((await probe.read()).missingFeatures, ["limits.memoryMiB", "sharedNetwork"]);
+  await probe.read();
+  assertEquals(asked, 2);
 });

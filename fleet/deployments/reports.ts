@@ -92,6 +92,7 @@ const BLAMELESS: ReadonlySet<string | undefined> = new Set([
   "PodmanDisabled",
   "NotGranted",
   "PackageMissing",
+  "FeatureMissing",
   "HardwareMissing",
   "LabelMissing",
 ]);

@@ -217,6 +217,7 @@ function identityFields({ device, nowMs }: DeviceDetails): Field[] {
     ["Hardware", joined(status?.workloads?.allowedDevices ?? [])],
     ["Lowest port", status?.workloads?.lowestPort?.toString()],
     ["Podman lacks", toned(joined(status?.workloads?.missingPackages ?? []), "busy")],
+    ["Cannot use", toned(joined(status?.workloads?.missingFeatures ?? []), "busy")],
     ["Liveness", toned(status ? `${liveness} since ${instantWithAge(status.livenessSince, nowMs)}` : liveness, tone)],
   ];
 }

@@ -40,6 +40,12 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   },
   NotGranted: { steps: ["on the device, as root: run install.sh with those options", NOT_A_TARGET] },
   PackageMissing: { steps: ["on the device, as root: install those packages", NOT_A_TARGET] },
+  FeatureMissing: {
+    steps: [
+      "on the device, as root: upgrade Podman, or add cgroup_enable=memory to the kernel's command line; then reboot",
+      "or remove that field from the manifest",
+    ],
+  },
   HardwareMissing: { steps: ["plug the hardware in, or correct its path in the manifest"], retries: true },
   ImageUnavailable: {
     steps: [

@@ -84,6 +84,10 @@ export class FakeEngine implements ContainerEngine {
     return "4.3.1";
   }
 
+  async lacksMemoryController(): Promise<boolean> {
+    return false;
+  }
+
   async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {
     signal?.throwIfAborted();
     await this.#call("list");

@@ -265,6 +265,15 @@ spec:
                         type: string
                         maxLength: 128
                         pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    missingFeatures:
+                      description: "The fields of a container that cannot work here: limits.memoryMiB, sharedNetwork. Up to 32 items. Each
+                        item: one line of text, up to 128 characters."
+                      type: array
+                      maxItems: 32
+                      items:
+                        type: string
+                        maxLength: 128
+                        pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
                 binarySha256:
                   description: SHA-256 of the binary that its agent runs. A SHA-256 in lower-case hexadecimal, up to 64 characters.
                   type: string

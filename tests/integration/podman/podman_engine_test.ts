@@ -1,5 +1,7 @@
 /** The port's conformance suite on a real Podman. */
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
+import { cgroupInfo } from "../../../agent/podman/podman_answers.ts";
+import { PodmanApi } from "../../../agent/podman/podman_api.ts";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { containerContent } from "../../../contracts/container_content.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
@@ -151,6 +153,22 @@ Deno.test({
       assertEquals(await engine.imagesSharingDamage(ids[1]), [...ids]);
       for (const id of ids) assertEquals(await engine.removeImage(id), true);
       assertEquals(await engine.imageId(await pull(images[1])), ids[1]);
+    } finally {
+      await service.close();
+    }
+  },
+});
+
+Deno.test({
+  name: `Podman: it describes its cgroups in the fields that the agent reads${skipped}`,
+  ignore: missing !== undefined,
+  fn: async () => {
+    const service = await PodmanService.start();
+    try {
+      const { host } = await new PodmanApi(service.socket).get({ what: "ask", path: "/libpod/info" }, cgroupInfo);
+      assertEquals([host.cgroupManager, Array.isArray(host.cgroupControllers)], ["cgroupfs", true]);
+      assertStringIncludes("v1 v2", host.cgroupVersion ?? "none");
+      assertEquals(await new PodmanEngine(service.socket).lacksMemoryController(), false);
     } finally {
       await service.close();
     }

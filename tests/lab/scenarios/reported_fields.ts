@@ -66,6 +66,11 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
         allowedDevices: is(undefined),
         lowestPort: is(1_024),
         missingPackages: is(undefined),
+        missingFeatures: async (features) => {
+          // A device has only the controllers that the lab's machine hands down.
+          const controllers = await device.sh("cat /sys/fs/cgroup/cgroup.controllers");
+          assertEquals(features, controllers.includes("memory") ? undefined : ["limits.memoryMiB"]);
+        },
       }),
     logs: is(true),
     binarySha256: prints(`sha256sum <${paths.agentLink} | cut -c 1-64`),
