@@ -300,6 +300,7 @@ Deno.test("from-compose notes each mount that is left out or means something els
     ["/cache", "becomes the named volume shop_anonymous_web_cache"],
     ["/tmp/cache:/cache", "/tmp/cache must exist on each device"],
     ["{type: tmpfs, target: /run, read_only: true}", "read_only is left out"],
+    ["{type: tmpfs, target: /cache}", "starts with a copy of what the image has in /cache"],
     ["./data:/data, ./data/logs:/logs", "would not show what web writes to /logs"],
     ["./data/logs:/logs, ./data:/data", "would not show what web writes to /data"],
     ["./conf/sub:/sub:ro", "would not show what job writes to /conf", job("./conf:/conf")],

@@ -40,7 +40,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   const { root, services: selected } = await readProject(options, findings);
   const services = selected.filter((service) => isKept(service, options.waive ?? []));
   const mounts = services.map(mountsOf);
-  const context = { deployment: options.name, root, mounts: mounts.flat() };
+  const context = { deployment: options.name, root, mounts: mounts.flat(), folders: new Map<string, string>() };
   const containers = [];
   for (const [index, service] of services.entries()) {
     containers.push({

@@ -34,6 +34,8 @@ interface MountContext {
   readonly root: Field;
   /** Those of all services. */
   readonly mounts: readonly Mount[];
+  /** The folders that have become volumes so far, by the volume's name. */
+  readonly folders: Map<string, string>;
 }
 
 type Mounted = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
@@ -121,6 +123,7 @@ async function convertMount(mount: Mount, service: Field, context: MountContext)
   if (kind === "device path") return devicePathMount(mount);
   if (kind === "tmpfs") {
     if (mount.readOnly) field.note("read_only is left out: the container can write to a tmpfs");
+    noteCopyUp(field, target);
     const options = field.get("tmpfs");
     const [sizeMiB, mode] = [options.get("size").read(mebibytes), options.get("mode").read(numericMode)];
     return { tmpfs: [defined({ target, sizeMiB, mode })] };
@@ -175,11 +178,15 @@ function devicePathMount(mount: Mount): Mounted {
   return volume(mount, "bind", source);
 }
 
-async function localMount(mount: Mount, service: Field, { deployment, mounts, root }: MountContext): Promise<Mounted> {
+async function localMount(
+  mount: Mount,
+  service: Field,
+  { deployment, folders, mounts, root }: MountContext,
+): Promise<Mounted> {
   const { field, source, target } = mount;
   // `~` is a home on the machine that runs the stack, and nothing of this user's belongs in a manifest.
   const isHome = source.startsWith("~");
-  const shown = shownSource(mount, root);
+  const shown = isHome ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
   const info = isHome ? undefined : await statIfPresent(source);
   const hidden = targetsOf(service, mounts).filter((other) => isBelow(other, target));
   const files = info === undefined ? [] : checked(field, await readLocalFiles(source, target, field, hidden));
@@ -208,12 +215,10 @@ async function localMount(mount: Mount, service: Field, { deployment, mounts, ro
     }
     return { files };
   }
-  const nameOf = (local: Mount) => volumeName(deployment, "folder", shownSource(local, root));
-  const name = nameOf(mount);
-  const namesake = locals.find((other) => other.source !== source && !other.readOnly && nameOf(other) === name);
-  if (namesake !== undefined) {
-    field.loss(`${shown} and ${shownSource(namesake, root)} would share the volume ${name}; rename one`);
-  }
+  const name = volumeName(deployment, "folder", shown);
+  const namesake = folders.get(name) ?? shown;
+  if (namesake !== shown) field.loss(`${shown} and ${namesake} would share the volume ${name}; rename one`);
+  folders.set(name, namesake);
   field.note(
     files.length === 0
       ? `${shown} becomes the volume ${name}, which starts with what the image has there`
@@ -223,11 +228,6 @@ async function localMount(mount: Mount, service: Field, { deployment, mounts, ro
   );
   // runc cannot create the mount points of files in a read-only volume.
   return { files, ...volume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name) };
-}
-
-function shownSource({ source }: Mount, root: Field): string {
-  root.file.budget.counted(source);
-  return source.startsWith("~") ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
 }
 
 /** Where the service mounts something. That hides what a folder further up has there. */
@@ -267,8 +267,15 @@ async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
   return checked(item, await readLocalFiles(path, target, file)).map((found) => ({ ...found, ...access }));
 }
 
+/** Podman copies the image's files into a tmpfs. In the usual folders for temporary files, no program minds. */
+function noteCopyUp(field: Field, target: string): void {
+  if (/^(?:\/var)?\/(?:tmp|run)(?:\/|$)/.test(target)) return;
+  field.note(`starts with a copy of what the image has in ${target}, and not empty as under Docker`);
+}
+
 function shortTmpfs(item: Field) {
   const [target = "", options = ""] = item.text()?.split(":") ?? [];
+  noteCopyUp(item, target);
   let sizeMiB: number | undefined;
   let mode: string | undefined;
   for (const [name = "", value = ""] of options.split(",").map((option) => option.split("="))) {
