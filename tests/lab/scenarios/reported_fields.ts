@@ -67,9 +67,12 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
         lowestPort: is(1_024),
         missingPackages: is(undefined),
         missingFeatures: async (features) => {
-          // A device has only the controllers that the lab's machine hands down.
-          const controllers = await device.sh("cat /sys/fs/cgroup/cgroup.controllers");
-          assertEquals(features, controllers.includes("memory") ? undefined : ["limits.memoryMiB"]);
+          // A device has only the controllers that the lab's machine hands down, and Podman may be set up to use none.
+          const isLacking = await device.sh(
+            `file=/sys/fs/cgroup/cgroup.controllers; [ -f $file ] && ! grep -qw memory $file &&
+            ! grep -qs cgroupfs /etc/containers/containers.conf && echo yes || echo no`,
+          );
+          assertEquals(features?.includes("limits.memoryMiB") ?? false, isLacking === "yes");
         },
       }),
     logs: is(true),
