@@ -426,7 +426,7 @@ Deno.test("from-compose names the cause of a wrong file, which no waiver excuses
     [web("extends: db"), '"db", which is not a service of this file'],
     [web("extends: {file: none.yaml, service: db}"), "extends.file: there is no file"],
     [web("", "include: [compose.yaml]"), "compose.yaml:3: error: include[0]: leads in a circle"],
-    [web("", "include: [none.yaml]"), "include[0]: there is no file"],
+    ["include: [none.yaml]", "include[0]: there is no file"],
     [web("", "include: ['oci://r.example/stack']"), "is not fetched"],
     [web("", "include: [{file: a.yaml}]"), "needs a path"],
     [web("user: !remove a"), "Unresolved tag: !remove"],

@@ -55,7 +55,9 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
 
   const profiles = options.profile ?? variables.get("COMPOSE_PROFILES")?.split(",").map((name) => name.trim()) ?? [];
   const all = root.get("services");
-  if (all.members().length === 0) throw unreadable(`${options.files.join(", ")}: has no services`);
+  // A failed `include` has a better message.
+  const hasFailed = findings.some(({ kind, path }) => kind === "error" && path[0] === "include");
+  if (all.members().length === 0 && !hasFailed) throw unreadable(`${options.files.join(", ")}: has no services`);
   const services: Field[] = [];
   for (const [name, layers] of merged.services) {
     const service = all.replace(name, layers);

@@ -2,7 +2,8 @@
  * Compares our reading of generated projects with Compose's own. `docker-compose config` prints a project as one file in
  * the long syntax, with nothing left to merge or interpolate, and that file must convert to the same containers.
  *
- * `COMPOSE_SEEDS=100-999` runs other seeds.
+ * `COMPOSE_SEEDS=100-999` runs other seeds. About one in a hundred fails through a fault of Compose 5.5: where `extends`
+ * and other files give an item the values A, B and A again, it skips the repetition, and B wins.
  */
 import { assert, assertEquals } from "@std/assert";
 import { dirname, join } from "node:path";
