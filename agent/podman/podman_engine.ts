@@ -7,10 +7,11 @@ import { type Decoded, integer, list, object } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
-import { withDeadline } from "../../lib/deadline.ts";
+import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { ContainerFiles } from "./container_files.ts";
 import { engineError } from "./engine_error.ts";
+import { HealthChecks } from "./health_checks.ts";
 import {
   anyString,
   cgroupInfo,
@@ -80,6 +81,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly networking: PodmanNetworking;
   readonly #api: PodmanApi;
   readonly #files: ContainerFiles;
+  readonly #health: HealthChecks;
   readonly #pullTimeoutMs: number;
   readonly #resuming: ResumingPull | undefined;
   readonly #logSettings: LogSettings;
@@ -95,6 +97,7 @@ export class PodmanEngine implements ContainerEngine {
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
     this.#api = new PodmanApi(socketPath, options.requestTimeoutMs);
     this.secretStore = new PodmanSecrets(this.#api, () => this.#trySync());
+    this.#health = new HealthChecks(this.#api, systemClock);
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
     this.#lastWords = options.lastWords;
     const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
@@ -134,7 +137,8 @@ export class PodmanEngine implements ContainerEngine {
     const label = Object.entries(labels).map(([key, value]) => value === null ? key : `${key}=${value}`);
     const containers: EngineContainer[] = [];
     for (const found of await this.#listed({ label }, signal)) {
-      const one = containerOf(found);
+      const asListed = containerOf(found);
+      const one = { ...asListed, health: await this.#health.of(asListed, signal) };
       const restarts = found.Restarts ?? await this.#restartsOf(one, signal);
       containers.push(restarts === 0 ? one : { ...one, restarts });
     }
@@ -374,6 +378,7 @@ export class PodmanEngine implements ContainerEngine {
     await this.#lastWords?.save(id);
     this.#unstarted.delete(id);
     this.#restarts.delete(id);
+    this.#health.forget(id);
     const query = { force: "false", volumes: String(withVolumes), ignore: "true" };
     const what = `remove ${id.slice(0, 12)}`;
     await this.#api.expect({ what, method: "DELETE", path: containerPath(id), query }, [200, 204, 404]);

@@ -49,7 +49,7 @@ export interface EngineContainer {
   /** Last exit, in s since the epoch; 0 or older than the start while running and after a power failure. */
   readonly exitedAtS: number;
   readonly exitCode: number;
-  /** Null without a health check. */
+  /** Null without a health check. A check that hangs has failed, and none fails during the first interval. */
   readonly health: ContainerHealth | null;
   /** Restarts by its policy since the last `start`, which a `stop` may also reset. Absent if none is known. */
   readonly restarts?: number;

@@ -179,7 +179,8 @@ function healthOf({ healthCheck }: ContainerSpec): Record<string, unknown> {
       Test: ["CMD", ...command],
       Interval: intervalS * SECOND_NS,
       Timeout: timeoutS * SECOND_NS,
-      StartPeriod: startPeriodS * SECOND_NS,
+      // Podman checks at once, where Docker first waits for one interval.
+      StartPeriod: Math.max(startPeriodS, intervalS) * SECOND_NS,
       Retries: retries,
     },
   };

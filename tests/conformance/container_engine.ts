@@ -154,7 +154,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       const { engine } = world;
       for (const [name, code, health] of [["well", 0, "healthy"], ["ill", 1, "unhealthy"]] as const) {
         const command = ["/bin/sh", "-c", `exit ${code}`];
-        const healthCheck = { command, intervalS: 300, timeoutS: 30, retries: 1, startPeriodS: 0 };
+        const healthCheck = { command, intervalS: 1, timeoutS: 30, retries: 1, startPeriodS: 0 };
         const id = await engine.create(spec(world, name, { healthCheck }));
         assertEquals((await only(world, name)).phase, "created");
         await engine.start(id);
@@ -319,11 +319,13 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     async run(world) {
       const { engine } = world;
       const command = ["/bin/sh", "-c", "exit 1"];
-      const healthCheck = { command, intervalS: 300, timeoutS: 30, retries: 1, startPeriodS: 0 };
+      const healthCheck = { command, intervalS: 1, timeoutS: 30, retries: 1, startPeriodS: 0 };
       const id = await engine.create(spec(world, "sick", { healthCheck }));
       await engine.start(id);
-      await world.check(await only(world, "sick"));
-      assertEquals((await only(world, "sick")).health, "unhealthy");
+      await waitUntil("a failure that counts", async () => {
+        await world.check(await only(world, "sick"));
+        return (await only(world, "sick")).health === "unhealthy";
+      }, 20_000);
       await engine.stop(id, true);
       assertEquals((await only(world, "sick")).exitCode, 137);
       await engine.start(id);

@@ -294,7 +294,7 @@ podmanTest(
 
 podmanTest("a crash loop is stopped for a backoff, and an unhealthy container is restarted", async (setting) => {
   const { desired, fixture, list, podman } = setting;
-  const healthCheck = { command: ["/bin/sh", "-c", "exit 1"], intervalSeconds: 300, retries: 1, restart: true };
+  const healthCheck = { command: ["/bin/sh", "-c", "exit 1"], intervalSeconds: 1, retries: 1, restart: true };
   await desired.write([
     entryDocument(1, [app({ command: ["/bin/sh", "-c", "exit 3"] })]),
     entryDocument(2, [app({ healthCheck })]),
@@ -304,8 +304,8 @@ podmanTest("a crash loop is stopped for a backoff, and an unhealthy container is
   await waitUntil("the backoff", async () => (await list())[0]?.state === "exited", 60_000);
   await untilReported(fixture.operator, ["web-1 1 failed ContainerRestarts", "web-2 1 progressing ContainerStarting"]);
   const sick = (await list())[1];
-  await podman.podman("healthcheck", "run", "web-2.app");
   await waitUntil("the restart", async () => {
+    await podman.podman("healthcheck", "run", "web-2.app");
     const now = (await list())[1];
     return now?.id === sick?.id && now?.phase === "running" && now.startedAtS !== sick?.startedAtS;
   }, 60_000);
