@@ -33,11 +33,12 @@ interface Ports {
 }
 
 /** The options of the workload loop that do not depend on NATS. */
-export function deviceOptions(config: AgentConfig, ports: Ports, engine: ContainerEngine) {
+export function deviceOptions(config: AgentConfig, ports: Ports, engine: ContainerEngine, bootId: string) {
   const { clock, fileSystem, formerIds, log, random } = ports;
   const { bounds, deviceId, paths, podman } = config;
   return {
     deviceId,
+    bootId,
     formerIds,
     engine,
     exposedBinds: exposedBinds(config),
@@ -57,6 +58,7 @@ export function tendingWorkloads(
   config: AgentConfig,
   ports: Ports,
   engine: ContainerEngine | null,
+  bootId: string,
 ): Connector {
   if (engine === null) return connect;
   return async (window) => {
@@ -66,7 +68,7 @@ export function tendingWorkloads(
       return await connect({
         ...window,
         onAttempt: (failed) => {
-          running ??= runOffline(deviceOptions(config, ports, engine), ports.client, ending.signal);
+          running ??= runOffline(deviceOptions(config, ports, engine, bootId), ports.client, ending.signal);
           window.onAttempt(failed);
         },
       });

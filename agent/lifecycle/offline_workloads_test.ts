@@ -34,7 +34,10 @@ for (const [condition, isTakenBack, status] of UPDATERS) {
     };
     const ports = { client: { status }, clock: world.clock, fileSystem, log: silentLogger, random: () => 0 };
     const window = { windowMs: 180_000, onAttempt: () => {}, signal: new AbortController().signal };
-    assertEquals(await assertRejects(() => tendingWorkloads(failing, CONFIG, ports, world.engine)(window)), AWAY);
+    assertEquals(
+      await assertRejects(() => tendingWorkloads(failing, CONFIG, ports, world.engine, world.bootId)(window)),
+      AWAY,
+    );
     assertEquals(runs(world), isTakenBack ? OLD_RUNS : NEW_RUNS);
   });
 }

@@ -102,7 +102,7 @@ async function awaitPodman(
 async function openSession(options: StartupOptions, window: RetryWindow, signal: AbortSignal): Promise<Session> {
   const { config, facts, onBus, ports, reporter, starts } = options;
   const { clock, engine, fileSystem, log } = ports;
-  const connect = tendingWorkloads(ports.connect, config, ports, engine);
+  const connect = tendingWorkloads(ports.connect, config, ports, engine, facts.bootId);
   const bus = await connectNats({ connect, window, reporter, clock }, signal);
   onBus(bus);
   warnOfClearLogin(bus, log);

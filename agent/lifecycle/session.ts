@@ -303,11 +303,11 @@ export class Session {
   }
 
   #workloadLoop(): WorkloadLoop | null {
-    const { bus, config, ports } = this.#options;
+    const { bus, config, facts, ports } = this.#options;
     if (ports.engine === null) return null;
     let secrets: KvBucket | undefined;
     return new WorkloadLoop({
-      ...deviceOptions(config, ports, ports.engine),
+      ...deviceOptions(config, ports, ports.engine, facts.bootId),
       gate: this.gate,
       held: () => this.#plain,
       readDelivered: async (version) => {

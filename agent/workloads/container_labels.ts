@@ -30,6 +30,12 @@ export const LABELS = {
   generation: `${OWN_LABEL_PREFIX}generation`,
 } as const;
 
+/**
+ * The names of a container's dependencies, separated by commas, by which `stop-containers.sh` orders a shutdown. It is
+ * never empty, so that the script can tell it from a missing label.
+ */
+const DEPENDS_ON_LABEL = `${OWN_LABEL_PREFIX}depends-on`;
+
 /** Followed by the version of the digest algorithm. */
 const SPEC_LABEL_PREFIX = `${OWN_LABEL_PREFIX}spec-`;
 
@@ -129,16 +135,17 @@ export function matchesSpec(owner: Ownership, digests: Readonly<Record<string, s
 }
 
 export function containerSpec(container: WorkloadContainer, owner: Ownership, name: string): ContainerSpec {
+  const dependencies = container.dependsOn?.map(({ name }) => name).join(",") || "-";
   return {
     ...containerContent(container),
     name,
-    labels: { ...container.labels, ...labelsOf(owner) },
+    labels: { ...container.labels, ...labelsOf(owner), [DEPENDS_ON_LABEL]: dependencies },
     restartPolicy: enginePolicyOf(container),
     ...container.sharedNetwork && { network: networkOf(container, owner) },
   };
 }
 
-/** `unless-stopped` differs from `always` only in that a boot does not start it, which would ignore the start order. */
+/** `unless-stopped` differs from `always` only in that `fleet-containers-start.service` leaves its start to the agent. */
 export function enginePolicyOf({ dependsOn = [], restartPolicy = "always" }: WorkloadContainer): RestartPolicy {
   return restartPolicy === "always" && dependsOn.length > 0 ? "unless-stopped" : restartPolicy;
 }

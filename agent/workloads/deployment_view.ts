@@ -148,11 +148,8 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
     const code = container.exitCode;
     if (!shouldStart(container, wanted)) {
       if (hasSucceeded(container)) return { state: "completed" };
-      return {
-        state: "failed",
-        reason: "ContainerFailed",
-        error: `exited with code ${code} and will not be restarted`,
-      };
+      const end = code === 0 ? "was stopped by a shutdown or a power failure" : `exited with code ${code}`;
+      return { state: "failed", reason: "ContainerFailed", error: `${end} and will not be restarted` };
     }
     // The exit code of one that has crashed before may be that of the agent's own stop.
     const error = restarts === 1 ? `exited with code ${code}` : restarted;

@@ -1,8 +1,8 @@
 /**
  * `workloads.json`: what must survive an agent restart and cannot be read from NATS or Podman. Losing the file means
  * that a failed change is retried early and a recent one cannot be taken back, some images are never pruned, a
- * volume that no container has at that moment stays on the disk unused, and a job whose container a repair has removed
- * runs again.
+ * volume that no container has at that moment stays on the disk unused, a job whose container a repair has removed
+ * runs again, and a container that a shutdown has stopped may count as a finished job.
  *
  * @module
  */
@@ -99,6 +99,16 @@ const keptRestarts = object({
 });
 export type KeptRestarts = Decoded<typeof keptRestarts>;
 
+/** When the last agent process stopped, which may have been for a shutdown. */
+const lastStop = object({
+  bootId: slotText,
+  /** In s since the epoch. */
+  atS: integer(0),
+  /** The runs that it had seen succeed. */
+  finishedRuns: list(slotText, DEVICE_CONTAINERS_MAX),
+});
+export type LastStop = Decoded<typeof lastStop>;
+
 const keptWorkload = object({
   /** Its entry's. An agent that does not know it would drop members of the containers. */
   schema: integer(1, DESIRED_ENTRY_SCHEMA_NEWEST),
@@ -189,6 +199,9 @@ export const keptWorkloads = object({
   endedJobs: optional(list(endedJob, DEVICE_CONTAINERS_MAX)),
   deployments: optional(deploymentRecords),
   restarts: optional(list(keptRestarts, DEVICE_CONTAINERS_MAX)),
+  lastStop: optional(lastStop),
+  /** The runs that a shutdown has ended with exit code 0, until their containers start again. */
+  interruptedRuns: optional(list(slotText, DEVICE_CONTAINERS_MAX)),
 });
 export type KeptWorkloads = Decoded<typeof keptWorkloads>;
 

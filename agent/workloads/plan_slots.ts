@@ -246,7 +246,7 @@ export function shouldStart(container: EngineContainer, { restartPolicy = "alway
   return restartPolicy !== "on-failure" || !hasSucceeded(container);
 }
 
-/** Whether a container exited with code 0. After a power failure its exit time is older than its start time. */
+/** Whether a container exited with code 0. If a power failure or a shutdown ended it, its exit time is before its start. */
 export function hasSucceeded({ exitCode, exitedAtS, phase, startedAtS }: EngineContainer): boolean {
   return phase === "exited" && exitCode === 0 && exitedAtS >= startedAtS;
 }

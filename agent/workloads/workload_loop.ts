@@ -32,6 +32,7 @@ import { awaitsHealth } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type FormerIds, listOwn } from "./former_ids.ts";
 import { FetchedImages, ImagePuller } from "./images.ts";
+import { InterruptedRuns } from "./interrupted_runs.ts";
 import { KEPT_WORKLOADS_SCHEMA, type KeptRestarts, type KeptWorkloadsStore } from "./kept_workloads.ts";
 import { LateDns } from "./late_dns.ts";
 import type { MutationGate } from "./mutation_gate.ts";
@@ -45,6 +46,7 @@ import type { StatusPublisher } from "./status_publisher.ts";
 
 interface WorkloadLoopOptions {
   readonly deviceId: string;
+  readonly bootId: string;
   readonly formerIds?: FormerIds | undefined;
   readonly engine: ContainerEngine;
   readonly exposedBinds: ExposedBinds;
@@ -70,6 +72,7 @@ export class WorkloadLoop {
   readonly #options: WorkloadLoopOptions;
   readonly #history: SlotHistory;
   readonly #restarts: Restarts;
+  readonly #interrupted: InterruptedRuns;
   readonly #lateDns: LateDns;
   readonly #images: FetchedImages;
   readonly #puller: ImagePuller;
@@ -94,6 +97,7 @@ export class WorkloadLoop {
     this.#wakeUp = new WakeUp(options.clock);
     this.#history = new SlotHistory(options.backoff);
     this.#restarts = new Restarts(options);
+    this.#interrupted = new InterruptedRuns(options.bootId);
     this.#lateDns = new LateDns(options, this.#restarts);
     const secrets = this.#secrets = new DeliveredSecrets(options);
     const { clock, engine, unusedImages } = options;
@@ -123,10 +127,17 @@ export class WorkloadLoop {
     this.#changes.restore(kept);
     this.#images.restore(images);
     this.#survey.restore(volumes, endedJobs);
+    this.#interrupted.restore(kept);
+    // Saved at once, because a shutdown may not wait for a mutation to end.
+    const noteStop = () => {
+      if (this.#interrupted.stopping(this.#options.clock.nowMs())) this.#save().catch(() => {});
+    };
+    signal.addEventListener("abort", noteStop, { once: true });
     await Promise.all([this.#puller.run(signal), this.#loop(signal)]);
     await Promise.all([...this.#changes.trials.values()].map(({ ended }) => ended));
     this.#keptRestarts = this.#restarts.kept;
     if (restarts.length + this.#keptRestarts.length > 0) await this.#save();
+    await this.#saved;
   }
 
   async #loop(signal: AbortSignal): Promise<void> {
@@ -156,6 +167,7 @@ export class WorkloadLoop {
         schema: KEPT_WORKLOADS_SCHEMA,
         images: this.#images.images,
         ...this.#changes.kept,
+        ...this.#interrupted.kept,
         ...volumes.length > 0 && { volumes },
         ...endedJobs.length > 0 && { endedJobs },
         ...this.#keptRestarts.length > 0 && { restarts: this.#keptRestarts },
@@ -263,7 +275,8 @@ export class WorkloadLoop {
       if (applied.kind !== "waiting") touched.add(deploymentId);
       changed ||= applied.kind === "done";
     }
-    const replan = (containers: readonly EngineContainer[]) => this.#plan(held(), containers, false).slots;
+    const replan = (containers: readonly EngineContainer[]) =>
+      this.#plan(held(), this.#interrupted.marked(containers), false).slots;
     for (const change of changes) {
       // Asked each time, since the change before may have begun a trial.
       if (!this.#changes.isDue(change)) continue;
@@ -338,7 +351,7 @@ export class WorkloadLoop {
   async #gather(signal: AbortSignal): Promise<EngineContainer[] | null> {
     const { blockers, log, onProgress } = this.#options;
     try {
-      const containers = await listOwn(this.#options, signal);
+      const containers = this.#interrupted.marked(await listOwn(this.#options, signal));
       await this.#survey.update(containers, onProgress, signal);
       this.#failedLists = 0;
       blockers.set("podman", null);

@@ -34,6 +34,7 @@ class WorkloadLife {
     if (isOpen) this.gate.open();
     this.loop = new WorkloadLoop({
       deviceId: world.deviceId,
+      bootId: world.bootId,
       formerIds: world.formerIds,
       engine: world.engine,
       exposedBinds: world.exposedBinds,
@@ -87,6 +88,7 @@ export class WorkloadWorld {
   readonly clock = new FakeClock();
   readonly engine = new FakeEngine();
   deviceId = DEVICE_ID;
+  bootId = "first-boot";
   formerIds: FormerIds | undefined;
   held: HeldState = NOTHING_HELD;
   /** State that survives an agent restart. */

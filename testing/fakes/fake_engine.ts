@@ -297,7 +297,7 @@ export class FakeEngine implements ContainerEngine {
     }
   }
 
-  /** What `podman-restart.service` does at boot: it starts every container with the policy `always`, even a stopped one. */
+  /** What `fleet-containers-start.service` does at boot: it starts every container with the policy `always`, even a stopped one. */
   boot(): void {
     for (const [id, { container, isDamaged, spec }] of this.#containers) {
       if (spec.restartPolicy !== "always" || container.phase === "running" || isDamaged) continue;

@@ -1,0 +1,74 @@
+/**
+ * Tells a container that a shutdown has stopped from a job that has finished. Podman cannot, because a server also exits
+ * with 0 when it is asked to stop.
+ *
+ * A shutdown stops the agent first. So the agent notes when it stops, and if it next starts in another boot, every run
+ * that has ended since was interrupted. Such a container is shown like one that a power failure has cut off.
+ *
+ * @module
+ */
+import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import type { EngineContainer } from "../podman/port.ts";
+import { runOf } from "./deployment_record.ts";
+import type { KeptWorkloads, LastStop } from "./kept_workloads.ts";
+import { hasSucceeded } from "./plan_slots.ts";
+
+/** Without `fleet-containers-stop.service`, a container may get its signal this much before the agent acts on its own, in s. */
+const SIGNAL_LEAD_S = 5;
+
+type Kept = Pick<KeptWorkloads, "interruptedRuns" | "lastStop">;
+
+export class InterruptedRuns {
+  readonly #bootId: string;
+  /** The stop of an earlier boot until the first listing, and then that of this process. */
+  #lastStop: LastStop | undefined;
+  #interrupted: string[] = [];
+  /** The runs that had succeeded at the last listing. Undefined before the first one, and while there is no container. */
+  #finished: string[] | undefined;
+
+  constructor(bootId: string) {
+    this.#bootId = bootId;
+  }
+
+  /** Restores what the previous agent process saved. */
+  restore({ interruptedRuns = [], lastStop }: Kept): void {
+    this.#interrupted = interruptedRuns;
+    this.#lastStop = lastStop?.bootId === this.#bootId ? undefined : lastStop;
+  }
+
+  /** What to save for the next agent process. */
+  get kept(): Kept {
+    return {
+      ...this.#lastStop && { lastStop: this.#lastStop },
+      ...this.#interrupted.length > 0 && { interruptedRuns: this.#interrupted },
+    };
+  }
+
+  /** Notes that the agent is stopping, perhaps for a shutdown. @returns whether there is something new to save */
+  stopping(nowMs: number): boolean {
+    if (this.#finished === undefined) return false;
+    this.#lastStop = {
+      bootId: this.#bootId,
+      atS: Math.max(0, Math.floor(nowMs / 1_000)),
+      finishedRuns: this.#finished,
+    };
+    return true;
+  }
+
+  /** Takes the exit time from each interrupted run in a complete listing, so that it does not count as a success. */
+  marked(containers: readonly EngineContainer[]): EngineContainer[] {
+    const stop = this.#lastStop?.bootId === this.#bootId ? undefined : this.#lastStop;
+    if (stop !== undefined) this.#lastStop = undefined;
+    const isInterrupted = (container: EngineContainer) => {
+      if (this.#interrupted.includes(runOf(container))) return true;
+      if (stop === undefined || stop.finishedRuns.includes(runOf(container))) return false;
+      return container.exitedAtS >= stop.atS - SIGNAL_LEAD_S;
+    };
+    const succeeded = containers.filter(hasSucceeded).slice(0, DEVICE_CONTAINERS_MAX);
+    const interrupted = new Set(succeeded.filter(isInterrupted));
+    const finished = succeeded.filter((container) => !interrupted.has(container));
+    this.#interrupted = [...interrupted].map(runOf);
+    this.#finished = containers.length === 0 ? undefined : finished.map(runOf);
+    return containers.map((container) => interrupted.has(container) ? { ...container, exitedAtS: 0 } : container);
+  }
+}
