@@ -42,6 +42,13 @@ PROXY_FILE=$CONFIG/proxy.env
 PROXY_APT=/etc/apt/apt.conf.d/90harmony-fleet-proxy
 PROXY_APT_LOGIN=/etc/apt/auth.conf.d/harmony-fleet-proxy.conf
 PROXY_PODMAN=/etc/systemd/user/podman.service.d/harmony-fleet-proxy.conf
+# What starts containers at boot and stops them at shutdown, as NAME-IN-RELEASE:PATH. Each file needs only those before it.
+CONTAINERS_STOP=fleet-containers-stop.service
+CONTAINER_UNITS="stop-containers.sh:$LIBRARY/stop-containers.sh
+$CONTAINERS_STOP:$UNITS/$CONTAINERS_STOP
+user-manager.conf:$UNITS/user@.service.d/harmony-fleet.conf
+fleet-containers-start.service:/etc/systemd/user/fleet-containers-start.service
+podman-restart.conf:/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf"
 # A release lists this file if its compiled programs are laid out for pages larger than 4 KiB.
 LARGE_PAGES=bin/aarch64/LARGE-PAGES
 
@@ -1026,6 +1033,7 @@ remove_leftovers() {
     "${PORTS_FILE%/*}" "${PROXY_APT%/*}" "${PROXY_APT_LOGIN%/*}" "${PROXY_PODMAN%/*}"; do
     set -- "$@" "$root$leftover_folder/$TEMP".*
   done
+  for leftover_unit in $CONTAINER_UNITS; do set -- "$@" "$(temp_of "${leftover_unit#*:}")"; done
   rm -rf -- "$@"
 }
 
@@ -1490,7 +1498,29 @@ put_document() {
   put_setting "$put_source" "$2" "$3"
 }
 
+# They do nothing without Podman.
+put_container_units() {
+  for container_unit in $CONTAINER_UNITS; do
+    container_source=containers/${container_unit%%:*} container_path=${container_unit#*:}
+    # An earlier release has none.
+    in_release "$container_source" || continue
+    put_parent "${container_path%/*}"
+    put_release "$container_source" "$container_path" 644 reload
+  done
+}
+
+# The containers keep running, and Podman's own unit starts them at the next boot.
+remove_container_units() {
+  [ "$live" = no ] || [ "$dry" = yes ] || is_stopped "$CONTAINERS_STOP" || systemctl stop "$CONTAINERS_STOP" || :
+  for container_unit in $CONTAINER_UNITS; do
+    container_path=${container_unit#*:}
+    remove "$container_path"
+    case $dry/${container_path%/*} in no/*.d) rmdir -- "$root${container_path%/*}" 2>/dev/null || : ;; esac
+  done
+}
+
 put_units() {
+  put_container_units
   set_aside "$UNITS/fleet-updater.service"
   set_aside "$UNITS/fleet-agent.service"
   put_release systemd/fleet-updater.service "$UNITS/fleet-updater.service" 644 'reload updater'
@@ -1558,13 +1588,16 @@ put_podman() {
     [ "$dry" = yes ] || with_progress 'starting podman.socket' enable_for_podman --now podman.socket ||
       warn "cannot start podman.socket for $ACCOUNT: $(first_output_line)"
   fi
-  # Starts containers at boot without the agent, which may be waiting for NATS. Podman 3 lacks this unit.
+  # For this user, a drop-in replaces the unit with fleet-containers-start.service. Podman 3 lacks it, and what ours needs.
   if [ -e "$root/usr/lib/systemd/user/podman-restart.service" ] &&
     [ ! -e "$root$STATE/home/.config/systemd/user/default.target.wants/podman-restart.service" ]; then
     changed "enable podman-restart.service for $ACCOUNT, to start containers at boot"
     [ "$dry" = yes ] || with_progress 'enabling podman-restart.service' enable_for_podman podman-restart.service ||
       warn "cannot enable podman-restart.service for $ACCOUNT: after a boot, containers wait until the agent is READY"
   fi
+  # It acts when it is stopped. A user manager starts it, but this user's may have been running before it existed.
+  may_start && [ -f "$root$UNITS/$CONTAINERS_STOP" ] && ! is_active "$CONTAINERS_STOP" || return 0
+  systemctl start "$CONTAINERS_STOP" || warn "cannot start $CONTAINERS_STOP: the next shutdown may take 90 s"
 }
 
 # Debian's podman only recommends or suggests these. Without them containers do not start, or do not find each other.
@@ -2101,6 +2134,7 @@ uninstall() {
     remove "$UNITS/multi-user.target.wants/$uninstall_unit"
     remove "$UNITS/$uninstall_unit"
   done
+  remove_container_units
   remove_devices
   remove_lowest_port
   unshare_proxy

@@ -10,6 +10,7 @@ import { dirname, join } from "node:path";
 import { gzipSync } from "node:zlib";
 import type { Architecture } from "../contracts/formats.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
+import { CONTAINER_UNIT_FILES } from "./container_units.ts";
 import { thirdPartyNotices } from "./notices.ts";
 import { type Program, PROGRAMS } from "./programs.ts";
 
@@ -60,6 +61,7 @@ function packagesOf({ folder, arch }: PackageRequest): Package[] {
     data: {
       "fleet-agent.service": join(folder, "systemd", "fleet-agent.service"),
       "fleet-updater.service": join(folder, "systemd", "fleet-updater.service"),
+      ...Object.fromEntries(CONTAINER_UNIT_FILES.map((name) => [name, join(folder, "containers", name)])),
       "takeover.sh": join(SOURCES, "takeover.sh"),
     },
     bootUnit: TAKEOVER_UNIT,

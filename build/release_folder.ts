@@ -15,6 +15,7 @@ import npmPackage from "../package.json" with { type: "json" };
 import type { BuildRequest } from "./build_request.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_form.ts";
+import { CONTAINER_UNIT_FILES } from "./container_units.ts";
 import { buildDebianPackages } from "./debian_packages.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
 import { LARGE_PAGES_MARK } from "./large_pages.ts";
@@ -206,6 +207,11 @@ async function copySupport(folder: string): Promise<void> {
   for (const name of units) {
     await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "systemd", name), join(folder, "systemd", name));
     await Deno.chmod(join(folder, "systemd", name), 0o644);
+  }
+  await Deno.mkdir(join(folder, "containers"));
+  for (const name of CONTAINER_UNIT_FILES) {
+    await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "containers", name), join(folder, "containers", name));
+    await Deno.chmod(join(folder, "containers", name), 0o644);
   }
   await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "control-plane.sh"), join(folder, "control-plane.sh"));
   await Deno.chmod(join(folder, "control-plane.sh"), 0o644);

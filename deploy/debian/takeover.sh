@@ -14,6 +14,8 @@ LIBRARY=/usr/lib/harmony-fleet
 DENO=$LIBRARY/deno
 LINK=/usr/local/sbin/fleet-updater
 UNITS=/etc/systemd/system
+USER_UNITS=/etc/systemd/user
+CONTAINERS_STOP=fleet-containers-stop.service
 # Unlike /run/systemd/system, this directory takes precedence over /etc.
 TRIAL_UNITS=/run/systemd/system.control
 UPDATER=fleet-updater.service
@@ -25,7 +27,7 @@ RUN=/run/fleet-updater-takeover
 PROBLEM=/run/harmony-fleet/package-problem
 # New files wait in a subdirectory of their destination, so that the switch needs only renames. The link goes last.
 NEXT=.harmony-next
-DESTINATIONS="$LIBRARY $UNITS ${LINK%/*}"
+DESTINATIONS="$LIBRARY $UNITS $UNITS/user@.service.d $USER_UNITS $USER_UNITS/podman-restart.service.d ${LINK%/*}"
 
 # A power cut or an outage deserves another boot, but an updater that takes the device down must not do so forever.
 TRIES_MAX=3
@@ -112,7 +114,7 @@ stage() {
   [ "$(head -c 2 "$before")" != '#!' ] || form=script
   [ -f "$PACKAGE/$form/fleet-updater" ] || fail "it has no $form build"
   blame 'cannot copy its files; the disk may be full or read-only'
-  for folder in $DESTINATIONS; do mkdir "$folder/$NEXT"; done
+  for folder in $DESTINATIONS; do mkdir -p "$folder/$NEXT"; done
   stage_program "$PACKAGE/$form/fleet-updater" "$LIBRARY/fleet-updater-v$version"
   candidate=$(staged "$LIBRARY/fleet-updater-v$version")
   ln -s "$LIBRARY/fleet-updater-v$version" "$(staged "$LINK")"
@@ -129,6 +131,12 @@ stage() {
   systemctl is-enabled --quiet "$AGENT" || fail "cannot test $AGENT: it is disabled"
   on_trial="$UPDATER $AGENT"
   for unit in $on_trial; do cp "$PACKAGE/$unit" "$(staged "$UNITS/$unit")"; done
+  # These act only at a boot and a shutdown, so the trial cannot test them. They come with an updater that has passed.
+  cp "$PACKAGE/stop-containers.sh" "$(staged "$LIBRARY/stop-containers.sh")"
+  cp "$PACKAGE/$CONTAINERS_STOP" "$(staged "$UNITS/$CONTAINERS_STOP")"
+  cp "$PACKAGE/user-manager.conf" "$(staged "$UNITS/user@.service.d/harmony-fleet.conf")"
+  cp "$PACKAGE/fleet-containers-start.service" "$(staged "$USER_UNITS/fleet-containers-start.service")"
+  cp "$PACKAGE/podman-restart.conf" "$(staged "$USER_UNITS/podman-restart.service.d/harmony-fleet.conf")"
   # shellcheck disable=SC2086 # a list of words
   sync --file-system $DESTINATIONS
 }
@@ -201,7 +209,8 @@ switch_over() {
       [ "$(stat -c %i "$file")" != "$(stat -c %i "$folder/${file##*/}" 2>/dev/null)" ] || continue
       mv -fT "$file" "$folder/${file##*/}" || return
     done
-    sync "$folder" || return
+    # An earlier script, whose trial this one may be completing, had fewer destinations.
+    [ ! -d "$folder" ] || sync "$folder" || return
   done
   drop_records && mv -fT "$STATE/passed" "$STATE/accepted" && sync "$STATE"
 }
@@ -232,6 +241,8 @@ drop_records() {
 settle() {
   if [ -e "$STATE/passed" ]; then
     switch_over && systemctl daemon-reload || return
+    # The unit may be new, and must be active to act at the next shutdown.
+    systemctl start --no-block "$CONTAINERS_STOP" || :
   else
     restore_records || return
   fi

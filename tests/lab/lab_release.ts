@@ -6,12 +6,18 @@
 import { assert } from "@std/assert";
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
+import { CONTAINER_UNIT_FILES } from "../../build/container_units.ts";
 import type { Architecture, BinaryForm } from "../../contracts/formats.ts";
 import { labPrelude } from "./lab_agent.ts";
 import { buildLabProgram } from "../../testing/builds/lab_program.ts";
 
 const REPOSITORY = fileURLToPath(new URL("../..", import.meta.url));
-const UNITS = ["fleet-agent.service", "fleet-updater.service"] as const;
+/** Their paths are the same in a release and below `deploy/`. */
+const UNITS = [
+  "systemd/fleet-agent.service",
+  "systemd/fleet-updater.service",
+  ...CONTAINER_UNIT_FILES.map((name) => `containers/${name}`),
+];
 
 /** What goes into a release folder. */
 export interface LabReleaseOptions {
@@ -36,14 +42,14 @@ export async function makeLabRelease(directory: string, options: LabReleaseOptio
   const { version, form, arch, denoPath, updaterPrelude } = options;
   const programs = `bin/${form === "script" ? "script" : arch}`;
   await Deno.mkdir(`${directory}/${programs}`, { recursive: true });
-  await Deno.mkdir(`${directory}/systemd`);
+  for (const folder of ["systemd", "containers"]) await Deno.mkdir(`${directory}/${folder}`);
   const preludes = { "fleet-agent": labPrelude(version), "fleet-updater": updaterPrelude ?? "" } as const;
   for (const program of ["fleet-agent", "fleet-updater"] as const) {
     const outPath = `${directory}/${programs}/${program}`;
     await buildLabProgram({ program, version, form, arch, denoPath, outPath, prelude: preludes[program] });
   }
   for (const unit of UNITS) {
-    await Deno.copyFile(`${REPOSITORY}/deploy/systemd/${unit}`, `${directory}/systemd/${unit}`);
+    await Deno.copyFile(`${REPOSITORY}/deploy/${unit}`, `${directory}/${unit}`);
   }
   await Deno.copyFile(`${REPOSITORY}/install.sh`, `${directory}/install.sh`);
   await Deno.writeTextFile(`${directory}/VERSION`, `${version}\n`);
@@ -53,7 +59,7 @@ export async function makeLabRelease(directory: string, options: LabReleaseOptio
     "install.sh",
     agent,
     `${programs}/fleet-updater`,
-    ...UNITS.map((unit) => `systemd/${unit}`),
+    ...UNITS,
   ];
   const digests = new Map<string, string>();
   for (const path of files) {

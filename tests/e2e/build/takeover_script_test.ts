@@ -13,6 +13,7 @@ package=usr/lib/harmony-fleet-updater
 mkdir -p bin $package/script usr/lib/harmony-fleet usr/local/sbin etc/systemd/system run/fleet-updater-takeover
 sed -E "s#([= >])/(usr|etc|run|var)/#\\1$PWD/\\2/#g" "$DEPLOY/debian/takeover.sh" >takeover.sh
 for to in $package etc/systemd/system; do cp "$DEPLOY"/systemd/fleet-agent.service "$DEPLOY"/systemd/fleet-updater.service $to; done
+cp "$DEPLOY"/containers/* $package
 program usr/lib/harmony-fleet/fleet-updater-v1.0.0 'exit 64'
 ln -s "$PWD/usr/lib/harmony-fleet/fleet-updater-v1.0.0" usr/local/sbin/fleet-updater
 echo '{"updaterVersion":"1.1.0","capabilities":["AptFullUpgradeV1"]}' >state
@@ -28,9 +29,10 @@ program bin/systemctl 'case $* in '"$FAULT"'
 esac'
 for step in try finish; do PATH=$PWD/bin:$PATH SOAK_SECONDS=0 sh takeover.sh $step >>log 2>&1 || :; done
 readlink usr/local/sbin/fleet-updater | sed 's/.*-v//'
-cat run/harmony-fleet/package-problem 2>/dev/null || :`;
+cat run/harmony-fleet/package-problem 2>/dev/null || :
+find etc usr/lib/harmony-fleet -type f | grep -E 'containers|[.]conf$' | sort`;
 
-/** Returns the selected version and any problem. `fault` is a `case` branch over the arguments of systemctl. */
+/** Returns the selected version, any problem, and the files in service that start and stop containers. `fault` is a `case` branch over the arguments of systemctl. */
 function boot(fault = ""): string {
   const cwd = Deno.makeTempDirSync();
   try {
@@ -42,11 +44,18 @@ function boot(fault = ""): string {
 }
 
 Deno.test(`a sound package takes over${skipped}`, { ignore }, () => {
-  assertEquals(boot(), "1.1.0");
+  assertEquals(boot().split("\n"), [
+    "1.1.0",
+    "etc/systemd/system/fleet-containers-stop.service",
+    "etc/systemd/system/user@.service.d/harmony-fleet.conf",
+    "etc/systemd/user/fleet-containers-start.service",
+    "etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
+    "usr/lib/harmony-fleet/stop-containers.sh",
+  ]);
 });
 
 Deno.test(`an updater that the unchanged agent cannot use does not take over${skipped}`, { ignore }, () => {
-  assertMatch(boot("*ActiveState*agent*) echo activating ;;"), /^1\.0\.0\n.*fleet-agent.service did not start/);
+  assertMatch(boot("*ActiveState*agent*) echo activating ;;"), /^1\.0\.0\n.*fleet-agent.service did not start.*$/);
 });
 
 Deno.test(`a unit that systemd could not queue at the next boot does not take over${skipped}`, { ignore }, () => {

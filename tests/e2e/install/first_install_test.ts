@@ -46,6 +46,7 @@ for (const shell of await shells()) {
         "/usr/lib/harmony-fleet": "755",
         [AGENT]: "755",
         [UPDATER]: "755",
+        "/usr/lib/harmony-fleet/stop-containers.sh": "644",
         "/usr/local/bin/fleet-agent": "->",
         "/usr/local/sbin/fleet-updater": "->",
         "/var/lib/harmony-fleet": "755",
@@ -248,6 +249,29 @@ Deno.test("install.sh sets up rootless Podman for the agent's user if Podman is 
     assertEquals(await config(), [{ enabled: true }, { enabled: false }]);
   }));
 
+Deno.test("install.sh adds the units for containers to a device without them, and --uninstall removes them", () =>
+  InstallSandbox.use(async (world) => {
+    const release = await world.release("1.0.0");
+    await world.addPodman();
+    const earlier = await world.release("0.9.0");
+    await Deno.remove(`${earlier}/containers`, { recursive: true });
+    await world.sign(earlier);
+    const units = async () =>
+      Object.keys(await world.tree()).filter((path) => /containers(?:-\w+)?\.s|service\.d\//.test(path)).sort();
+    assertEquals([(await world.live(firstInstall(world, earlier))).err, await units()], ["", []]);
+
+    assertEquals((await world.live(["--from", release])).err, "");
+    assertEquals(await units(), [
+      "/etc/systemd/system/fleet-containers-stop.service",
+      "/etc/systemd/system/user@.service.d/harmony-fleet.conf",
+      "/etc/systemd/user/fleet-containers-start.service",
+      "/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
+      "/usr/lib/harmony-fleet/stop-containers.sh",
+    ]);
+    assert((await world.orders()).includes("systemctl start fleet-containers-stop.service"));
+    assertEquals([(await world.live(["--uninstall"])).code, await units()], [0, []]);
+  }));
+
 Deno.test("install.sh --root gives an image subordinate IDs, and leaves lingering and the socket to its boot", () =>
   InstallSandbox.use(async (world) => {
     const args = [...firstInstall(world, await world.release("1.0.0")), "--root", world.root];
@@ -280,7 +304,7 @@ Deno.test("install.sh does not enable a Podman unit that does not exist", () =>
     await world.addPodman({ restarts: false });
     const { code, err } = await world.live(firstInstall(world, release));
     assertEquals([code, err], [0, ""]);
-    assertFalse((await world.orders()).some((order) => order.includes("podman-restart")));
+    assertFalse((await world.orders()).some((order) => order.includes("enable podman-restart")));
     assertStringIncludes((await world.live(["--from", release])).out, "Nothing to change\n");
   }));
 

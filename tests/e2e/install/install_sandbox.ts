@@ -9,6 +9,7 @@ import { createHash } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { CONTAINER_UNIT_FILES } from "../../../build/container_units.ts";
 import { sourcePaths } from "../../../build/source_tree.ts";
 
 const INSTALL = fileURLToPath(new URL("../../../install.sh", import.meta.url));
@@ -120,6 +121,9 @@ export class InstallSandbox {
     }
     for (const unit of ["fleet-agent.service", "fleet-updater.service"]) {
       await this.write(join(release, "systemd", unit), await Deno.readTextFile(join(UNITS, unit)));
+    }
+    for (const name of CONTAINER_UNIT_FILES) {
+      await this.write(join(release, "containers", name), await Deno.readTextFile(join(UNITS, "../containers", name)));
     }
     await this.write(join(release, "VERSION"), `${version}\n`);
     await this.sign(release);

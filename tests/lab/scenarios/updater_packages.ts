@@ -13,15 +13,15 @@ import { assertEnd, catchIn, type Scenario } from "../scenario.ts";
 const RUNTIME = 'exec /mnt/deno "$@"';
 const RECORDS = "/var/lib/harmony-fleet/updater";
 
-/** A release in which updater, Deno and both units change. */
+/** A release in which updater, Deno and all units change. */
 function allNew(version: string): PackageChanges {
-  return { runtime: RUNTIME, edit: `echo '# ${version}' | tee -a systemd/*` };
+  return { runtime: RUNTIME, edit: `echo '# ${version}' | tee -a systemd/* containers/*` };
 }
 
 async function assertAllNew({ device, denoPath }: LabFleet, version: string): Promise<void> {
-  await device.sh(
-    `cd /etc/systemd/system; for f in ${denoPath} ${AGENT} ${UPDATER}; do grep -x '# ${version}' $f; done`,
-  );
+  const forContainers = "fleet-containers-stop.service user@.service.d/* ../user/fleet-* ../user/podman-restart.*/*";
+  const files = `${denoPath} ${AGENT} ${UPDATER} /usr/lib/harmony-fleet/stop-containers.sh ${forContainers}`;
+  await device.sh(`cd /etc/systemd/system; for f in ${files}; do grep -x '# ${version}' $f; done`);
 }
 
 /** An updater that passes its check, and runs this code when it serves. */
