@@ -75,16 +75,18 @@ function packagesOf(system: LabSystem): readonly string[] {
 /** A folder of the device's ext4 disk. Its root is an overlay, on which Podman cannot stack another. */
 export const CONTAINER_STORAGE = "/var/lib/containers";
 
-/** What a device needs because it is a container itself. install.sh writes none of this on a real device. */
-function filesOf(system: LabSystem): Readonly<Record<string, string>> {
-  return {
-    // It can neither raise limits nor delegate control groups.
-    "etc/containers/containers.conf": `[containers]
+const WITHOUT_CGROUPS = `[containers]
 cgroups = "disabled"
 [engine]
 cgroup_manager = "cgroupfs"
 events_logger = "file"
-`,
+`;
+
+/** What a device needs because it is a container itself. install.sh writes none of this on a real device. */
+function filesOf(system: LabSystem): Readonly<Record<string, string>> {
+  return {
+    // systemd manages the control groups, as on a real device. A nested one only lacks the controller that limits processes.
+    "etc/containers/containers.conf": system === "debian-11" ? WITHOUT_CGROUPS : "[containers]\npids_limit = 0\n",
     // Podman 3 has no rootless overlay without FUSE.
     "etc/containers/storage.conf": `[storage]
 driver = "${system === "debian-11" ? "vfs" : "overlay"}"

@@ -1,5 +1,5 @@
 /**
- * Container images of Debian's mosquitto and nginx, in a real registry that needs a login.
+ * Container images of Debian's programs: mosquitto and nginx in a real registry that needs a login, and PostgreSQL.
  *
  * @module
  */
@@ -23,7 +23,7 @@ const COMMANDS = { "eclipse-mosquitto:2": ["mosquitto"], "nginx:1": ["nginx", "-
 export async function startProgramRegistry(directory: string, address: string): Promise<RealRegistry> {
   await using stack = new AsyncDisposableStack();
   const registry = stack.use(await RealRegistry.start(directory, address));
-  const layer = await programLayer();
+  const layer = await Deno.readFile(await programLayer(PACKAGES));
   for (const [image, command] of Object.entries(COMMANDS)) {
     await registry.push(image, [layer], { config: { Cmd: command, Env: ["PATH=/usr/sbin:/usr/bin"] } });
   }
@@ -31,20 +31,22 @@ export async function startProgramRegistry(directory: string, address: string): 
   return registry;
 }
 
-/** A root file system with the packages, as a tar file. It is made once, and kept beside the lab's other images. */
-async function programLayer(): Promise<Uint8Array> {
-  const path = `${labCache()}/programs-${sha256Hex(bytesOf(PACKAGES)).slice(0, 8)}.tar`;
+/** The path of a tar file with a root file system that has the packages. It is made once, and kept beside the lab's images. */
+export async function programLayer(packages: readonly string[]): Promise<string> {
+  const path = `${labCache()}/programs-${sha256Hex(bytesOf(packages)).slice(0, 8)}.tar`;
   if (await Deno.stat(path).then(() => false, () => true)) {
     const work = await makeRunFolder();
     try {
-      await bootstrap("debian-12", PACKAGES, work);
+      await bootstrap("debian-12", packages, work);
       const unused = ["./dev/*", "./usr/share/doc", "./usr/share/locale", "./usr/share/man"];
-      const excluded = unused.map((pattern) => `--exclude=${pattern}`);
+      // PostgreSQL's compiler for long queries, and its default cluster, would double the size of its image.
+      const large = ["./usr/lib/*/libLLVM*", "./usr/lib/*/libz3*", "./var/lib/postgresql/*"];
+      const excluded = [...unused, ...large].map((pattern) => `--exclude=${pattern}`);
       await runProgram("tar", ["-C", `${work}/root`, "--numeric-owner", ...excluded, "-cf", `${work}/layer.tar`, "."]);
       await Deno.rename(`${work}/layer.tar`, path);
     } finally {
       await removeRunFolder(work);
     }
   }
-  return await Deno.readFile(path);
+  return path;
 }

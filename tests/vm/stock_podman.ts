@@ -1,5 +1,5 @@
 /**
- * Workloads on Podman as Debian configures it, with systemd managing the cgroups. The lab's Podman has no cgroups.
+ * Workloads on Podman as Debian configures it, with systemd managing the cgroups. The lab's has no limit of memory.
  *
  * @module
  */
@@ -13,7 +13,7 @@ import { DEVICE_ID } from "../lab/lab_fleet.ts";
 import { askPodman, importAppImage } from "../lab/lab_podman.ts";
 import type { Scenario } from "../lab/scenario.ts";
 
-/** `podman-restart.service` stops and starts containers with the first policy, but not those with the second. */
+/** A boot starts containers with the first policy, and the agent those with the second. */
 const POLICIES = ["always", "unless-stopped"] as const;
 const MEMORY_MIB = 64;
 const VOLUME = "records";

@@ -25,6 +25,7 @@ import { PODMAN_ENGINE } from "./podman_engine.ts";
 import { POWER_CUTS } from "./power_cuts.ts";
 import { PRODUCTION_GUIDE } from "./production.ts";
 import { BEHIND_A_PROXY } from "./proxy.ts";
+import { REBOOTS } from "./reboots.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
 import { RESUMED_PULLS } from "./resumed_pulls.ts";
 import { STACKS } from "./stacks.ts";
@@ -64,6 +65,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...GRANTS,
   ...STACKS,
   COMPOSE_STACK,
+  ...REBOOTS,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,
   ...UPDATER_PACKAGES,

@@ -1,6 +1,6 @@
 /**
  * The example of the Compose guide, from its conversion to its logs. Once the device is installed, only `fleetctl` acts
- * on it; the scenario looks inside, but changes nothing there.
+ * on it; the scenario reboots it and looks inside, but changes nothing there.
  *
  * @module
  */
@@ -135,13 +135,13 @@ export const COMPOSE_STACK: Scenario = {
       assertMatch(await logs("meter", "--tail", "1"), /published \d+ 00 00 00 00\n$/);
       assertStringIncludes(await logs("page", "--since", "10m"), "GET /manual.txt");
 
-      // A cut, because a reboot would be a command on the device. It would also hang for 90 s: the lab's Podman has no
-      // cgroups, so it restarts the containers inside the scope that systemd is stopping.
       await fleet.server.kill9();
-      await device.cut();
-      await device.boot();
-      await assertWorking(lab);
-      assertMatch(await served(lab, "starts.txt"), /^(?:.+\n){2}$/, "the volume lacks a line for each of two boots");
+      for (const end of [() => device.shutDown("reboot"), () => device.cut()]) {
+        await end();
+        await device.boot();
+        await assertWorking(lab);
+      }
+      assertMatch(await served(lab, "starts.txt"), /^(?:.+\n){3}$/, "the volume lacks a line for each of three boots");
       await fleet.server.restart();
       await lab.agentReady("1.0.0");
 

@@ -150,7 +150,7 @@ const lateNetwork: Scenario = {
     // The lab gives a device its address before the boot.
     await device.write("/etc/systemd/system/no-network.service", NO_NETWORK_UNIT);
     await device.sh("systemctl enable no-network.service; sync");
-    await device.cut();
+    await device.shutDown("reboot");
     await fleet.server.kill9();
     await device.boot();
 
