@@ -20,6 +20,8 @@ export interface ContentVolume {
   readonly source: string;
   readonly target: string;
   readonly readOnly: boolean;
+  readonly uid?: number;
+  readonly gid?: number;
 }
 
 interface ContentPort {
@@ -90,6 +92,7 @@ export function containerContent(container: WorkloadContainer): ContainerContent
       source: volume.source,
       target: volume.target,
       readOnly: volume.readOnly ?? false,
+      ...defined({ uid: volume.uid, gid: volume.gid }),
     })),
     restartPolicy: container.restartPolicy ?? "always",
     stopTimeoutS: container.stopTimeoutSeconds ?? CONTAINER_STOP_DEFAULT_S,
@@ -168,8 +171,10 @@ export function usesSettings(container: WorkloadContainer): boolean {
 }
 
 /** Whether a container uses anything that entry schema 5 has added. */
-export function needsSchema5({ devices = [], secrets = [] }: WorkloadContainer): boolean {
+export function needsSchema5({ devices = [], files = [], secrets = [], volumes = [] }: WorkloadContainer): boolean {
   return secrets.map(secretContent).some(({ gid, mode, uid }) => (mode ?? uid ?? gid) !== undefined) ||
+    volumes.some(({ gid, uid }) => (uid ?? gid) !== undefined) ||
+    files.some(({ gzip }) => gzip !== undefined) ||
     devices.some(({ source, target }) => source.includes(":") || target?.includes(":"));
 }
 

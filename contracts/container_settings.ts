@@ -37,6 +37,8 @@ const DEPENDENCIES_MAX = 16;
 export const FILES_MAX = 128;
 /** Maximum length of a file's content and of `packedFiles`, in characters. It leaves room for the rest of a workload. */
 export const FILE_MAX_CHARS = WORKLOAD_MAX_BYTES - 8 * 1_024;
+/** Maximum size of a file that is compressed by itself, in bytes. Podman holds files as secrets, and has this limit. */
+export const GZIP_FILE_MAX_BYTES = 511_999;
 /** Maximum number of devices, sysctls, tmpfs mounts, extra hosts and variables from the device, each per container. */
 const SETTINGS_MAX = 32;
 /** Maximum length of a host name, in characters (RFC 1035). */
@@ -44,7 +46,7 @@ const HOST_NAME_MAX_CHARS = 253;
 /** Maximum length of a container's own host name, in characters: Linux's HOST_NAME_MAX. */
 const OWN_HOST_NAME_MAX_CHARS = 64;
 /** Highest user or group ID that a rootless container has with the usual 65,536 subordinate IDs. */
-const OWNER_ID_MAX = 65_535;
+export const OWNER_ID_MAX = 65_535;
 
 /** The address in `extraHosts` that stands for the device. */
 export const HOST_GATEWAY = "host-gateway";
@@ -118,15 +120,24 @@ const fileShape = object({
   target: described("The file's path in the container.", mountTarget),
   content: described("The content, as text.", optional(text({ what: "text", maxChars: FILE_MAX_CHARS, minChars: 0 }))),
   base64: described("The content, if it is not text.", optional(paddedBase64)),
+  // Requires entry schema 5.
+  gzip: described(
+    `The content, compressed with gzip, in base64. It may expand to ${GZIP_FILE_MAX_BYTES} bytes.`,
+    optional(base64),
+  ),
   ...fileAccess(FILE_MODE_DEFAULT),
 });
-const ONE_CONTENT = "must have either content or base64";
+const ONE_CONTENT = "must have exactly one of content, base64 and gzip";
 const file = withRules(
   refined(fileShape, (value, path) => {
-    if ((value.content === undefined) === (value.base64 === undefined)) throw decodeError(path, ONE_CONTENT);
+    const contents = [value.content, value.base64, value.gzip].filter((content) => content !== undefined);
+    if (contents.length !== 1) throw decodeError(path, ONE_CONTENT);
     return value;
   }),
-  { rule: "has(self.content) != has(self.base64)", message: ONE_CONTENT },
+  {
+    rule: "has(self.gzip) ? !has(self.content) && !has(self.base64) : has(self.content) != has(self.base64)",
+    message: ONE_CONTENT,
+  },
 );
 /** Decodes `files`, and what `packedFiles` unpacks to. */
 export const containerFiles = list(file, FILES_MAX);

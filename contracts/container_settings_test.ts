@@ -24,7 +24,11 @@ pure("podmanV0 names the field and the problem of a bad setting", () => {
     [{ networkMode: "host", sysctls: { "net.a": "1" } }, "sysctls: cannot be set with networkMode host"],
     [{ sysctls: { "kernel.a": "1" } }, "sysctls.kernel.a: is not a sysctl that begins with net."],
     [{ files: files(FILES_MAX + 1) }, "files: has 129 items, at most 128"],
-    [{ files: [{ target: "/a" }] }, "files[0]: must have either content or base64"],
+    [{ files: [{ target: "/a" }] }, "files[0]: must have exactly one of content, base64 and gzip"],
+    [
+      { volumes: [{ type: "bind", source: "/a", target: "/a", uid: 1 }] },
+      "volumes[0]: can have uid and gid only with type named",
+    ],
     [
       { files: [{ target: "/a", content: "", mode: 644 }] },
       'files[0].mode: must be an octal mode in quotes, such as "0644", not a number',

@@ -140,8 +140,8 @@ export const DESIRED_ENTRY_SCHEMA = 1;
 /**
  * Newest entry schema that this program understands. It is raised for members that must not be ignored: schema 2 adds a
  * container's `limits`, `healthCheck` and `secrets`, schema 3 `healthCheck.restart`, schema 4 the deployment's
- * network, start order, files, devices and kernel settings, and schema 5 a secret's owner and mode, and colons in the
- * paths of devices.
+ * network, start order, files, devices and kernel settings, and schema 5 a secret's owner and mode, a volume's
+ * owner, compressed files, and colons in the paths of devices.
  */
 export const DESIRED_ENTRY_SCHEMA_NEWEST = 5;
 

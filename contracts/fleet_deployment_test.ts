@@ -217,6 +217,8 @@ pure("an entry requires the oldest agent that supports all its fields", () => {
     const used of [
       ...[{ mode: "0400" }, { uid: 1 }, { gid: 1 }].map((access) => ({ secrets: [{ name: "s", ...access }] })),
       { devices: [{ source: "/dev/serial/by-path/usb-0:1:1.0" }] },
+      { volumes: [{ type: "named", source: "a", target: "/a", uid: 0 }] },
+      { files: [{ target: "/a", gzip: "AAAA" }] },
       { devices: [{ source: "/dev/ttyS0", target: "/dev/a:b" }] },
     ]
   ) {

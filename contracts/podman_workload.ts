@@ -26,7 +26,7 @@ import {
   mountTarget,
   NO_DOT_SEGMENTS,
 } from "./container_formats.ts";
-import { CONTAINER_SETTINGS, fileAccess, SECRET_MODE_DEFAULT } from "./container_settings.ts";
+import { CONTAINER_SETTINGS, fileAccess, OWNER_ID_MAX, SECRET_MODE_DEFAULT } from "./container_settings.ts";
 import { labels } from "./formats.ts";
 import { image } from "./image_reference.ts";
 import {
@@ -106,19 +106,29 @@ const volumeShape = object({
   ),
   target: described("The path in the container.", withRules(containerPath, NO_DOT_SEGMENTS)),
   readOnly: described("Whether to mount it read-only. Default false.", optional(flag)),
+  // These require entry schema 5.
+  uid: described(
+    "The owner of a named volume's root, and of the folders in it that lead to 'files'. Defaults to the image's.",
+    optional(integer(0, OWNER_ID_MAX)),
+  ),
+  gid: described("The group of those folders. Default 0 if there is a uid.", optional(integer(0, OWNER_ID_MAX))),
 });
+
+const OWNER_NEEDS_NAMED = "can have uid and gid only with type named";
 
 /** Decodes a volume: an existing path on the device (`bind`), or a named volume, created on demand. */
 export const volume: Decoder<Volume> = withRules(
   refined(volumeShape, (value, path) => {
     const decode = value.type === "bind" ? containerPath : volumeName;
     decode(value.source, path === "" ? "source" : `${path}.source`);
+    if (value.type === "bind" && (value.uid ?? value.gid) !== undefined) throw decodeError(path, OWNER_NEEDS_NAMED);
     return value;
   }),
   {
     rule: "(self.type == 'bind') == self.source.startsWith('/')",
     message: "source must be an absolute path for type bind, and a volume name for type named",
   },
+  { rule: "self.type != 'bind' || !has(self.uid) && !has(self.gid)", message: OWNER_NEEDS_NAMED },
 );
 /** A container's volume. */
 export type Volume = {
@@ -126,6 +136,8 @@ export type Volume = {
   readonly source: string;
   readonly target: string;
   readonly readOnly?: boolean;
+  readonly uid?: number;
+  readonly gid?: number;
 };
 
 const addressText = text({ what: "an IP address", maxChars: 45, pattern: /^[0-9A-Fa-f.:]+$/ });
@@ -308,6 +320,7 @@ export type WorkloadContainer = {
     readonly target: string;
     readonly content?: string;
     readonly base64?: string;
+    readonly gzip?: string;
     readonly mode?: string;
     readonly uid?: number;
     readonly gid?: number;

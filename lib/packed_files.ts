@@ -8,7 +8,7 @@ import { Buffer } from "node:buffer";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { decodeError, parseJson } from "../contracts/codec.ts";
 import { firstRepeated } from "../contracts/container_formats.ts";
-import { containerFiles } from "../contracts/container_settings.ts";
+import { containerFiles, GZIP_FILE_MAX_BYTES } from "../contracts/container_settings.ts";
 import type { WorkloadContainer } from "../contracts/podman_workload.ts";
 
 /** Maximum size of the unpacked list as JSON, in bytes. */
@@ -17,7 +17,7 @@ const UNPACKED_FILES_MAX_BYTES = 1_024 * 1_024;
 export type ContainerFile = NonNullable<WorkloadContainer["files"]>[number];
 
 export function packFiles(files: readonly ContainerFile[]): string {
-  return gzipSync(JSON.stringify(files), { level: 9 }).toString("base64");
+  return gzipText(Buffer.from(JSON.stringify(files)));
 }
 
 /** @throws {FleetError} `E_DECODE` */
@@ -29,7 +29,11 @@ export function unpackFiles(packed: string, path: string): ContainerFile[] {
   } catch {
     throw decodeError(path, `is not JSON of at most ${UNPACKED_FILES_MAX_BYTES} bytes, compressed with gzip`);
   }
-  return containerFiles(files, path);
+  const unpacked = containerFiles(files, path);
+  // The entry's schema could not tell older agents of such a file.
+  const nested = unpacked.findIndex(({ gzip }) => gzip !== undefined);
+  if (nested >= 0) throw decodeError(`${path}[${nested}].gzip`, "is allowed only under files");
+  return unpacked;
 }
 
 /**
@@ -49,6 +53,20 @@ export function filesOf(
   return all;
 }
 
-export function bytesOf({ base64, content = "" }: ContainerFile): Uint8Array {
-  return base64 === undefined ? Buffer.from(content) : Buffer.from(base64, "base64");
+/** The value of a file's `gzip`. */
+export function gzipText(bytes: Uint8Array): string {
+  return gzipSync(bytes, { level: 9 }).toString("base64");
+}
+
+/**
+ * @param path What an error calls the file
+ * @throws {FleetError} `E_DECODE`
+ */
+export function bytesOf({ base64, content = "", gzip, target }: ContainerFile, path = target): Uint8Array {
+  if (gzip === undefined) return base64 === undefined ? Buffer.from(content) : Buffer.from(base64, "base64");
+  try {
+    return gunzipSync(Buffer.from(gzip, "base64"), { maxOutputLength: GZIP_FILE_MAX_BYTES });
+  } catch {
+    throw decodeError(path, `is not a file of at most ${GZIP_FILE_MAX_BYTES} bytes, compressed with gzip`);
+  }
 }

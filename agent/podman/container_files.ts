@@ -35,8 +35,9 @@ export class ContainerFiles {
         const name = PREFIX + crypto.randomUUID();
         this.#inUse.add(name);
         secrets.push({ Source: name, Target: target, UID: uid, GID: gid, Mode: parseInt(mode, 8) });
+        const bytes = bytesOf(file);
         // Podman refuses an empty secret.
-        await this.#store.create(name, bytesOf(file.content === "" ? { target, content: "\n" } : file));
+        await this.#store.create(name, bytes.length === 0 ? new TextEncoder().encode("\n") : bytes);
       }
       return await create(secrets);
     } finally {

@@ -37,6 +37,7 @@ import {
   type StorageLocation,
   syncStorage,
 } from "./podman_storage.ts";
+import { PodmanVolumes } from "./podman_volumes.ts";
 import type {
   AnonymousVolume,
   ContainerDetails,
@@ -80,6 +81,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly secretStore: PodmanSecrets;
   readonly networking: PodmanNetworking;
   readonly #api: PodmanApi;
+  readonly #volumes: PodmanVolumes;
   readonly #files: ContainerFiles;
   readonly #health: HealthChecks;
   readonly #pullTimeoutMs: number;
@@ -105,6 +107,7 @@ export class PodmanEngine implements ContainerEngine {
     this.#registryAuthFile = options.registryAuthFile;
     this.#machineRoot = options.machineRoot ?? "";
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot);
+    this.#volumes = new PodmanVolumes(this.#api, this.#machineRoot);
     // One sync follows the whole creation.
     this.#files = new ContainerFiles(new PodmanSecrets(this.#api, () => Promise.resolve()));
     this.#resuming = options.downloads && new ResumingPull(options.downloads, {
@@ -342,6 +345,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async start(id: string): Promise<void> {
     this.#restarts.delete(id);
+    await this.#volumes.beforeStart(id);
     await this.#api.expect({ what: `start ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/start` }, [
       204,
       304,
@@ -376,6 +380,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async remove(id: string, withVolumes = false): Promise<void> {
     await this.#lastWords?.save(id);
+    await this.#volumes.beforeRemoval(id);
     this.#unstarted.delete(id);
     this.#restarts.delete(id);
     this.#health.forget(id);

@@ -6,7 +6,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { object, optional } from "../../contracts/codec.ts";
+import { flag, object, optional } from "../../contracts/codec.ts";
 import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
 import { engineError } from "./engine_error.ts";
 import { anyString } from "./podman_answers.ts";
@@ -33,6 +33,15 @@ const QUICK_ARP = {
   "net.ipv4.neigh.eth0.mcast_resolicit": "3",
 };
 
+const DNS_PORT = 53;
+/**
+ * All addresses, as the wildcard of IPv4 written in IPv6. Rootless Podman listens on it as on `0.0.0.0`. But netavark adds
+ * no forwarding rule for it, and its rule for port 53 would catch the queries of every container to Podman's name server.
+ * Unlike `::`, it also works if the kernel has no IPv6.
+ */
+const UNFORWARDED_WILDCARD = "::ffff:0.0.0.0";
+
+const security = object({ host: object({ security: object({ rootless: flag }) }) });
 const versions = object({ Version: anyString, KernelVersion: optional(anyString) });
 const inspectedFiles = object({
   ResolvConfPath: optional(anyString),
@@ -68,8 +77,25 @@ export class PodmanNetworking implements Networking {
     await this.#api.expect(request, [200, 404, 405]);
   }
 
-  /** Works around the faults of older versions of Podman. */
-  async adapted(given: ContainerSpec): Promise<ContainerSpec> {
+  /** Works around the faults of Podman. */
+  async adapted(spec: ContainerSpec): Promise<ContainerSpec> {
+    return await this.#forOlderPodman(await this.#sparingNames(spec));
+  }
+
+  /** Publishes port 53 so that containers still find each other by name. */
+  async #sparingNames(spec: ContainerSpec): Promise<ContainerSpec> {
+    const taking = spec.ports.filter(({ hostIp, hostPort }) =>
+      hostPort === DNS_PORT && ["", "0.0.0.0"].includes(hostIp)
+    );
+    if (taking.length === 0 || spec.network === undefined && spec.networkMode !== "bridge") return spec;
+    const { host } = await this.#api.get({ what: "reach Podman", path: "/libpod/info" }, security);
+    // A Podman that runs as root needs the rule, since it forwards ports by nothing else.
+    if (!host.security.rootless) return spec;
+    const ports = spec.ports.map((port) => taking.includes(port) ? { ...port, hostIp: UNFORWARDED_WILDCARD } : port);
+    return { ...spec, ports };
+  }
+
+  async #forOlderPodman(given: ContainerSpec): Promise<ContainerSpec> {
     const { extraHosts = [], image, network, sysctls } = given;
     const needsGateway = extraHosts.some(({ address }) => address === HOST_GATEWAY);
     if (!needsGateway && network === undefined) return given;

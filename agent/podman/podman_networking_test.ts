@@ -100,3 +100,27 @@ Deno.test("containers that are created at once each get the device's address, al
   );
   assertEquals([addresses, podman.hasProbe], [["failed", "192.0.2.5", "192.0.2.5"], false]);
 });
+
+class Podman5 extends PodmanApi {
+  rootless = true;
+
+  override ask() {
+    const body = JSON.stringify({ Version: "5.4.2", host: { security: { rootless: this.rootless } } });
+    return Promise.resolve({ status: 200, body });
+  }
+}
+
+Deno.test("port 53 on all addresses gets no forwarding rule, on a bridge of rootless Podman only", async () => {
+  const podman = new Podman5("");
+  const ports = [{ hostPort: 53 }, { hostPort: 53, hostIp: "192.0.2.1" }, { hostPort: 54 }]
+    .map((port) => ({ ...port, containerPort: 53 }));
+  const addresses = async (networkMode: "bridge" | "private") => {
+    const content = containerContent({ name: "dns", image: "localhost/dns:1", networkMode, ports });
+    const spec = await new PodmanNetworking(podman, "").adapted({ ...content, name: "dns" });
+    return spec.ports.map(({ hostIp }) => hostIp);
+  };
+  assertEquals(await addresses("bridge"), ["::ffff:0.0.0.0", "192.0.2.1", ""]);
+  assertEquals(await addresses("private"), ["", "192.0.2.1", ""]);
+  podman.rootless = false;
+  assertEquals(await addresses("bridge"), ["", "192.0.2.1", ""]);
+});

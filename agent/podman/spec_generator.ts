@@ -7,6 +7,7 @@ import { join } from "node:path";
 import type { ContentVolume } from "../../contracts/container_content.ts";
 import { SECRET_MODE_DEFAULT, STOP_SIGNALS } from "../../contracts/container_settings.ts";
 import { defined } from "../../contracts/defined.ts";
+import { mountRecordText, MOUNTS_ANNOTATION } from "./mount_points.ts";
 import type { AnonymousVolume, ContainerSpec } from "./port.ts";
 
 function mountOptions({ readOnly }: ContentVolume): string[] {
@@ -70,6 +71,7 @@ export function specGenerator(
     ...defined({ entrypoint: spec.entrypoint, command: spec.command, user: spec.user }),
     ...networkOf(spec),
     ...mountsOf(withSecretsFolder(spec, files)),
+    annotations: annotationsOf(spec, files),
     ...processOf(spec),
     ...limitsOf(spec),
     ...healthOf(spec),
@@ -134,13 +136,20 @@ function mountsOf(spec: ContainerSpec): Record<string, unknown> {
   ];
   return defined({
     mounts: mounts.length === 0 ? undefined : mounts,
-    // Hardware is granted to a group of Podman's user, which the container's user would otherwise lose.
-    annotations: devices.length === 0 ? undefined : { "run.oci.keep_original_groups": "1" },
     shm_size: shmSizeMiB && shmSizeMiB * MIB,
     read_only_filesystem: readOnlyRoot,
     // Podman 5 would add a writable /tmp and /run, and Podman 4 would not.
     read_write_tmpfs: readOnlyRoot && false,
   });
+}
+
+function annotationsOf(spec: ContainerSpec, files: readonly MountedSecret[]): Record<string, string> {
+  const mounted = [...mountedSecrets(spec), ...files].map(({ Target }) => Target);
+  return {
+    [MOUNTS_ANNOTATION]: mountRecordText(spec, mounted),
+    // Hardware is granted to a group of Podman's user, which the container's user would otherwise lose.
+    ...spec.devices?.length ? { "run.oci.keep_original_groups": "1" } : {},
+  };
 }
 
 function processOf(spec: ContainerSpec): Record<string, unknown> {
@@ -186,8 +195,8 @@ function healthOf({ healthCheck }: ContainerSpec): Record<string, unknown> {
   };
 }
 
-function secretsOf({ secrets = [] }: ContainerSpec, files: readonly MountedSecret[]): Record<string, unknown> {
-  const mounted = secrets.filter(({ env }) => env === "")
+function mountedSecrets({ secrets = [] }: ContainerSpec): MountedSecret[] {
+  return secrets.filter(({ env }) => env === "")
     .map(({ gid = 0, mode = SECRET_MODE_DEFAULT, name, target = name, uid = 0 }) => ({
       Source: name,
       Target: target,
@@ -195,7 +204,11 @@ function secretsOf({ secrets = [] }: ContainerSpec, files: readonly MountedSecre
       GID: gid,
       Mode: parseInt(mode, 8),
     }));
-  const variables = secrets.filter(({ env }) => env !== "");
+}
+
+function secretsOf(spec: ContainerSpec, files: readonly MountedSecret[]): Record<string, unknown> {
+  const mounted = mountedSecrets(spec);
+  const variables = (spec.secrets ?? []).filter(({ env }) => env !== "");
   return {
     ...(mounted.length + files.length === 0 ? {} : { secrets: [...mounted, ...files] }),
     ...(variables.length === 0

@@ -32,6 +32,7 @@ Deno.test("specGenerator() maps every field to Podman's format", () => {
     portmappings: [{ container_port: 8080, host_port: 80, protocol: "tcp", host_ip: "127.0.0.1" }],
     mounts: [{ type: "bind", source: "/etc/shop", destination: "/etc/shop", options: ["rbind", "ro"] }],
     volumes: [{ Name: "shop-data", Dest: "/var/lib/shop", Options: ["rw"] }],
+    annotations: { "fleet.nationtech.io/mounts": '{"targets":["/etc/shop","/var/lib/shop"],"owners":{}}' },
   });
 });
 
@@ -43,6 +44,7 @@ Deno.test("specGenerator() leaves unset fields to the image and the engine", () 
     httpproxy: false,
     restart_policy: "always",
     stop_timeout: 10,
+    annotations: { "fleet.nationtech.io/mounts": '{"targets":[],"owners":{}}' },
     log_configuration: { size: 65_536 },
   });
 });

@@ -12,11 +12,12 @@ import { byteSize, joined, partialList } from "../display/format.ts";
 /** How many files of a container are named. */
 const FILES_NAMED_MAX = 5;
 
-/** Finds the `packedFiles` that no device could unpack. */
+/** Finds the compressed files that no device could unpack. */
 export function packedFileProblems({ containers }: PodmanV0, path: string): FleetError[] {
   return containers.flatMap((container, index) => {
     try {
       filesOf(container, `${path}.containers[${index}].`);
+      container.files?.forEach((file, at) => bytesOf(file, `${path}.containers[${index}].files[${at}].gzip`));
       return [];
     } catch (error) {
       if (!isFleetError(error)) throw error;

@@ -1,4 +1,6 @@
 import { assertEquals } from "@std/assert";
+import { GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
+import { gzipText, packFiles } from "../../lib/packed_files.ts";
 import { STACK_CONTAINER } from "../../testing/samples/stack_container.ts";
 import { section } from "../display/blocks.ts";
 import { packedFileProblems, settingsSections } from "./container_settings.ts";
@@ -12,7 +14,10 @@ Deno.test("a description shows a container's settings, and of its files only nam
       ["Hostname", "broker-1"],
       ["Extra hosts", "device=host-gateway, plc=192.0.2.7"],
       ["Waits for", "metrics (started)"],
-      ["Files", "/etc/broker/acl (8 B), /etc/broker/broker.conf (14 B), /etc/broker/.key (4 B)"],
+      [
+        "Files",
+        "/etc/broker/acl (8 B), /etc/broker/broker.conf (14 B), /etc/broker/.key (4 B), /etc/broker/large (9 B)",
+      ],
       ["Secrets", "password as /etc/broker/password"],
       ["Hardware", "/dev/serial/by-id/usb-Radio_1.0-if00 as /dev/ttyACM0, /dev/bus/usb"],
       ["From the device", "SITE=label example.com/site"],
@@ -30,9 +35,15 @@ Deno.test("a description shows a container's settings, and of its files only nam
 
 Deno.test("apply refuses packed files that cannot be unpacked, or whose target another file has", () => {
   const twice = { ...STACK_CONTAINER, files: [{ target: "/etc/broker/acl", content: "" }] };
-  const containers = [STACK_CONTAINER, { ...plain, packedFiles: "AAAA" }, twice];
+  const large = [{ target: "/a", gzip: gzipText(new Uint8Array(GZIP_FILE_MAX_BYTES + 1)) }];
+  const containers = [STACK_CONTAINER, { ...plain, packedFiles: "AAAA" }, twice, { ...plain, files: large }, {
+    ...plain,
+    packedFiles: packFiles(large),
+  }];
   assertEquals(packedFileProblems({ containers }, "podmanV0").map(({ message }) => message), [
     "podmanV0.containers[1].packedFiles: is not JSON of at most 1048576 bytes, compressed with gzip",
     "podmanV0.containers[2].packedFiles: has /etc/broker/acl, which is the target of another file too",
+    "podmanV0.containers[3].files[0].gzip: is not a file of at most 511999 bytes, compressed with gzip",
+    "podmanV0.containers[4].packedFiles[0].gzip: is allowed only under files",
   ]);
 });

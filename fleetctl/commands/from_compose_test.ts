@@ -1,6 +1,8 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { randomBytes } from "node:crypto";
 import { dirname } from "node:path";
-import { unpackFiles } from "../../lib/packed_files.ts";
+import { FILE_MAX_CHARS, GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
+import { bytesOf, unpackFiles } from "../../lib/packed_files.ts";
 import { fleetctl } from "../../testing/fleetctl/run_command.ts";
 import { inTempDir } from "../../testing/temp_files.ts";
 import { EXIT } from "../errors.ts";
@@ -337,6 +339,65 @@ Deno.test("from-compose packs a folder that would not fit otherwise", async () =
   const { first } = await converted(web(`volumes: ["./conf:/conf:ro"]`), files);
   const unpacked = unpackFiles(first.packedFiles ?? "", "");
   assertEquals([first.files, unpacked.length, unpacked[0]], [undefined, 20, { target: "/conf/0", content }]);
+});
+
+Deno.test("from-compose limits a file by its size after compression", async () => {
+  const compose = web(`volumes: ["./conf:/conf:ro"]`);
+  const large = "#".repeat(GZIP_FILE_MAX_BYTES);
+  const others = { "conf/a": "a".repeat(FILE_MAX_CHARS), "conf/b": "b".repeat(FILE_MAX_CHARS) };
+  const { first } = await converted(compose, { "conf/large": large, ...others });
+  assertEquals(first.files?.map((file) => new TextDecoder().decode(bytesOf(file)) === large), [true]);
+  assertEquals(unpackFiles(first.packedFiles ?? "", "").length, 2);
+  assertStringIncludes((await convert(compose, { "conf/large": `${large}#` })).err, "has 512000 bytes, at most 511999");
+  assertStringIncludes(
+    (await convert(compose, { "conf/noise": randomBytes(100_000) })).err,
+    "compressed, at most 92160",
+  );
+});
+
+Deno.test("from-compose gives what a service may write to its user, or says why it cannot", async () => {
+  const files = { "data/lib/a": "a", "conf": "b" };
+  const volumes = `volumes: ["./data:/data", "./conf:/conf:ro", "./new:/new"]`;
+  const { first } = await converted(web(`user: "1000:70", ${volumes}`), files);
+  assertEquals(first.files, [{ target: "/data/lib/a", uid: 1000, gid: 70, content: "a" }, {
+    target: "/conf",
+    content: "b",
+  }]);
+  assertEquals(first.volumes?.map(({ gid, uid }) => [uid, gid]), [[1000, 70], [1000, 70]]);
+  for (
+    const [keys, message, rest] of [
+      [volumes, "if the image runs as another user, set user"],
+      [`user: node, ${volumes}`, "node cannot write to what comes from ./data"],
+      [`user: node, volumes: ["./new:/new"]`, "node may be unable to create files in ./new"],
+      [`user: 7, read_only: true, ${volumes}`, "the files from ./data cannot be changed with read_only"],
+      [
+        `user: 7, ${volumes}`,
+        "user 8 cannot create files in ./new",
+        `  job: {image: a, user: 8, volumes: ["./new:/n"]}`,
+      ],
+      [`user: "7:8", volumes: ["/srv/data:/data"]`, "run 'podman unshare chown -R 7:8 /srv/data'"],
+      [`user: 7, volumes: ["/srv/data:/data:ro"]`, "everyone must be able to read it"],
+    ] as const
+  ) {
+    assertStringIncludes((await convert(web(keys, rest), files)).err, message);
+  }
+});
+
+Deno.test("from-compose starts a script through its interpreter if the root is read-only", async () => {
+  const files = { "start.sh": "#!/bin/sh -e\nexit\n" };
+  const compose = (keys: string) => web(`volumes: ["./start.sh:/app/start.sh:ro"], working_dir: /app, ${keys}`);
+  const entrypointWith = async (keys: string) => (await converted(compose(keys), files)).first.entrypoint;
+  assertEquals(await entrypointWith("entrypoint: ./start.sh a"), ["./start.sh", "a"]);
+  assertEquals(await entrypointWith("entrypoint: ./start.sh a, read_only: true"), ["/bin/sh", "-e", "./start.sh", "a"]);
+  const { code, err } = await convert(compose("command: /app/start.sh, read_only: true"), files);
+  assertStringIncludes(err, "error: services.web.read_only: /app/start.sh cannot be executed");
+  assertEquals(code, EXIT.badDocument);
+});
+
+Deno.test("from-compose says that clients lose their address, unless all are on the device", async () => {
+  assertStringIncludes((await converted(web(`ports: ["8080:80"]`))).err, "one internal address");
+  assertEquals((await converted(web(`ports: ["127.0.0.1:8080:80"]`))).err, "");
+  assertStringIncludes((await converted(web("network_mode: host"))).err, "install.sh --lowest-port PORT");
 });
 
 Deno.test("from-compose points out passwords without repeating them, and reads no secret", async () => {

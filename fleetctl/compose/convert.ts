@@ -19,6 +19,7 @@ import { mountedBy, mountsOf } from "./mounts.ts";
 import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
 import { healthCheckOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
+import { withRunnableScripts } from "./read_only_root.ts";
 import { truth } from "./units.ts";
 import { reportUnread } from "./unsupported.ts";
 
@@ -43,7 +44,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   const context = { deployment: options.name, root, mounts: mounts.flat(), folders: new Map<string, string>() };
   const containers = [];
   for (const [index, service] of services.entries()) {
-    containers.push({
+    const container = {
       name: containerNameOf(service.key),
       ...programOf(service),
       ...await environmentOf(service, root, options),
@@ -54,7 +55,8 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
       ...rightsOf(service),
       labels: labelsOf(service),
       ...await mountedBy(service, mounts[index] ?? [], context),
-    });
+    };
+    containers.push(withRunnableScripts(container, service));
   }
   for (const [index, container] of containers.entries()) {
     const warning = procBindWarning(container);
@@ -151,8 +153,11 @@ function packed(containers: { files?: ContainerFile[]; packedFiles?: string }[])
   const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
   for (const container of containers.toSorted((a, b) => bytes(b.files) - bytes(a.files))) {
     if (container.files === undefined || bytes({ containers }) <= WORKLOAD_MAX_BYTES) break;
-    container.packedFiles = packFiles(container.files);
-    delete container.files;
+    const plain = container.files.filter(({ gzip }) => gzip === undefined);
+    if (plain.length === 0) continue;
+    container.packedFiles = packFiles(plain);
+    container.files = container.files.filter(({ gzip }) => gzip !== undefined);
+    if (container.files.length === 0) delete container.files;
   }
   return containers;
 }

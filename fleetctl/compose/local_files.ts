@@ -5,10 +5,10 @@
  */
 import { Buffer, isUtf8 } from "node:buffer";
 import { join, posix, relative } from "node:path";
-import { FILE_MAX_CHARS, FILES_MAX } from "../../contracts/container_settings.ts";
+import { FILE_MAX_CHARS, FILES_MAX, GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { ContainerFile } from "../../lib/packed_files.ts";
+import { type ContainerFile, gzipText } from "../../lib/packed_files.ts";
 import { inputError } from "../../lib/program.ts";
 import { readInput } from "../manifest/read_input.ts";
 import type { Field } from "./field.ts";
@@ -16,6 +16,8 @@ import { decimal, fileMode } from "./units.ts";
 
 /** These only keep a folder in Git. */
 const GIT_NAMES = [".git", ".gitignore", ".gitkeep", ".keep"];
+/** What fits a file's `base64` or `gzip`. */
+const BINARY_MAX_BYTES = FILE_MAX_CHARS / 4 * 3;
 const TOO_MUCH = "put it into the image, or use a named volume if it is data";
 
 export async function statIfPresent(path: string): Promise<Deno.FileInfo | undefined> {
@@ -75,22 +77,33 @@ async function readFiles(
       else field.loss(`${shown} is a link or a special file; replace it with a copy`);
       continue;
     }
-    const bytes = Buffer.from(await readInput(found.path, FILE_MAX_CHARS));
-    const isText = isUtf8(bytes) && !bytes.includes(0);
-    const maxBytes = isText ? FILE_MAX_CHARS : FILE_MAX_CHARS / 4 * 3;
-    if (bytes.length > maxBytes) {
-      field.loss(`${shown} has ${found.info.size} bytes, at most ${maxBytes}; ${TOO_MUCH}`);
+    const bytes = Buffer.from(await readInput(found.path, GZIP_FILE_MAX_BYTES));
+    field.file.budget.spend({ sizeBytes: bytes.length });
+    if (bytes.length > GZIP_FILE_MAX_BYTES) {
+      field.loss(`${shown} has ${found.info.size} bytes, at most ${GZIP_FILE_MAX_BYTES}; ${TOO_MUCH}`);
       continue;
     }
-    field.file.budget.spend({ sizeBytes: bytes.length });
+    const content = contentOf(bytes);
+    if (content.gzip !== undefined && content.gzip.length > FILE_MAX_CHARS) {
+      const sizeBytes = Buffer.byteLength(content.gzip, "base64");
+      field.loss(`${shown} has ${sizeBytes} bytes when compressed, at most ${BINARY_MAX_BYTES}; ${TOO_MUCH}`);
+      continue;
+    }
     files.push({
       target: posix.join(target, relative(path, found.path)),
       // As in Git, so that the manifest does not depend on anybody's umask.
       ...((found.info.mode ?? 0) & 0o100 ? { mode: "0755" } : {}),
-      ...(isText ? { content: bytes.toString() } : { base64: bytes.toString("base64") }),
+      ...content,
     });
   }
   return files;
+}
+
+/** A file stays readable unless it is too large for that. */
+function contentOf(bytes: Buffer): Pick<ContainerFile, "content" | "base64" | "gzip"> {
+  const isText = isUtf8(bytes) && !bytes.includes(0);
+  if (bytes.length > (isText ? FILE_MAX_CHARS : BINARY_MAX_BYTES)) return { gzip: gzipText(bytes) };
+  return isText ? { content: bytes.toString() } : { base64: bytes.toString("base64") };
 }
 
 /** Yields files and empty subfolders by name, and follows no link. */

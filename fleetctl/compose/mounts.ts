@@ -10,12 +10,13 @@ import { posix, relative, resolve } from "node:path";
 import { defined } from "../../contracts/defined.ts";
 import type { Volume, WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { exposedPath, exposureText } from "../../contracts/workload_rules.ts";
-import type { ContainerFile } from "../../lib/packed_files.ts";
+import { bytesOf, type ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { holdsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { accessOf, readLocalFiles, statIfPresent } from "./local_files.ts";
 import { isBelow, reportOverlap } from "./nested_mounts.ts";
+import { devicePathAdvice, folderOwner, ownedFiles, type Owner } from "./owners.ts";
 import { fileMode, mebibytes, numericMode, truth } from "./units.ts";
 
 /** An item of a service's `volumes`. */
@@ -27,6 +28,9 @@ interface Mount {
   readonly source: string;
   readonly target: string;
   readonly readOnly: boolean;
+  /** The service's. Undefined if the image decides. */
+  readonly user: string | undefined;
+  readonly hasReadOnlyRoot: boolean;
 }
 
 interface MountContext {
@@ -48,7 +52,9 @@ const PLAIN_OPTIONS = ["ro", "rw", "z", "Z", "cached", "delegated", "consistent"
 
 /** Of two mounts with one target, the later wins. */
 export function mountsOf(service: Field): Mount[] {
-  const mounts = service.get("volumes").items().flatMap((field) => field.attempt(() => parseMount(field)) ?? []);
+  const mounts = service.get("volumes").items().flatMap((field) =>
+    field.attempt(() => parseMount(field, service)) ?? []
+  );
   const winners = new Map(mounts.map((mount) => [mount.target, mount]));
   for (const { field, target } of mounts.filter((mount) => winners.get(mount.target) !== mount)) {
     field.settle().note(`is left out, as Compose would: a later mount has the target ${target} too`);
@@ -56,10 +62,12 @@ export function mountsOf(service: Field): Mount[] {
   return [...winners.values()];
 }
 
-function parseMount(field: Field): Mount {
+function parseMount(field: Field, service: Field): Mount {
   const { readOnly, source, target, type } = field.isMapping ? longMount(field) : shortMount(field);
   if (!target.startsWith("/")) throw new SyntaxError("needs an absolute path in the container");
-  const mount = { field, source, target: posix.resolve(target), readOnly };
+  const user = service.get("user").text() || undefined;
+  const hasReadOnlyRoot = service.get("read_only").read(truth) ?? false;
+  const mount = { field, source, target: posix.resolve(target), readOnly, user, hasReadOnlyRoot };
   if (type === "volume" || type === "tmpfs") return { ...mount, kind: type };
   if (type !== "bind") throw new SyntaxError("must have the type bind, volume or tmpfs");
   if (source === "") throw new SyntaxError("needs a source");
@@ -153,8 +161,8 @@ async function convertMount(mount: Mount, service: Field, context: MountContext)
   return volume(mount, "named", name);
 }
 
-function volume({ readOnly, target }: Mount, type: Volume["type"], source: string): Mounted {
-  return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined })] };
+function volume({ readOnly, target }: Mount, type: Volume["type"], source: string, owner: Owner = {}): Mounted {
+  return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined, ...owner })] };
 }
 
 /** Names count for the whole device. `kind` keeps `./data` apart from a volume called `data`. */
@@ -172,9 +180,7 @@ function devicePathMount(mount: Mount): Mounted {
   if (source.startsWith("/dev/") && !/^\/dev\/(?:shm|log|null)\b/.test(source)) {
     return { devices: [grantedDevice(field, source, target)] };
   }
-  if (!STANDARD_PATH_REGEXP.test(source)) {
-    field.note(`${source} must exist on each device, with access for the agent's user; a named volume needs neither`);
-  }
+  if (!STANDARD_PATH_REGEXP.test(source)) field.note(devicePathAdvice(mount));
   return volume(mount, "bind", source);
 }
 
@@ -189,7 +195,8 @@ async function localMount(
   const shown = isHome ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
   const info = isHome ? undefined : await statIfPresent(source);
   const hidden = targetsOf(service, mounts).filter((other) => isBelow(other, target));
-  const files = info === undefined ? [] : checked(field, await readLocalFiles(source, target, field, hidden));
+  const found = info === undefined ? [] : checked(field, await readLocalFiles(source, target, field, hidden));
+  const files = ownedFiles(found, mount, shown);
   const locals = mounts.filter(({ kind }) => kind === "local");
   if (files.length > 0 && shown.startsWith("../")) {
     field.note(`${shown} is outside the project; check that it may be carried`);
@@ -226,8 +233,9 @@ async function localMount(
         `new files are kept in the volume ${name}; ` +
         (mount.readOnly ? "this service can write there too" : "add :ro if there will be none"),
   );
+  const owner = folderOwner(mount, mounts, shown);
   // runc cannot create the mount points of files in a read-only volume.
-  return { files, ...volume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name) };
+  return { files, ...volume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name, owner) };
 }
 
 /** Where the service mounts something. That hides what a folder further up has there. */
@@ -238,7 +246,7 @@ function targetsOf(service: Field, mounts: readonly Mount[]): string[] {
 }
 
 function checked(field: Field, files: ContainerFile[]): ContainerFile[] {
-  for (const { target } of files.filter(({ content = "" }) => holdsPassword(content))) {
+  for (const { target } of files.filter((file) => holdsPassword(new TextDecoder().decode(bytesOf(file))))) {
     field.note(`${target} seems to hold a password, and manifests are not secret; see 'fleetctl secret set --help'`);
   }
   return files;

@@ -27,6 +27,11 @@ export function networkOf(service: Field, services: readonly Field[]) {
   if (!hasOwnNetwork && published.isSet) {
     published.note(`is left out: it has no effect with network_mode ${networkMode}`);
   }
+  if (networkMode === "host") {
+    service.get("network_mode").note(
+      "if it listens on a port below 1024, root must allow that on each device: install.sh --lowest-port PORT",
+    );
+  }
   return {
     networkMode,
     sharedNetwork: networkMode === undefined ? true : undefined,
@@ -84,11 +89,19 @@ export function checkNetworks(declared: Field, services: readonly Field[]): void
   }
 }
 
+const LOOPBACK_REGEXP = /^(?:127\.|::1$)/;
+
 function portsOf(field: Field) {
   const ports = field.items().flatMap((item) => item.attempt(() => portRange(item)) ?? []);
   const lowest = ports.reduce((lowest, { hostPort }) => Math.min(lowest, hostPort), Infinity);
   if (lowest < 1_024) {
     field.note(`root must allow low ports on each device: ${shell`install.sh --lowest-port ${lowest}`}`);
+  }
+  if (ports.some(({ hostIp = "" }) => !LOOPBACK_REGEXP.test(hostIp))) {
+    field.note(
+      "all clients appear under one internal address; if the service needs theirs, " +
+        "as for logs, rate limits or access rules, use network_mode: host",
+    );
   }
   // An override file may repeat a port.
   return [

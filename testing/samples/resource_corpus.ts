@@ -161,6 +161,8 @@ export const BAD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.labels`, [{ "fleet.nationtech.io/name": "a" }]],
   ["FleetDeployment", `${APP}.secrets`, [[{ name: "a", env: "LOG_LEVEL" }]]],
   ["FleetDeployment", `${APP}.volumes.0.source`, ["data", "/a/../b", "/a:b"]],
+  ["FleetDeployment", `${APP}.volumes.0.uid`, [1]],
+  ["FleetDeployment", `${APP}.files`, [[{ target: "/a", content: "", gzip: "AAAA" }]]],
   ["FleetDeployment", `${APP}.volumes.1.source`, ["/data"]],
   ["FleetDeployment", `${APP}.volumes.1.target`, ["/etc/shop", "/a/."]],
   ["FleetDeployment", APP, [

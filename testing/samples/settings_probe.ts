@@ -3,8 +3,9 @@
  *
  * @module
  */
+import { GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { packFiles } from "../../lib/packed_files.ts";
+import { gzipText, packFiles } from "../../lib/packed_files.ts";
 
 /** Each command, and the line that it must print. */
 const PROBES = [
@@ -16,6 +17,7 @@ const PROBES = [
   ["busybox od -An -tx1 private", " 00 01 ff"],
   ["busybox stat -c '%a %u %g' private", "600 1000 1000"],
   ["busybox wc -w <empty", "0"],
+  ["busybox wc -c <large", `${GZIP_FILE_MAX_BYTES}`],
   ["busybox touch /tmp/x 2>/dev/null || echo read-only", "read-only"],
   ["busybox touch /cache/x && busybox stat -f -c %b /cache | busybox awk '{print $1 / 256}'", "2"],
   ["busybox stat -f -c %b /dev/shm | busybox awk '{print $1 / 256}'", "8"],
@@ -43,6 +45,7 @@ export const SETTINGS_PROBE: WorkloadContainer = {
     { target: "/etc/app/app.conf", content: "größe = 1\n" },
     { target: "/etc/app/private", base64: "AAH/", mode: "0600", uid: 1_000, gid: 1_000 },
     { target: "/etc/app/empty", content: "" },
+    { target: "/etc/app/large", gzip: gzipText(new Uint8Array(GZIP_FILE_MAX_BYTES)) },
   ],
   packedFiles: packFiles([{ target: "/data/conf/packed", content: "inside a volume\n" }]),
   devices: [{ source: "/dev/zero", target: "/dev/radio" }],

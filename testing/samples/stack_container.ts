@@ -1,5 +1,5 @@
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { packFiles } from "../../lib/packed_files.ts";
+import { gzipText, packFiles } from "../../lib/packed_files.ts";
 import { workload } from "./deployment_documents.ts";
 
 /** A container with every member of entry schemas 4 and 5. It depends on one named `metrics`. */
@@ -15,7 +15,9 @@ export const STACK_CONTAINER: WorkloadContainer = {
   files: [
     { target: "/etc/broker/broker.conf", content: "listener 1883\n" },
     { target: "/etc/broker/.key", base64: "AAEC/w==", mode: "0600", uid: 1883, gid: 1883 },
+    { target: "/etc/broker/large", gzip: gzipText(new Uint8Array(9)) },
   ],
+  volumes: [{ type: "named", source: "broker", target: "/data", uid: 1883, gid: 1883 }],
   packedFiles: packFiles([{ target: "/etc/broker/acl", content: "topic #\n" }]),
   devices: [{ source: "/dev/serial/by-id/usb-Radio_1.0-if00", target: "/dev/ttyACM0" }, { source: "/dev/bus/usb" }],
   deviceEnv: { SITE: { from: "label", label: "example.com/site", default: "none" } },
@@ -35,6 +37,6 @@ export const WHOLE_WORKLOAD = { containers: [...workload.containers, STACK_CONTA
 
 /** The optional members of that workload, below `path`, that a rule asks for. */
 export function neededByRule(path: string): string[] {
-  const members = ["sharedNetwork", "files[].content", "files[].base64", "deviceEnv.SITE.label"];
+  const members = ["sharedNetwork", "files[].content", "files[].base64", "files[].gzip", "deviceEnv.SITE.label"];
   return members.map((member) => `${path}containers[].${member}`);
 }

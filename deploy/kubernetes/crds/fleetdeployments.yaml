@@ -251,7 +251,7 @@ spec:
                                   pattern: ^[0-9A-Fa-f.:]+$
                           volumes:
                             description: What to mount, each at its own target. Up to 64 items. Source must be an absolute path for type bind, and a
-                              volume name for type named.
+                              volume name for type named. Can have uid and gid only with type named.
                             type: array
                             maxItems: 64
                             x-kubernetes-list-type: map
@@ -266,6 +266,8 @@ spec:
                               x-kubernetes-validations:
                                 - rule: (self.type == 'bind') == self.source.startsWith('/')
                                   message: source must be an absolute path for type bind, and a volume name for type named
+                                - rule: self.type != 'bind' || !has(self.uid) && !has(self.gid)
+                                  message: can have uid and gid only with type named
                               properties:
                                 type:
                                   description: "'bind' mounts an existing path of the device; a 'named' volume is created on demand."
@@ -296,6 +298,19 @@ spec:
                                 readOnly:
                                   description: Whether to mount it read-only. Default false.
                                   type: boolean
+                                uid:
+                                  description: The owner of a named volume's root, and of the folders in it that lead to 'files'. Defaults to the image's.
+                                    From 0 to 65535.
+                                  type: integer
+                                  format: int64
+                                  minimum: 0
+                                  maximum: 65535
+                                gid:
+                                  description: The group of those folders. Default 0 if there is a uid. From 0 to 65535.
+                                  type: integer
+                                  format: int64
+                                  minimum: 0
+                                  maximum: 65535
                           user:
                             description: The user to run as, by name or number. Defaults to the image's. A user or user:group, up to 65 characters.
                             type: string
@@ -522,7 +537,8 @@ spec:
                                     - healthy
                                     - completed
                           files:
-                            description: Configuration files, each mounted at its own target. Up to 128 items. Must have either content or base64.
+                            description: Configuration files, each mounted at its own target. Up to 128 items. Must have exactly one of content,
+                              base64 and gzip.
                             type: array
                             maxItems: 128
                             x-kubernetes-list-type: map
@@ -533,8 +549,8 @@ spec:
                               required:
                                 - target
                               x-kubernetes-validations:
-                                - rule: has(self.content) != has(self.base64)
-                                  message: must have either content or base64
+                                - rule: "has(self.gzip) ? !has(self.content) && !has(self.base64) : has(self.content) != has(self.base64)"
+                                  message: must have exactly one of content, base64 and gzip
                               properties:
                                 target:
                                   description: The file's path in the container. An absolute path without a final slash, . or .. segments, colons and
@@ -557,6 +573,13 @@ spec:
                                   x-kubernetes-validations:
                                     - rule: size(self) % 4 == 0
                                       message: must have a length that is a multiple of 4
+                                gzip:
+                                  description: The content, compressed with gzip, in base64. It may expand to 511999 bytes. Base64 on one line, up to
+                                    122880 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 122880
+                                  pattern: ^[A-Za-z0-9+/]+={0,2}$
                                 mode:
                                   description: The permissions. Default '0644'. An octal mode in quotes, such as "0644", up to 4 characters.
                                   type: string

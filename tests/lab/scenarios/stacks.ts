@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertMatch } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { containerContent } from "../../../contracts/container_content.ts";
 import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
@@ -184,4 +184,54 @@ const lateNetwork: Scenario = {
   },
 };
 
-export const STACKS: readonly Scenario[] = [names, lateNetwork];
+/** Runs as user 1000, with a volume of its own, a folder of the device, and a file at each of the paths. */
+function writer(...paths: string[]): WorkloadContainer {
+  const owner = { uid: 1_000, gid: 1_000 };
+  return containerOf("app", {
+    command: ["/bin/sleep", "86400"],
+    stopSignal: "SIGKILL",
+    user: "1000:1000",
+    sharedNetwork: true,
+    volumes: [{ type: "named", source: "data", target: "/data", ...owner }, {
+      type: "bind",
+      source: "/srv/data",
+      target: "/srv",
+    }],
+    files: paths.map((path) => ({ target: `/data/${path}`, content: "a", ...owner })),
+  });
+}
+
+const usersAndPorts: Scenario = {
+  name: "stack-users-and-ports",
+  title:
+    "a user other than root writes to its mounts, a dropped file goes, and port 53 leaves other stacks their names",
+  options: WORKLOAD_OPTIONS,
+  async run(lab) {
+    const { device, fleet: { bus } } = lab;
+    await importAppImage(device);
+    assertEquals((await lab.installAgain("--lowest-port 53")).code, 0);
+    await device.sh("install -d -o fleet-agent -g fleet-agent /srv/data");
+    await podman(lab, "unshare", "chown", "-R", "1000:1000", "/srv/data");
+    const inWriter = (script: string) =>
+      podman(lab, "exec", "web-1.app", "/bin/sh", "-c", `cd /data; { ${script}; } 2>&1`);
+
+    const ports = (["tcp", "udp"] as const).map((protocol) => ({ hostPort: 53, containerPort: 80, protocol }));
+    const resolver = entry(2, [server("dns", "dns", { ports })]);
+    const desired = new DesiredStateWriter(bus, DEVICE_ID);
+    const deploy = async (generation: number, ...paths: string[]) => {
+      await desired.write([{ ...entry(1, [writer(...paths), server("db", "one")], generation), schema: 5 }, resolver]);
+      await untilReported(bus, [`web-1 ${generation} ready`, "web-2 1 ready"], DEVICE_ID, 120_000);
+    };
+    await deploy(1, "kept", "lib/gone", "sub/gone");
+    assertEquals(await inWriter("for file in kept new lib/new /srv/new; do echo x >$file; done; cat /srv/new"), "x");
+
+    assertEquals(await fetchName(lab, "web-1.app", "db"), "one");
+    assertEquals(await device.sh("curl -s -m 5 http://192.0.2.10:53/name"), "dns");
+    assertMatch(await device.sh("ss -Hlun sport = :53"), /(?:\*|0\.0\.0\.0):53\b/);
+
+    await deploy(2, "kept");
+    assertEquals(await inWriter("busybox find * | busybox sort"), "kept\nlib\nlib/new\nnew");
+  },
+};
+
+export const STACKS: readonly Scenario[] = [names, lateNetwork, usersAndPorts];

@@ -1,0 +1,149 @@
+/**
+ * Decides what to change in a volume because of the mounts inside it. Pure.
+ *
+ * To mount a file inside a volume, the runtime creates an empty file there, and the folders that lead to it. They belong
+ * to root, and they outlive the container. Podman does not tell where it has mounted a secret, so each container
+ * carries a record of its mounts.
+ *
+ * @module
+ */
+import { posix } from "node:path";
+import { type Decoded, list, map, object, text } from "../../contracts/codec.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { VOLUME_PATH_MAX_CHARS, VOLUMES_MAX } from "../../contracts/limits.ts";
+import { OWN_LABEL_PREFIX } from "../../contracts/podman_workload.ts";
+import type { ContainerSpec } from "./port.ts";
+
+/** An annotation, because Podman repeats labels in every list and in every event. */
+export const MOUNTS_ANNOTATION = `${OWN_LABEL_PREFIX}mounts`;
+
+const path = text({ what: "a path", maxChars: VOLUME_PATH_MAX_CHARS });
+const mountRecord = object({
+  targets: list(path, Number.MAX_SAFE_INTEGER),
+  /** `UID:GID`, by the target of each volume that has an owner. */
+  owners: map(path, text({ what: "an owner", maxChars: 16, pattern: /^\d+:\d+$/ }), VOLUMES_MAX),
+});
+type MountRecord = Decoded<typeof mountRecord>;
+
+export interface MountingContainer {
+  /** Whether it has no process and is not about to get one, so that nothing is mounted. */
+  readonly isIdle: boolean;
+  readonly hasRun: boolean;
+  /** The names of its volumes, by target. */
+  readonly volumes: ReadonlyMap<string, string>;
+  /** Undefined if an earlier agent or a person has created it. */
+  readonly record: MountRecord | undefined;
+}
+
+export interface VolumeEdit {
+  /** `remove-file` and `remove-folder` remove only what is empty. The latter also requires that it belongs to `owner`. */
+  readonly action: "remove-file" | "remove-folder" | "chown";
+  readonly volume: string;
+  /** Absolute, with the volume as the root. */
+  readonly path: string;
+  /** `UID:GID` */
+  readonly owner: string;
+}
+
+const ROOT = "0:0";
+
+/** @param mounted The targets of its files and secrets */
+export function mountRecordText(spec: ContainerSpec, mounted: readonly string[]): string {
+  const { devices = [], tmpfs = [], volumes } = spec;
+  const others = [...volumes, ...tmpfs, ...devices].flatMap(({ target }) => target ?? []);
+  const owned = volumes.filter(({ gid, uid }) => (uid ?? gid) !== undefined);
+  const record: MountRecord = {
+    targets: [...mounted, ...others].map((target) => posix.resolve("/run/secrets", target)),
+    owners: Object.fromEntries(owned.map(({ gid = 0, target, uid = 0 }) => [posix.resolve(target), `${uid}:${gid}`])),
+  };
+  return JSON.stringify(record);
+}
+
+export function readMountRecord(annotation: string | undefined): MountRecord | undefined {
+  try {
+    return mountRecord(JSON.parse(annotation ?? "null"), "");
+  } catch (error) {
+    if (error instanceof SyntaxError || isFleetError(error, "E_DECODE")) return undefined;
+    throw error;
+  }
+}
+
+/** Removes the mount points that only a container on its way out has. */
+export function editsBeforeRemoval(leaving: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
+  if (!leaving.hasRun || !leaving.isIdle) return [];
+  const keepers = others.filter(({ hasRun, isIdle }) => hasRun || !isIdle);
+  return removals(without(mountPointsOf(leaving), keepers.flatMap(mountPointsOf)), others);
+}
+
+/**
+ * Removes the mount points of stopped containers that a new one must not see. A change keeps some old containers until
+ * the new ones have proved themselves. If an old one starts again, the runtime creates its mount points again.
+ */
+export function editsBeforeFirstStart(starting: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
+  const names = new Set(starting.volumes.values());
+  const left = others.filter(({ hasRun, isIdle }) => hasRun && isIdle).flatMap(mountPointsOf);
+  const visible = left.filter(({ volume }) => names.has(volume));
+  return removals(without(visible, mountPointsOf(starting)), others);
+}
+
+/** Gives each volume that has an owner, and the folders that lead to its mount points, to that owner. */
+export function ownerEdits(container: MountingContainer): VolumeEdit[] {
+  const roots = Object.entries(container.record?.owners ?? {}).flatMap(([target, owner]) => {
+    const volume = container.volumes.get(target);
+    return volume === undefined ? [] : [{ volume, path: "/", owner }];
+  });
+  const folders = mountPointsOf(container).filter(({ owner }) => owner !== ROOT).flatMap(foldersOf);
+  return distinct([...roots, ...folders]).map((place) => ({ action: "chown", ...place }));
+}
+
+/** A path in a volume, with the volume's owner. */
+type Place = Omit<VolumeEdit, "action">;
+
+/** Removing a mount point would take the mount away from a running container, so those are left alone. */
+function removals(points: readonly Place[], others: readonly MountingContainer[]): VolumeEdit[] {
+  const active = others.filter(({ isIdle }) => !isIdle);
+  const unknown = new Set(active.filter(({ record }) => !record).flatMap(({ volumes }) => [...volumes.values()]));
+  const inUse = active.flatMap(mountPointsOf);
+  const files = without(distinct(points), inUse).filter(({ volume }) => !unknown.has(volume));
+  const folders = without(distinct(files.flatMap(foldersOf)), inUse);
+  folders.sort((one, other) => other.path.length - one.path.length);
+  return [
+    ...files.map((place) => ({ action: "remove-file" as const, ...place })),
+    ...folders.map((place) => ({ action: "remove-folder" as const, ...place })),
+  ];
+}
+
+/** The mounts of a container that lie directly inside one of its volumes. */
+function mountPointsOf({ record, volumes }: MountingContainer): Place[] {
+  const targets = new Set([...record?.targets ?? [], ...volumes.keys()]);
+  return [...targets].flatMap((target) => {
+    const enclosing = parentsOf(target).find((parent) => targets.has(parent)) ?? "";
+    const volume = volumes.get(enclosing);
+    if (volume === undefined) return [];
+    return [{ volume, path: target.slice(enclosing.length), owner: record?.owners[enclosing] ?? ROOT }];
+  });
+}
+
+function foldersOf(place: Place): Place[] {
+  return parentsOf(place.path).map((path) => ({ ...place, path }));
+}
+
+/** The nearest comes first, and the root is left out. */
+function parentsOf(path: string): string[] {
+  const parents: string[] = [];
+  for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1)) parents.push(path.slice(0, end));
+  return parents;
+}
+
+function without(places: readonly Place[], excluded: readonly Place[]): Place[] {
+  const keys = new Set(excluded.map(keyOf));
+  return places.filter((place) => !keys.has(keyOf(place)));
+}
+
+function distinct(places: readonly Place[]): Place[] {
+  return [...new Map(places.map((place) => [keyOf(place), place])).values()];
+}
+
+function keyOf({ path, volume }: Place): string {
+  return volume + path;
+}

@@ -1,0 +1,93 @@
+/**
+ * Lets a service that does not run as root write to what it mounts, or says why it cannot.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { ContainerFile } from "../../lib/packed_files.ts";
+import { shell } from "../../lib/shell_command.ts";
+import type { Field } from "./field.ts";
+
+const GUIDE = "see docs/guides/compose.md#users-other-than-root";
+
+/** What these functions read of an item of a service's `volumes`. */
+interface Mount {
+  readonly field: Field;
+  readonly source: string;
+  readonly readOnly: boolean;
+  /** The service's `user`. Undefined if the image decides. */
+  readonly user: string | undefined;
+  readonly hasReadOnlyRoot: boolean;
+}
+
+export interface Owner {
+  readonly uid?: number;
+  readonly gid?: number;
+}
+
+function isRoot(user: string): boolean {
+  return /^(?:root|0+)(?::|$)/.test(user);
+}
+
+/** Undefined for root, and for a name, whose number only the image knows. */
+function ownerOf(user = "root"): Owner | undefined {
+  const [, uid, gid] = /^(\d+)(?::(\d+)$|:|$)/.exec(user) ?? [];
+  if (uid === undefined || isRoot(user)) return undefined;
+  return defined({ uid: Number(uid), gid: Number(gid) || undefined });
+}
+
+/** Gives the files that a mount carries from the project to the service's user. Each container has its own copies. */
+export function ownedFiles(files: ContainerFile[], mount: Mount, shown: string): ContainerFile[] {
+  if (files.length === 0 || mount.readOnly) return files;
+  const owner = fileOwner(mount, shown);
+  return files.map(({ target, ...file }) => ({ target, ...owner, ...file }));
+}
+
+function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owner {
+  if (hasReadOnlyRoot) {
+    return field.note(`the files from ${shown} cannot be changed with read_only; remove that if they must be`) ?? {};
+  }
+  if (user !== undefined && isRoot(user)) return {};
+  const owner = ownerOf(user);
+  if (owner !== undefined) return owner;
+  field.note(
+    user === undefined
+      ? `only root can write to what comes from ${shown}; if the image runs as another user, set user to its UID:GID`
+      : `${user} cannot write to what comes from ${shown}, which belongs to root; give user as numbers, UID:GID`,
+  );
+  return {};
+}
+
+/**
+ * The owner of the volume that stands for a folder of the project.
+ *
+ * @param mounts Those of all services
+ */
+export function folderOwner(mount: Mount, mounts: readonly Mount[], shown: string): Owner {
+  const own = ownerOf(mount.user);
+  if (mount.readOnly || mount.user === undefined || isRoot(mount.user)) return {};
+  if (own === undefined) {
+    return mount.field.note(`${mount.user} may be unable to create files in ${shown}; give user as numbers, UID:GID`) ??
+      {};
+  }
+  const writers = mounts.filter(({ readOnly, source }) => source === mount.source && !readOnly);
+  const first = writers.map(({ user }) => ownerOf(user)).find((owner) => owner !== undefined) ?? own;
+  if (first.uid === own.uid) return first;
+  mount.field.loss(
+    `user ${own.uid} cannot create files in ${shown}, which belongs to user ${first.uid}; give both services one user`,
+  );
+  return {};
+}
+
+/** What a person must do to a path of the device, so that the service can use it. */
+export function devicePathAdvice({ readOnly, source, user }: Mount): string {
+  const exists = `${source} must exist on each device`;
+  if (user === undefined || isRoot(user)) {
+    const otherUser = user === undefined && !readOnly ? `; if the image does not run as root, ${GUIDE}` : "";
+    return `${exists}, with access for the agent's user; a named volume needs neither${otherUser}`;
+  }
+  if (readOnly) return `${exists}, and everyone must be able to read it, since user ${user} has another ID there`;
+  const chown = shell`podman unshare chown -R ${/^[\d:]+$/.test(user) ? user : "UID:GID"} ${source}`;
+  return `${exists}, where user ${user} has another ID and cannot write to it; ` +
+    `give it to the agent's user, and run '${chown}' as that user; ${GUIDE}`;
+}

@@ -1,0 +1,43 @@
+/**
+ * Deals with the project's files in a service with `read_only`. Podman mounts them read-only there, and without the right
+ * to execute them.
+ *
+ * @module
+ */
+import { posix } from "node:path";
+import type { ContainerFile } from "../../lib/packed_files.ts";
+import type { Field } from "./field.ts";
+
+interface Container {
+  readonly readOnlyRoot?: boolean | undefined;
+  readonly workingDir?: string | undefined;
+  readonly entrypoint?: string[] | undefined;
+  readonly command?: string[] | undefined;
+  readonly healthCheck?: { readonly command: string[] } | undefined;
+  readonly files?: ContainerFile[];
+}
+
+/** As Linux reads the first line of a script: the interpreter, and all the rest as one argument. */
+const SHEBANG_REGEXP = /^#![ \t]*(\S+)(?:[ \t]+(\S.*?))?[ \t]*\n/;
+
+/** Starts an entrypoint that is a script through its interpreter, as Linux would, and reports the other programs. */
+export function withRunnableScripts<C extends Container>(container: C, service: Field): C {
+  const { command = [], entrypoint = [], files = [], healthCheck, readOnlyRoot, workingDir = "/" } = container;
+  if (!readOnlyRoot) return container;
+  const field = service.get("read_only");
+  const isProgram = (file: ContainerFile, [word]: readonly string[]) =>
+    word !== undefined && posix.resolve(workingDir, word) === file.target;
+  let result = container;
+  for (const file of files.filter(({ mode = "0" }) => parseInt(mode, 8) & 0o111)) {
+    const [, ...interpreter] = SHEBANG_REGEXP.exec(file.content ?? "") ?? [];
+    const problem = `${file.target} cannot be executed with read_only`;
+    const remedy = `run it through its interpreter, as in 'sh ${file.target}', or put it into the image`;
+    if (isProgram(file, entrypoint) && interpreter.length > 0) {
+      result = { ...container, entrypoint: [...interpreter.filter(Boolean), ...entrypoint] };
+      field.note(`${problem}, so the entrypoint starts it with ${interpreter[0]}`);
+    } else if (isProgram(file, [...entrypoint, ...command]) || isProgram(file, healthCheck?.command ?? [])) {
+      field.loss(`${problem}; ${remedy}`);
+    } else field.note(`${problem}; if the service executes it, ${remedy}`);
+  }
+  return result;
+}
