@@ -20,8 +20,9 @@ type Kept = Pick<KeptWorkloads, "interruptedRuns" | "lastStop">;
 
 export class InterruptedRuns {
   readonly #bootId: string;
-  /** The stop of an earlier boot until the first listing, and then that of this process. */
-  #lastStop: LastStop | undefined;
+  /** The stop of an earlier process. It is kept until the first listing, because a shutdown may come before that. */
+  #earlierStop: LastStop | undefined;
+  #ownStop: LastStop | undefined;
   #interrupted: string[] = [];
   /** The runs that had succeeded at the last listing. Undefined before the first one, and while there is no container. */
   #finished: string[] | undefined;
@@ -33,13 +34,14 @@ export class InterruptedRuns {
   /** Restores what the previous agent process saved. */
   restore({ interruptedRuns = [], lastStop }: Kept): void {
     this.#interrupted = interruptedRuns;
-    this.#lastStop = lastStop?.bootId === this.#bootId ? undefined : lastStop;
+    this.#earlierStop = lastStop;
   }
 
   /** What to save for the next agent process. */
   get kept(): Kept {
+    const lastStop = this.#ownStop ?? this.#earlierStop;
     return {
-      ...this.#lastStop && { lastStop: this.#lastStop },
+      ...lastStop && { lastStop },
       ...this.#interrupted.length > 0 && { interruptedRuns: this.#interrupted },
     };
   }
@@ -47,7 +49,7 @@ export class InterruptedRuns {
   /** Notes that the agent is stopping, perhaps for a shutdown. @returns whether there is something new to save */
   stopping(nowMs: number): boolean {
     if (this.#finished === undefined) return false;
-    this.#lastStop = {
+    this.#ownStop = {
       bootId: this.#bootId,
       atS: Math.max(0, Math.floor(nowMs / 1_000)),
       finishedRuns: this.#finished,
@@ -57,8 +59,8 @@ export class InterruptedRuns {
 
   /** Takes the exit time from each interrupted run in a complete listing, so that it does not count as a success. */
   marked(containers: readonly EngineContainer[]): EngineContainer[] {
-    const stop = this.#lastStop?.bootId === this.#bootId ? undefined : this.#lastStop;
-    if (stop !== undefined) this.#lastStop = undefined;
+    const stop = this.#earlierStop?.bootId === this.#bootId ? undefined : this.#earlierStop;
+    this.#earlierStop = undefined;
     const isInterrupted = (container: EngineContainer) => {
       if (this.#interrupted.includes(runOf(container))) return true;
       if (stop === undefined || stop.finishedRuns.includes(runOf(container))) return false;

@@ -68,6 +68,19 @@ storyTest("a server that could not start during one boot starts in the next", as
   await assertRunsAfterStart(world, ["job 2", "server 1"]);
 }, SERVER_AND_JOB);
 
+storyTest("a server starts after a shutdown that ends a restarted agent before its first listing", async (world) => {
+  // A restart count makes every agent process save when it ends.
+  world.engine.alter(idOf(world, "job"), { restarts: 1 });
+  await world.clock.advance(60_000);
+  await world.end();
+  world.engine.away = true;
+  world.begin();
+  await world.clock.advance(1_000);
+  await shutDown(world);
+  world.engine.away = false;
+  await assertRunsAfterStart(world, ["job 2", "server 1"]);
+}, SERVER_AND_JOB);
+
 storyTest("a container that must not restart is reported as failed if a shutdown stops it", async (world) => {
   await shutDown(world);
   world.begin();
