@@ -48,6 +48,10 @@ const listedIds = list(object({ Id: anyString }), Number.MAX_SAFE_INTEGER);
 
 type Inspected = MountingContainer & { readonly id: string };
 
+function ignoreRefusal(error: unknown): void {
+  if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
+}
+
 export class PodmanVolumes {
   readonly #api: PodmanApi;
   readonly #machineRoot: string;
@@ -69,7 +73,9 @@ export class PodmanVolumes {
     if (container.isIdle) {
       await this.#api.expect({ what, method: "POST", path: `${containerPath(id)}/init` }, [204, 304]);
     }
-    await this.#edit(`set the owner of the volumes of ${id.slice(0, 12)}`, edits);
+    const edit = this.#edit(`set the owner of the volumes of ${id.slice(0, 12)}`, edits);
+    // The first start has set the owner. A disk that is too full for the editor must not keep the container down later.
+    await (container.hasRun ? edit.catch(ignoreRefusal) : edit);
   }
 
   async beforeRemoval(id: string): Promise<void> {
@@ -84,7 +90,7 @@ export class PodmanVolumes {
     try {
       await this.#edit(what, decide(container, await this.#sharing(what, container)));
     } catch (error) {
-      if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
+      ignoreRefusal(error);
     }
   }
 
