@@ -208,8 +208,10 @@ export class LabFleet implements AsyncDisposable {
   }
 
   /** install.sh of a release, by default the one that the device was installed from. */
-  installAgain(options = "", release = this.#baseline): Promise<DeviceRun> {
-    return this.device.exec(["sh", "-c", setupCommand(release, options)]);
+  async installAgain(options = "", release = this.#baseline): Promise<DeviceRun> {
+    const run = await this.device.exec(["sh", "-c", setupCommand(release, options)]);
+    // This warning depends on the lab's machine, which may hand no controller down to a device.
+    return { ...run, stderr: run.stderr.replace(/^install\.sh: the memory controller is off.*\n/m, "") };
   }
 
   /** Writes into the file that is there, so that owner and mode stay. */
