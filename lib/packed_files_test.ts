@@ -13,5 +13,12 @@ Deno.test("unpacking refuses what is not gzip, too large, or no list of files", 
   for (const packed of ["AAAA", packFiles(large)]) {
     assertEquals(problem(packed), "packedFiles: is not JSON of at most 1048576 bytes, compressed with gzip");
   }
-  assertEquals(problem(packFiles([{ target: "/a" }])), "packedFiles[0]: must have either content or base64");
+  assertEquals(
+    problem(packFiles([{ target: "/a" }])),
+    "packedFiles[0]: must have exactly one of content, base64 and gzip",
+  );
+  assertEquals(
+    problem(packFiles([{ target: "/a", gzip: "AAAA" }])),
+    "packedFiles[0].gzip: is allowed only under files",
+  );
 });
