@@ -62,7 +62,7 @@ Deno.test("from-compose converts the example as the guide does", async () => {
   assertEquals(broker?.secrets, [{ name: "mqtt-login" }]);
   assertStringIncludes(broker?.healthCheck?.command[2] ?? "", "mqtt://$(cat /run/secrets/mqtt-login)@");
   assertStringIncludes(err, "compose.yaml:23: note: services.meter.devices[0]: root must grant it");
-  assertStringIncludes(err, "--lowest-port 80");
+  assertStringIncludes(err, "unless it already allows a lower one: install.sh --lowest-port 80");
 });
 
 Deno.test("from-compose carries over how a program runs", async () => {
@@ -416,7 +416,20 @@ Deno.test("from-compose points out passwords without repeating them, and reads n
   }]);
   assertEquals(err.match(/\S+(?= looks like a| seems to hold a)/g), ["DB_PASSWORD", "URL", "/app.ini"]);
   assertStringIncludes(err, "fleetctl secret set db-password --group edge");
+  assertStringIncludes(err, "mount it under the service's secrets instead");
   assert(!err.includes("hunter2"));
+});
+
+Deno.test("from-compose points out scripts that were saved on Windows, and carries them unchanged", async () => {
+  const files = {
+    "bin/bom.sh": "\uFEFF#!/bin/sh\ntrue\n",
+    "bin/clean.sh": "#!/bin/sh\nprintf 'a\r\n'\n",
+    "bin/crlf.sh": "#!/bin/sh\r\ntrue\r\n",
+    "bin/settings.ini": "\uFEFF[a]\r\nb = 1\r\n",
+  };
+  const { first, err } = await converted(web(`volumes: ["./bin:/app:ro"]`), files);
+  assertEquals(err.match(/\S+(?= is a script with Windows line endings)/g), ["/app/bom.sh", "/app/crlf.sh"]);
+  assertEquals(first.files?.map(({ content }) => content), Object.values(files));
 });
 
 Deno.test("from-compose carries over the mode and owner of a secret", async () => {

@@ -246,8 +246,21 @@ function targetsOf(service: Field, mounts: readonly Mount[]): string[] {
 }
 
 function checked(field: Field, files: ContainerFile[]): ContainerFile[] {
-  for (const { target } of files.filter((file) => holdsPassword(new TextDecoder().decode(bytesOf(file))))) {
-    field.note(`${target} seems to hold a password, and manifests are not secret; see 'fleetctl secret set --help'`);
+  for (const file of files) {
+    const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesOf(file));
+    if (holdsPassword(text)) {
+      field.note(
+        `${file.target} seems to hold a password or key, and manifests are not secret; ` +
+          "mount it under the service's secrets instead; see docs/guides/compose.md#variables-and-passwords",
+      );
+    }
+    // Linux finds no interpreter after a byte order mark, and takes a carriage return for a part of its name.
+    if (/^(?:\uFEFF#!|#![^\n]*\r\n)/.test(text)) {
+      field.note(
+        `${file.target} is a script with Windows line endings or a byte order mark, so it may not run; ` +
+          "save it with LF and without the mark",
+      );
+    }
   }
   return files;
 }

@@ -95,7 +95,9 @@ function portsOf(field: Field) {
   const ports = field.items().flatMap((item) => item.attempt(() => portRange(item)) ?? []);
   const lowest = ports.reduce((lowest, { hostPort }) => Math.min(lowest, hostPort), Infinity);
   if (lowest < 1_024) {
-    field.note(`root must allow low ports on each device: ${shell`install.sh --lowest-port ${lowest}`}`);
+    // The option replaces the earlier limit, so it could take a lower port away from another stack.
+    const command = shell`install.sh --lowest-port ${lowest}`;
+    field.note(`root must allow low ports on each device, unless it already allows a lower one: ${command}`);
   }
   if (ports.some(({ hostIp = "" }) => !LOOPBACK_REGEXP.test(hostIp))) {
     field.note(
