@@ -108,9 +108,11 @@ export function hasCrashed(report: Report | undefined): boolean {
     ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
 }
 
-/** When the device's containers changed to what it reports. Undefined if they have not, as while it pulls an image. */
+/** When the device's containers changed to what it reports. Undefined if they have not. */
 export function changedAtMs(entry: DeviceEntry | undefined, report: Report): number | undefined {
-  if (report.reason === "Pulling" || (report.phase === "failed" && !isBroken(report))) return undefined;
+  if (report.phase === "failed" && !isBroken(report)) return undefined;
+  // A container can take the network down before the device has reported that its download is over.
+  if (report.reason === "Pulling") return report.receivedAtMs;
   // An entry that is younger than its report was only written again, or has yet to be answered.
   return Math.min(report.receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

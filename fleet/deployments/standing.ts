@@ -128,9 +128,10 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     view;
   const isOnline = status?.liveness === "Online";
   const stage = stageOf(deployment, view, progress);
-  // A container can take the network down before the device has reported that its download is over.
-  const pulledAtMs = report?.reason === "Pulling" ? report.receivedAtMs : undefined;
-  const tookAtMs = progress.isRunning && entry && report ? changedAtMs(entry, report) ?? pulledAtMs : undefined;
+  const silence = silenceOf(metadata, status);
+  // A device that comes back reports its download before its status shows that it is online.
+  const isBack = report?.reason === "Pulling" && report.receivedAtMs > (silence.silentSinceMs ?? Infinity);
+  const tookAtMs = progress.isRunning && entry && report && !isBack ? changedAtMs(entry, report) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   const isFailingAlone = hasCrashed(report) && !isSuspectUnproven(deployment, view);
   // A device may be at work on the same entry again long after it got it, as after a reboot. One that fails only repeats itself.
@@ -150,7 +151,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
       : undefined,
     tookAtMs,
     failingSinceMs: isFailingAlone ? report?.receivedAtMs : undefined,
-    ...silenceOf(metadata, status),
+    ...silence,
     heartbeatAtMs,
     // Any agent reports a restarted container as failed, so being ready again is a new spell with another start.
     // A boot starts the containers anew too, but may leave the report as it is.
@@ -187,9 +188,7 @@ function faultOf(
   if (entry === undefined) return undefined;
   const suspect = suspectOf(deployment, entry);
   const hasTakenOther = part === "version" ? report?.values === entry.values : hasWorkload(entry, report);
-  // A value that was set and taken back while the device was gone has changed nothing there.
-  const hasReported = (report?.receivedAtMs ?? 0) >= (entry.changedAtMs ?? entry.receivedAtMs);
-  const isOvertaken = suspect !== part && suspect !== "device" && hasTakenOther && hasReported;
+  const isOvertaken = suspect !== part && suspect !== "device" && hasTakenOther;
   if (stage === "failed") {
     if (!isBroken(report) || suspect === "device") return "device";
     if (isOvertaken) return "laterChange";
@@ -197,7 +196,9 @@ function faultOf(
   }
   if (tookAtMs === undefined || status?.liveness === "Online") return undefined;
   const otherAtMs = Math.max(agentChangedAtMs(status) ?? 0, otherChangeAtMs?.() ?? 0);
-  return isOvertaken || otherAtMs > tookAtMs ? "laterChange" : undefined;
+  // A value that was set and taken back while the device was gone has changed nothing there.
+  const hasReported = (report?.receivedAtMs ?? 0) >= (entry.changedAtMs ?? entry.receivedAtMs);
+  return (isOvertaken && hasReported) || otherAtMs > tookAtMs ? "laterChange" : undefined;
 }
 
 function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {

@@ -45,7 +45,7 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   const unlisted = new Map(begun.map(({ name }) => [name, [] as string[]]));
   for (const [id, target] of facts.targets) {
     if (target.prior === "ranWell") continue;
-    const hasChange = target.toldAtMs !== undefined || fellSilent(target, sinceMs) || isUnsoaked(target, facts);
+    const hasChange = target.toldAtMs !== undefined || fellSilent(target, sinceMs) || isUnsoaked(target, facts.soakMs);
     if (!unlisted.has(target.cohort) && (hasChange || target.stage === "due")) unlisted.set(target.cohort, []);
     if (hasChange && !listed.has(id)) unlisted.get(target.cohort)?.push(id);
   }
@@ -59,9 +59,9 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
 }
 
 /** It may be dead already, because silence takes minutes to show. */
-function isUnsoaked(target: Target, facts: WaveFacts): boolean {
-  const hasInstalled = target.stage === "done" && target.tookAtMs !== undefined && target.heartbeatAtMs !== undefined;
-  return hasInstalled && judgeAttempt(target, undefined, facts).result === "underWay";
+function isUnsoaked({ heartbeatAtMs = Infinity, isOnline, prior, process, stage, tookAtMs }: Target, soakMs: number) {
+  const hasInstalled = stage === "done" && tookAtMs !== undefined && prior !== "unfit";
+  return hasInstalled && isOnline && heartbeatAtMs < (process?.sinceMs ?? 0) + soakMs;
 }
 
 /** A device that defers its attempt may have announced it, but has changed nothing. */

@@ -118,7 +118,5 @@ export function isTrying({ isOnline, stage, toldAtMs }: Target): boolean {
 export function fellSilent(target: Target, sinceMs: number): boolean {
   const { extraSilenceMs, fault, isOnHold, silentSinceMs, tookAtMs } = target;
   if (silentSinceMs === undefined || tookAtMs === undefined || isOnHold || fault === "laterChange") return false;
-  // A device that comes back reports before its status shows that.
-  const afterMs = silentSinceMs - tookAtMs;
-  return tookAtMs >= sinceMs && afterMs >= 0 && afterMs <= SOON_AFTER_MS + extraSilenceMs;
+  return tookAtMs >= sinceMs && silentSinceMs - tookAtMs <= SOON_AFTER_MS + extraSilenceMs;
 }

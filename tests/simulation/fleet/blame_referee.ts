@@ -6,6 +6,7 @@
  */
 import { assert } from "@std/assert";
 import { RESTARTS_IN_A_ROW_MIN } from "../../../fleet/devices/vitals.ts";
+import { SOON_AFTER_MS } from "../../../fleet/rollout/target.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { contentIn, isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
 import { findingsOn, HARMED_MIN, statusOf } from "./harm_referee.ts";
@@ -73,7 +74,7 @@ export class BlameReferee {
     const counted = own.filter(({ symptom }) => symptom !== "silence" || !isExplained);
     // An agent restarts with its machine, whatever makes that reboot.
     const rebooting = this.#world.machines.values()
-      .filter(({ bootedAtMs }) => subject === "release" && bootedAtMs.length >= RESTARTS_IN_A_ROW_MIN);
+      .filter((machine) => subject === "release" && bootsAfterRelease(machine) >= RESTARTS_IN_A_ROW_MIN);
     return new Set([...counted.map(({ machine }) => machine), ...rebooting]).size >= HARMED_MIN;
   }
 
@@ -98,6 +99,11 @@ export class BlameReferee {
     );
     return hit.length >= HARMED_MIN && hit.length * takers.length >= silences.length * baseline.length;
   }
+}
+
+function bootsAfterRelease({ bootedAtMs, changed }: Machine): number {
+  const releasedAtMs = changed.release?.untilMs ?? Infinity;
+  return bootedAtMs.filter((atMs) => atMs >= releasedAtMs && atMs - releasedAtMs <= SOON_AFTER_MS).length;
 }
 
 /** `ReleaseFailing` and `DeploymentFailing` say that devices cannot take a change, which is urgent whatever the cause. */

@@ -36,8 +36,9 @@ export class HarmReferee {
   readonly #secrets = new Map<Machine, string | undefined>();
   /** Contents that had harmed devices before a restore which cannot say what they run: silent ones, and old agents. */
   readonly #forgotten = new Set<number | undefined>();
+  /** What offline devices had installed since the backup when it was restored. */
+  readonly #forgottenChanges = new Set<Machine["changed"][Kind]>();
   #judged = 0;
-  #restoredAtMs = 0;
 
   constructor(world: World, truth: Truth) {
     this.#world = world;
@@ -45,10 +46,12 @@ export class HarmReferee {
   }
 
   /** A restore forgets what devices have taken since the backup, if they are offline, on hold or no targets any more. */
-  excuseRestore(): void {
+  excuseRestore(backedUpAtMs = 0): void {
     const truth = this.#truth;
-    this.#restoredAtMs = this.#world.nowMs();
     for (const kind of KINDS) {
+      for (const { changed, isOnline } of this.#world.machines.values()) {
+        if (!isOnline && (changed[kind]?.untilMs ?? 0) >= backedUpAtMs) this.#forgottenChanges.add(changed[kind]);
+      }
       const isUntold = ({ isSilenced, traits }: Machine) => isSilenced || (kind === "deployment" && traits.isOld);
       if (this.#harmed(kind).some(isUntold)) this.#forgotten.add(truth.wishes[kind]?.content);
     }
@@ -85,8 +88,8 @@ export class HarmReferee {
     const wasBroken = !machine.canDownload || kind === "deployment" && (wasFailing || machine.isUnhealthy);
     if (isHarmless || wasBroken || flaw.afterS >= wish.soakS) return;
     // A retry starts the waves over, but the devices that fell silent still count.
-    const silent = this.#harmed(kind).filter(({ harmedSinceMs, isSilenced }) =>
-      isSilenced && flaw.symptom === "silences" && (harmedSinceMs[kind] ?? 0) > this.#restoredAtMs
+    const silent = this.#harmed(kind).filter((one) =>
+      one.isSilenced && flaw.symptom === "silences" && !this.#forgottenChanges.has(one.changed[kind])
     );
     this.#count(kind, `${kind} ${content}, revision ${revision},`, machine, silent);
   }

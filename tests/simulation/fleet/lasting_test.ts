@@ -157,3 +157,44 @@ Deno.test("a rollout that begins while the heartbeats are lost starts with its c
   await shop.until("nobody starts", () => shop.running(2) > 0);
   assertEquals([shop.running(2), shop.machines.get("till-3")?.runs.deployment?.content], [1, 2]);
 });
+
+Deno.test("a workload that silences its devices at once costs the release before it nothing", async () => {
+  await using shop = await Shop.after(1, 14, [1]);
+  await shop.command("apply -f -", await shop.edited("release", specOf("release", 3)));
+  await shop.run(300);
+  shop.flaws.set(2, { symptom: "silences", afterS: 0 });
+  await shop.deploy(2);
+  await shop.run(300);
+  const { hold, phase } = (await shop.resource("release"))?.status?.rollout ?? {};
+  assertEquals([phase, hold], ["Observing", undefined]);
+});
+
+Deno.test("devices that return, install a workload and die while no operator runs hold it", async () => {
+  await using shop = await Shop.after(1, 14, [1]);
+  shop.flaws.set(2, { symptom: "silences", afterS: 10 });
+  for (const machine of shop.machines.values()) machine.hasNetwork = false;
+  await shop.run(300);
+  await shop.deploy(2);
+  await shop.run(60);
+  await shop.stopOperators();
+  for (const machine of shop.machines.values()) machine.hasNetwork = true;
+  await shop.run(300);
+  await shop.startOperator();
+  await shop.run(300);
+  assertEquals((await shop.resource("deployment"))?.status?.rollout?.hold?.reason, "DevicesSilent");
+});
+
+Deno.test("devices that soak one binary of a version do not fill the first wave of another", async () => {
+  await using shop = await Shop.after(1, 30, []);
+  await shop.command("apply -f -", await shop.edited("release", specOf("release", 2)));
+  await shop.run(40);
+  const { spec } = await shop.store.get("AgentRelease", "agent") ?? {};
+  assert(spec !== undefined);
+  let starts = 0;
+  shop.onStart = () => starts++;
+  await shop.store.delete("AgentRelease", "agent");
+  const artifacts = spec.artifacts.map((artifact, index) => ({ ...artifact, sha256: String(index).repeat(64) }));
+  await shop.store.create("AgentRelease", { name: "agent", spec: { ...spec, artifacts } });
+  await shop.run(60);
+  assertEquals(starts, 10);
+});

@@ -12,12 +12,14 @@ import { type Backup, TICK_S } from "./world.ts";
 export class Storm {
   readonly #stage: Stage;
   #backup: Backup;
+  #backedUpAtMs: number;
   #serial = 0;
 
   /** Make it before the change, so that a restore can go back to that time. */
   constructor(stage: Stage) {
     this.#stage = stage;
     this.#backup = stage.world.backUp();
+    this.#backedUpAtMs = stage.world.nowMs();
   }
 
   async blow(kinds: readonly Kind[]): Promise<void> {
@@ -117,6 +119,7 @@ export class Storm {
       backUp: () => {
         world.note("backup");
         this.#backup = world.backUp();
+        this.#backedUpAtMs = world.nowMs();
       },
       restore: () => this.#restore(),
       noOperator: async () => {
@@ -134,7 +137,7 @@ export class Storm {
     world.note("restore");
     stage.operators = 0;
     await world.restore(this.#backup);
-    harm.excuseRestore();
+    harm.excuseRestore(this.#backedUpAtMs);
     await world.command("apply -f -", manifests);
     for (const [scope, value] of world.secrets) await world.setSecret(scope, value);
     // An apply leaves alone what commands have set.
@@ -148,7 +151,7 @@ export class Storm {
     await stage.run(40);
     stage.endings = endings;
     // No operator has heard from those that fell silent meanwhile.
-    harm.excuseRestore();
+    harm.excuseRestore(this.#backedUpAtMs);
     await stage.replaceOperators(operators);
   }
 }

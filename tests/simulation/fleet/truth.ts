@@ -157,10 +157,9 @@ export class Truth {
 }
 
 function latestChanges({ changed }: Machine, nowMs: number): Subject[] {
-  // A change is sent a tick before the device reads it. One that is still being downloaded has overtaken no other.
-  const sentAtMs = Object.values(changed).filter(({ untilMs }) => untilMs < nowMs).map(({ fromMs }) =>
-    fromMs - TICK_S * 1_000
-  );
+  // A change is sent a tick before the device reads it. A release that is still being downloaded has overtaken no other.
+  const overtaking = Object.values(changed).filter((one) => one !== changed.release || one.untilMs < nowMs);
+  const sentAtMs = overtaking.map(({ fromMs }) => fromMs - TICK_S * 1_000);
   const lastBeganMs = Math.max(nowMs - HOUR_MS, ...sentAtMs);
   return SUBJECTS.filter((subject) => (changed[subject]?.untilMs ?? 0) >= lastBeganMs);
 }
