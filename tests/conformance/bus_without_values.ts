@@ -3,12 +3,13 @@
  *
  * @module
  */
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS, desiredStateFilter } from "../../contracts/buckets.ts";
 import type { KvBucket, ReadAnnounced } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { bytes } from "../../testing/bytes.ts";
 import { type RegisterTest, text, WatchTaker } from "../../testing/conformance/bus_subject.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 
 function keysOf(bucket: KvBucket, readAnnounced?: ReadAnnounced): KvBucket {
   assert(bucket.withoutValues !== undefined);
@@ -49,12 +50,19 @@ export function testBusWithoutValues(test: RegisterTest): void {
     const watch = new WatchTaker(keys, desiredStateFilter("d1"));
     assertEquals([await watch.take(2), asked], [["d1.a=@1", "current"], []]);
 
-    await bucket.put("d1.b", bytes("2"));
-    assertEquals(await watch.next(), "d1.b=2@2");
+    // The listing's consumer delivers changes, without their values, until the device knows that notices will come.
+    let revision = 1;
+    await waitUntil("a change to arrive by a notice", async () => {
+      await bucket.put("d1.b", bytes("2"));
+      const event = await watch.next();
+      revision++;
+      assertMatch(event, new RegExp(`^d1.b=2?@${revision}$`));
+      return event.includes("=2") && asked.at(-1)?.[1].revision === revision;
+    });
     const receivedAtMs = (await bucket.get("d1.b"))?.receivedAtMs ?? 0;
-    assertEquals(asked, [["d1.b", { revision: 2, receivedAtMs }]]);
+    assertEquals(asked.at(-1), ["d1.b", { revision, receivedAtMs }]);
     await bucket.delete("d1.a");
-    assertEquals(await watch.next(), "d1.a deleted@3");
+    assertEquals(await watch.next(), `d1.a deleted@${revision + 1}`);
     await watch.end();
   });
 }
