@@ -95,3 +95,8 @@ export interface DeviceKind {
   /** Time between two looks at a device, which cost it something, in ms. */
   readonly lookIntervalMs: number;
 }
+
+/** Leaves out a warning of install.sh that depends on the lab's machine, which may hand no controller down to a device. */
+export function withoutMemoryWarning(run: DeviceRun): DeviceRun {
+  return { ...run, stderr: run.stderr.replace(/^install\.sh: the memory controller is off.*\n/m, "") };
+}

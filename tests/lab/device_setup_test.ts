@@ -8,6 +8,7 @@ import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
+import { withoutMemoryWarning } from "./device.ts";
 import { LabDevice } from "./lab_device.ts";
 import { GATEWAY } from "./lab_network.ts";
 import { LAB_SYSTEMS, type LabSystem } from "./lab_image.ts";
@@ -46,7 +47,7 @@ async function buildCompiled(directory: string, version: string): Promise<void> 
 }
 
 async function install({ device }: Story, args: string): Promise<string> {
-  const run = await device.exec(["sh", "-c", `sh ${SHARE}/${args}`]);
+  const run = withoutMemoryWarning(await device.exec(["sh", "-c", `sh ${SHARE}/${args}`]));
   assertEquals([run.code, run.stderr], [0, ""], run.stdout);
   return run.stdout;
 }

@@ -18,7 +18,7 @@ import { type AgentBuild, defectPrelude } from "../../testing/builds/agent_build
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { BEHAVIOUR_FILE, type LabBehaviour, labPrelude } from "./lab_agent.ts";
-import type { Device, DeviceKind, DeviceRun } from "./device.ts";
+import { type Device, type DeviceKind, type DeviceRun, withoutMemoryWarning } from "./device.ts";
 import { CONTAINERS } from "./lab_device.ts";
 import { type LabSystem, systemArchitecture } from "./lab_image.ts";
 import { buildLabProgram, type LabProgram } from "../../testing/builds/lab_program.ts";
@@ -210,8 +210,7 @@ export class LabFleet implements AsyncDisposable {
   /** install.sh of a release, by default the one that the device was installed from. */
   async installAgain(options = "", release = this.#baseline): Promise<DeviceRun> {
     const run = await this.device.exec(["sh", "-c", setupCommand(release, options)]);
-    // This warning depends on the lab's machine, which may hand no controller down to a device.
-    return { ...run, stderr: run.stderr.replace(/^install\.sh: the memory controller is off.*\n/m, "") };
+    return withoutMemoryWarning(run);
   }
 
   /** Writes into the file that is there, so that owner and mode stay. */

@@ -194,7 +194,7 @@ Deno.test("devices that soak one binary of a version do not fill the first wave 
   shop.onStart = () => starts++;
   await shop.store.delete("AgentRelease", "agent");
   const artifacts = spec.artifacts.map((artifact, index) => ({ ...artifact, sha256: String(index).repeat(64) }));
-  await shop.store.create("AgentRelease", { name: "agent", spec: { ...spec, artifacts } });
+  await shop.store.create("AgentRelease", { name: "agent", labels: {}, spec: { ...spec, artifacts } });
   await shop.run(60);
   assertEquals(starts, 10);
 });
