@@ -187,18 +187,18 @@ function faultOf(
   const { device: { status }, entry, otherChangeAtMs, report } = view;
   if (entry === undefined) return undefined;
   const suspect = suspectOf(deployment, entry);
-  const hasTakenOther = part === "version" ? report?.values === entry.values : hasWorkload(entry, report);
-  const isOvertaken = suspect !== part && suspect !== "device" && hasTakenOther;
+  const isOtherSuspect = suspect !== part && suspect !== "device";
   if (stage === "failed") {
     if (!isBroken(report) || suspect === "device") return "device";
-    if (isOvertaken) return "laterChange";
+    if (isOtherSuspect) return "laterChange";
     return hasCrashed(report) ? "crash" : "change";
   }
   if (tookAtMs === undefined || status?.liveness === "Online") return undefined;
   const otherAtMs = Math.max(agentChangedAtMs(status) ?? 0, otherChangeAtMs?.() ?? 0);
   // A value that was set and taken back while the device was gone has changed nothing there.
   const hasReported = (report?.receivedAtMs ?? 0) >= (entry.changedAtMs ?? entry.receivedAtMs);
-  return (isOvertaken && hasReported) || otherAtMs > tookAtMs ? "laterChange" : undefined;
+  const hasTakenOther = isBroken(report) || (hasAnswered(entry, report) && hasReported);
+  return (isOtherSuspect && hasTakenOther) || otherAtMs > tookAtMs ? "laterChange" : undefined;
 }
 
 function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {

@@ -28,6 +28,7 @@ const SEEDS = [
   5330,
   6167,
   6215,
+  6736,
 ];
 
 for (const seed of SEEDS) {
