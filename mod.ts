@@ -54,4 +54,4 @@ export {
   type LogLevel,
   silentLogger,
 } from "./lib/log.ts";
-export * from "./lib/unix_exchange.ts";
+export { exchange, type ExchangeOptions } from "./lib/unix_exchange.ts";

@@ -3,6 +3,6 @@
  *
  * @module
  */
-export * from "../../contracts/canonical_json.ts";
-export * from "../../contracts/digest.ts";
-export * from "../durable/sha256_stream.ts";
+export { canonicalJson } from "../../contracts/canonical_json.ts";
+export { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
+export { type DigestBounds, digestFile, type FileDigest, Sha256Stream } from "../durable/sha256_stream.ts";

@@ -14,8 +14,8 @@ export {
   type WritableFile,
 } from "../durable/file_system.ts";
 export { makeDirectoryDurably } from "../durable/fsync.ts";
-export * from "../durable/os_file_system.ts";
-export * from "../durable/process_lock.ts";
+export { OsFileSystem, osFileSystem } from "../durable/os_file_system.ts";
+export { acquireLock, type ProcessLock } from "../durable/process_lock.ts";
 export {
   replaceFile,
   type ReplaceFileOptions,

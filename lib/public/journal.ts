@@ -5,4 +5,12 @@
  *
  * @module
  */
-export * from "../durable/journal_codec.ts";
+export {
+  decodeJournal,
+  encodeJournal,
+  JOURNAL_CHECKS,
+  type JournalCheck,
+  type JournalContent,
+  JournalCorruptError,
+  type JournalReader,
+} from "../durable/journal_codec.ts";

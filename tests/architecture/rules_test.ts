@@ -231,6 +231,19 @@ const CASES: readonly Case[] = [
     ],
   },
   {
+    rule: texts.publicExportsByName,
+    bad: [
+      file("mod.ts", ["lib/a.ts"], 'export * from "lib/a.ts";'),
+      file("lib/public/a.ts", ["contracts/a.ts"], 'export type * from "contracts/a.ts";'),
+      file("lib/public/a.ts", ["contracts/a.ts"], 'export * as a from "contracts/a.ts";'),
+    ],
+    good: [
+      file("mod.ts", ["lib/public/a.ts"], 'export * from "lib/public/a.ts";'),
+      file("lib/public/a.ts", ["contracts/a.ts"], 'export { a } from "contracts/a.ts";'),
+      file("lib/a.ts", ["contracts/a.ts"], 'export * from "contracts/a.ts";'),
+    ],
+  },
+  {
     rule: texts.pureContracts,
     bad: [
       file("contracts/a.ts", [], "Deno.cwd()"),

@@ -101,11 +101,26 @@ export const quotedCommands: ArchitectureRule = {
     ),
 };
 
+/** An export of the library is promised for good, so a name that a module gains must not become one by itself. */
+export const publicExportsByName: ArchitectureRule = {
+  name: "mod.ts and lib/public/ list what they export from other folders by name",
+  check: (graph) =>
+    graph.filter(({ path }) => path === "mod.ts" || path.startsWith("lib/public/")).flatMap(
+      ({ imports, path, text }) => {
+        const whole = [...text.matchAll(/^export (?:type )?\*.* from "(.+)"/gm)].map(([, specifier]) => specifier);
+        return imports
+          .filter(({ specifier, target }) => whole.includes(specifier) && !target.startsWith("lib/public/"))
+          .map(({ target }) => ({ path, message: `exports all of ${target}` }));
+      },
+    ),
+};
+
 /** All rules on texts and names. */
 export const TEXT_RULES: readonly ArchitectureRule[] = [
   tellingNames,
   noConsole,
   oneWayToAsk,
+  publicExportsByName,
   pureContracts,
   quotedCommands,
 ];
