@@ -32,6 +32,7 @@ import {
   uuid,
   version,
 } from "./formats.ts";
+import { type Inventory, inventory } from "./inventory.ts";
 import {
   CAPABILITIES_MAX,
   DEVICE_GROUPS_MAX_BYTES,
@@ -107,6 +108,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   form: oneOf(["compiled", "script", "source"]),
   arch: architecture,
   os: object({ name: shortText, version: shortText, kernel: shortText }),
+  inventory: optional(inventory),
   updater: optional(object({ version, capabilities, packageProblem: optional(detail) })),
   workloads: optional(workloadSupport),
   binarySha256: optional(sha256Hex),
@@ -130,6 +132,8 @@ export type DeviceInfo = {
   readonly form: "compiled" | "script" | "source";
   readonly arch: Architecture;
   readonly os: { readonly name: string; readonly version: string; readonly kernel: string };
+  /** What the device says about its machine; absent for older agents. */
+  readonly inventory?: Inventory;
   /** Version and capabilities of the updater; absent while it cannot be reached. */
   readonly updater?: { readonly version: string; readonly capabilities: string[]; readonly packageProblem?: string };
   /** Absent for older agents, whose support is unknown. */

@@ -21,6 +21,7 @@ import {
   uuid,
   version,
 } from "./formats.ts";
+import { type Inventory, inventory } from "./inventory.ts";
 import {
   CAPABILITIES_MAX,
   EARLIER_FAILURES_MAX,
@@ -157,6 +158,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
       kernel: described("The kernel release.", shortText),
     })),
   ),
+  inventory: described("What the device says about its machine. Nothing verifies it.", optional(inventory)),
   systemUpgradedAt: described("When a system upgrade last succeeded on it.", optional(instant)),
   updaterVersion: described("The version of the updater.", optional(version)),
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
@@ -220,6 +222,7 @@ export type DeviceStatus = {
   readonly form?: string;
   readonly arch?: Architecture;
   readonly os?: { readonly name: string; readonly version: string; readonly kernel: string };
+  readonly inventory?: Inventory;
   readonly systemUpgradedAt?: string;
   readonly updaterVersion?: string;
   readonly packageProblem?: string;

@@ -1,5 +1,6 @@
 import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
 import { device } from "../testing/samples/fleet_documents.ts";
+import { TILL_INVENTORY } from "../testing/samples/inventory.ts";
 import { DEVICE_ID_LABEL, deviceSpec, deviceStatus, LIVENESS } from "./device_resource.ts";
 import {
   CAPABILITIES_MAX,
@@ -37,6 +38,7 @@ pure("a device's spec and status validate every field", () => {
   };
   assertStrictDecoder(deviceStatus, {
     ...status,
+    inventory: TILL_INVENTORY,
     workloads,
     tiedReleases: ["a", "b"],
     metered: true,

@@ -1,5 +1,6 @@
 import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
 import { beat, info } from "../testing/samples/fleet_documents.ts";
+import { TILL_INVENTORY } from "../testing/samples/inventory.ts";
 import { deviceInfo, heartbeat } from "./device.ts";
 import { CAPABILITIES_MAX, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX, SHORT_TEXT_MAX_CHARS } from "./limits.ts";
 import { READINESS_STEPS } from "./readiness.ts";
@@ -17,6 +18,7 @@ pure("a device info validates every field", () => {
   };
   assertStrictDecoder(deviceInfo, {
     ...info,
+    inventory: TILL_INVENTORY,
     workloads,
     logs: true,
     serverMove: 1,

@@ -33,7 +33,17 @@ export interface DesiredReport {
 /** The cached members of a device info. */
 export type InfoMembers = Pick<
   DeviceInfo,
-  "agentVersion" | "form" | "arch" | "os" | "updater" | "workloads" | "step" | "binarySha256" | "blocked" | "hold"
+  | "agentVersion"
+  | "form"
+  | "arch"
+  | "os"
+  | "inventory"
+  | "updater"
+  | "workloads"
+  | "step"
+  | "binarySha256"
+  | "blocked"
+  | "hold"
 >;
 
 /** The inputs of a device's status. Where one is null, the previous status keeps its value. */
@@ -65,6 +75,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     form: installed?.form,
     arch: installed?.arch,
     os: installed?.os,
+    inventory: installed?.inventory,
     systemUpgradedAt: latest(previous?.systemUpgradedAt, facts.systemUpgradedAtMs),
     updaterVersion: reported?.updaterVersion,
     packageProblem: reported?.packageProblem,

@@ -503,6 +503,7 @@ export {
   rolloutStatus,
   type WaveStatus,
 } from "../../contracts/rollout.ts";
+export type { Inventory } from "../../contracts/inventory.ts";
 export type { DeviceValues } from "../../contracts/secrets.ts";
 export {
   APT_FULL_UPGRADE_V1,

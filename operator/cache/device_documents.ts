@@ -86,6 +86,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       arch: info.arch,
       form: info.form,
       os: interner.json(info.os),
+      inventory: info.inventory,
       updater: info.updater && interner.json(info.updater),
       workloads: info.workloads && interner.json(info.workloads),
       step: info.step,

@@ -15,7 +15,7 @@ const nodes: Record<string, { symbols: DocSymbol[] }> = JSON.parse(new TextDecod
 const symbols = Object.values(nodes).flatMap((node) => node.symbols);
 
 /** What `mod.ts` has gained since the last recorded release. Each name here is promised for good. */
-const ADDED_EXPORTS: readonly string[] = ["AppliedPlacement", "RetainedDevices"];
+const ADDED_EXPORTS: readonly string[] = ["AppliedPlacement", "Inventory", "RetainedDevices"];
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {
   const released = await Deno.readTextFile(new URL("../compatibility/fixtures/437d2d7/exports.txt", import.meta.url));

@@ -200,6 +200,56 @@ spec:
                       type: string
                       maxLength: 128
                       pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                inventory:
+                  description: What the device says about its machine. Nothing verifies it.
+                  type: object
+                  properties:
+                    hostName:
+                      description: The host name. One line of text, up to 128 characters.
+                      type: string
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    addresses:
+                      description: "The IP addresses, IPv4 first. Up to 8 items. Each item: an IP address, up to 45 characters."
+                      type: array
+                      maxItems: 8
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 45
+                        pattern: ^[0-9a-f.:]+$
+                    macAddresses:
+                      description: "The MAC addresses of the network cards. Up to 8 items. Each item: a MAC address in lower case, up to 17
+                        characters."
+                      type: array
+                      maxItems: 8
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 17
+                        pattern: ^[0-9a-f]{2}(?::[0-9a-f]{2}){5}$
+                    model:
+                      description: The vendor and model. One line of text, up to 128 characters.
+                      type: string
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    serialNumber:
+                      description: The serial number. One line of text, up to 128 characters.
+                      type: string
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    memoryBytes:
+                      description: The memory that the kernel can use. At least 1.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 9007199254740991
+                    timeZone:
+                      description: The IANA name of the time zone. A time zone such as Europe/Berlin, up to 64 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                      pattern: ^[A-Za-z][A-Za-z0-9_+/-]*$
                 systemUpgradedAt:
                   description: When a system upgrade last succeeded on it. A UTC time such as 2026-01-31T12:00:00.000Z.
                   type: string
