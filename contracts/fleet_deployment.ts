@@ -6,10 +6,10 @@
  *
  * @module
  */
-import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
+import { type Decoder, flag, integer, list, object, oneOf, optional, text } from "./codec.ts";
 import { needsLaterAgent, needsSchema5, usesSettings } from "./container_content.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from "./formats.ts";
-import { DEPLOYMENT_CONTAINERS_MAX, IN_FLIGHT_MAX, SOAK_MAX_S } from "./limits.ts";
+import { DEPLOYMENT_CONTAINERS_MAX, IMAGE_MAX_CHARS, IN_FLIGHT_MAX, SOAK_MAX_S } from "./limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
 import { containerName, type PodmanV0, podmanV0 } from "./podman_workload.ts";
 import { type AppliedPlacement, appliedPlacement, type RetainedDevices, retainedDevices } from "./removal.ts";
@@ -269,6 +269,9 @@ export const DEPLOYMENT_REASONS = [
 /** One of {@link DEPLOYMENT_REASONS}. */
 export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
 
+/** Lenient, so that a form of reference which a later release allows does not make a whole status unreadable. */
+const reportedImage = text({ what: "an image", maxChars: IMAGE_MAX_CHARS, pattern: /^[!-~]+$/ });
+
 /**
  * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions and
  * while a pull progresses, and deletes it once the deployment and its containers are gone.
@@ -292,6 +295,11 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
       reason: optional(reason),
       restarts: optional(integer(0)),
       pull: optional(object({ receivedBytes: integer(0), totalBytes: optional(integer(0)) })),
+      image: optional(reportedImage),
+      digest: optional(shortText),
+      imageId: optional(shortText),
+      nextImage: optional(reportedImage),
+      startedAt: optional(instant),
     }),
     DEPLOYMENT_CONTAINERS_MAX,
   ),
@@ -331,6 +339,19 @@ export type DeploymentStatus = {
       /** Absent if Podman downloads them, which cannot resume. */
       readonly totalBytes?: number;
     };
+    /**
+     * The image of the container that the device has, as the workload names it; while it has none, the one that it is to
+     * get. Older agents report none of the members from here on, and a status that would be too large omits them.
+     */
+    readonly image?: string;
+    /** The digest of that image's manifest, such as `sha256:` and 64 digits, if Podman knows it. */
+    readonly digest?: string;
+    /** The first 12 digits of Podman's ID of that image. Unlike the digest, it does not depend on how the image arrived. */
+    readonly imageId?: string;
+    /** The image that a pending or failed change brings, if it is another one. */
+    readonly nextImage?: string;
+    /** When it last started, by the device's clock. Absent unless it is running. */
+    readonly startedAt?: string;
   }[];
   /** When the deployment entered this phase. */
   readonly since: string;

@@ -107,7 +107,14 @@ pure("a desired deployment validates every field, and is also a valid entry", ()
 
 pure("a deployment status validates every field", () => {
   const pull = { receivedBytes: 1, totalBytes: 2 };
-  const containers = [{ name: "app", state: "failed", reason: "ImageUnavailable", restarts: 1, pull }];
+  const running = {
+    image: "registry.example/shop/app:1.4",
+    digest: `sha256:${"5".repeat(64)}`,
+    imageId: "0123456789ab",
+    nextImage: "registry.example/shop/app:1.5",
+    startedAt: "2026-11-30T07:30:00.000Z",
+  };
+  const containers = [{ name: "app", state: "failed", reason: "ImageUnavailable", restarts: 1, pull, ...running }];
   assertStrictDecoder(deploymentStatus, { ...deploymentFailed, values: "0123456789ab", containers });
   for (const phase of DEPLOYMENT_PHASES) deploymentStatus({ ...deploymentFailed, phase }, "");
   for (const reason of DEPLOYMENT_REASONS) deploymentStatus({ ...deploymentFailed, reason }, "");

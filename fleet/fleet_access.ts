@@ -69,6 +69,12 @@ export interface DeploymentOnDevice {
   readonly status: Reported<DeploymentStatus>;
 }
 
+/** What a device last said about one of its deployments. */
+export interface ReceivedStatus extends DeploymentStatus {
+  /** On the broker's clock. */
+  readonly receivedAtMs: number;
+}
+
 export interface SystemUpgradeOnDevice {
   /** The task's UID. */
   readonly runId: string;
@@ -168,6 +174,8 @@ export interface FleetAccess {
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
   /** Sorted by device, then by deployment UID. */
   deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
+  /** By device id: the readable statuses of these devices, and possibly of others, sorted by deployment name. */
+  deploymentStatuses(deviceIds?: readonly string[]): Promise<Listing<ReadonlyMap<string, readonly ReceivedStatus[]>>>;
   /** Unanswered ones first, then newest first. */
   systemUpgrades(deviceId: string): Promise<Listing<readonly SystemUpgradeOnDevice[]>>;
   task(runId: string): Promise<TaskOnDevices>;

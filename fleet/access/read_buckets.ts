@@ -8,6 +8,7 @@ import {
   type BucketName,
   BUCKETS,
   deploymentStatusFilter,
+  deploymentStatusKey,
   deviceKey,
   documentMaxBytes,
   meteringKey,
@@ -57,6 +58,7 @@ import {
   type History,
   type LeftOutDevice,
   type Listing,
+  type ReceivedStatus,
   reportedValue,
   type SystemUpgradeOnDevice,
   type TaskHistory,
@@ -69,6 +71,9 @@ import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 
 /** Devices whose heartbeats `fleetctl` reads one by one; for more of them one snapshot of the bucket is cheaper. */
 export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
+
+/** The same for deployment statuses. It is lower, because each device takes a snapshot of its own. */
+const STATUSES_ONE_BY_ONE_MAX = 8;
 
 /** Decoding a fleet's heartbeats in full would take several times as long. */
 const announcement = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)) });
@@ -112,6 +117,27 @@ export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise
     ...desired.get(key) ?? { desired: { kind: "absent" as const }, entry: undefined },
     status: decodeEntry(statuses.get(key), deploymentStatus, DEPLOYMENT_STATUS_MAX_BYTES),
   }));
+  return { found };
+}
+
+/** @param ids Undefined for all devices */
+export async function readDeploymentStatuses(bus: Bus, ids: readonly string[] | undefined) {
+  const bucket = await bus.bucket(BUCKETS.deploymentStatus);
+  const areFew = ids !== undefined && ids.length <= STATUSES_ONE_BY_ONE_MAX;
+  const statuses = new Map<string, ReceivedStatus>();
+  for (const filter of areFew ? ids.map(deploymentStatusFilter) : ["*.*"]) {
+    await bucket.snapshot(filter, (entry) => {
+      const status = reportedValue(
+        decodeEntry(entry.deleted ? null : entry, deploymentStatus, DEPLOYMENT_STATUS_MAX_BYTES),
+      );
+      // A device chooses the content, but not the key, so only the key proves who is speaking.
+      const isOwn = status !== undefined && entry.key === deploymentStatusKey(status.deviceId, status.deploymentId);
+      if (isOwn) statuses.set(entry.key, { ...status, receivedAtMs: entry.receivedAtMs });
+      else statuses.delete(entry.key);
+    });
+  }
+  const found = Map.groupBy(statuses.values(), ({ deviceId }) => deviceId);
+  for (const own of found.values()) own.sort((a, b) => (a.name ?? "") < (b.name ?? "") ? -1 : 1);
   return { found };
 }
 
