@@ -147,7 +147,9 @@ export class PodmanService {
   async watch(event: string): Promise<() => Promise<void>> {
     const client = Deno.createHttpClient({ proxy: { transport: "unix", path: this.socket } });
     const filters = encodeURIComponent(JSON.stringify({ event: [event] }));
-    const answer = await fetch(`http://podman/v4.0.0/libpod/events?stream=true&filters=${filters}`, { client });
+    // Podman may answer before it follows its file of events. With a time, it reads what it has missed.
+    const query = `stream=true&since=${new Date().toISOString()}&filters=${filters}`;
+    const answer = await fetch(`http://podman/v4.0.0/libpod/events?${query}`, { client });
     return async () => {
       const reader = answer.body?.getReader();
       await reader?.read();

@@ -1,5 +1,6 @@
 /** The real agent as a process, with a real broker and a real Podman. */
 import { assert, assertEquals, assertNotMatch } from "@std/assert";
+import { DRAIN_MUTATION_TIMEOUT_MS } from "../../../agent/config.ts";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import type { EngineContainer } from "../../../agent/podman/port.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
@@ -83,6 +84,8 @@ podmanTest(
     ]);
     let agent = await fixture.startReady();
     await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready"]);
+    // A job counts as ready while it runs.
+    await waitUntil("the end of the job", async () => (await list()).at(-1)?.phase === "exited");
     assertEquals((await list()).map(({ name, phase }) => `${name} ${phase}`), [
       "foreign running",
       "web-1.app running",
@@ -151,7 +154,9 @@ podmanTest("a change that fails to run leaves the previous container running, an
   await Deno.writeTextFile(`${podman.directory}/secret`, "hunter2\n");
   await podman.podman("secret", "create", "key", `${podman.directory}/secret`);
   const words = "echo wrong password $(cat /run/secrets/key); printf '%020000d\\n' 0; printf fatal; exit 3";
-  const dying = { command: ["/bin/sh", "-c", words], secrets: [{ name: "key" }] };
+  // A check that has no verdict keeps the trial open, however late the container exits.
+  const healthCheck = { command: ["/bin/sh", "-c", "exit 1"], startPeriodSeconds: 600 };
+  const dying = { command: ["/bin/sh", "-c", words], secrets: [{ name: "key" }], healthCheck };
   await desired.write([entryDocument(1, [app({ command: ["/bin/sh", "-c", `echo one; echo two; ${LONG[2]}`] })])]);
   const agent = await fixture.startReady();
   await untilReported(fixture.operator, ["web-1 1 ready"]);
@@ -194,9 +199,15 @@ podmanTest(
       (await list()).map(({ imageId, labels, name, phase }) => ({ imageId, labels, name, phase }));
     const before = await shown();
     podman.registry.add("shop/app", [podman.layer, new Uint8Array(1_024)]);
-    const crashing = app({ image, pullPolicy: "always", command: ["/bin/sh", "-c", "sleep 2; exit 1"] });
+    // It crashes only once it has passed its trial, and then slowly enough for the agent to see each crash.
+    const command = ["/bin/sh", "-c", "sleep 2; until [ -e /told/crash ]; do sleep 0.1; done; exit 1"];
+    // A workload that can write to a volume is not taken back.
+    const volumes = [{ type: "bind" as const, source: `${podman.directory}/tmp`, target: "/told", readOnly: true }];
+    const crashing = app({ image, pullPolicy: "always", command, volumes });
     await desired.write([entryDocument(1, [crashing, { ...app(), name: "store" }], 2)]);
-    await untilReported(fixture.operator, ["web-1 2 failed RolledBack"], undefined, 60_000);
+    await untilReported(fixture.operator, ["web-1 2 ready"]);
+    await Deno.writeTextFile(`${podman.directory}/tmp/crash`, "");
+    await untilReported(fixture.operator, ["web-1 2 failed RolledBack"], undefined, 120_000);
     assertEquals(await shown(), before);
     assertEquals(
       (await podman.podman("exec", "web-1.cache", "/bin/sh", "-c", "read line </anonymous/file; echo $line")).stdout
@@ -233,9 +244,8 @@ podmanTest("a drain during a pull ends soon, and the next agent continues", asyn
   let agent = await fixture.startReady();
   await untilReported(fixture.operator, ["web-1 1 progressing Pulling"]);
   await waitUntil("the pull", () => podman.registry.requests.some((request) => request.includes("/blobs/")));
-  const startedMs = performance.now();
-  assertEquals(await agent.stop(), 0);
-  assert(performance.now() - startedMs < 10_000);
+  // An agent that waited for the pull would be killed before its drain had timed out.
+  assertEquals(await agent.stop(DRAIN_MUTATION_TIMEOUT_MS / 2), 0);
   release.resolve();
   podman.registry.hold = null;
   agent = await fixture.startReady();
@@ -342,8 +352,10 @@ podmanTest("secrets and a registry login are delivered, rotated and removed", as
   await untilSeen("hunter1 hunter1+mine\n");
   await desire("a2", "b2");
   await untilSeen("hunter2 hunter2+mine\n");
-  const ready = await untilReported(fixture.operator, ["web-1 1 ready"]);
-  assertEquals(ready[0]?.values, valuesDigest({ secrets: { key: "a2" } }));
+  const ready = await waitUntil("the report of the new secret", async () => {
+    const [status] = await untilReported(fixture.operator, ["web-1 1 ready"]);
+    return status?.values === valuesDigest({ secrets: { key: "a2" } }) && status;
+  });
   const kept = await Deno.readTextFile(managedPaths(fixture.root).keptWorkloads);
   assertNotMatch(JSON.stringify([refused, ready, await list(), kept, agent.output]), /hunter|aHVudGVy/);
   await desired.write([]);
