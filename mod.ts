@@ -1,11 +1,21 @@
 /**
- * Everything other tools need to talk to a Harmony fleet: the wire documents and their strict decoders, limits, bucket
- * keys and subjects, and the parts of the library that depend only on the runtime. Nothing here imports a package.
+ * The library of Harmony Fleet. Most tools need only the names below, which `/essentials` exports on their own.
  *
- * Most of it can also be imported by subject: `/contracts`, `/digest`, `/durable`, `/journal` and `/systemd`. It runs on
- * Deno and on Node 22 or newer, except where a description starts with "Deno only".
+ * - **Validate a manifest** as `fleetctl apply` does: {@link validateManifest} returns a {@link ManifestResult}, with a
+ *   {@link Manifest} or each {@link ManifestProblem}.
+ * - **Read a device's upgrades**: {@link readJournal} returns a {@link DeviceJournal}, and {@link readLedger} a
+ *   {@link DeviceLedger}. {@link managedPaths} says where the files are.
+ * - **Check a device's health**: {@link readUpdaterStatus} returns the {@link UpdaterState}.
+ * - **Read what devices report** to the {@link BUCKETS} of NATS: {@link decodeBytes} with {@link heartbeat} or
+ *   {@link deviceInfo} returns a {@link Heartbeat} or a {@link DeviceInfo} of at most {@link DEVICE_DOCUMENT_MAX_BYTES}.
+ * - **Detect damage or change**: {@link encodeJournal}, {@link decodeJournal} and {@link canonicalDigest}.
+ * - **Handle errors**: a {@link FleetError} has a stable code, which {@link isFleetError} tests.
  *
- * `docs/reference/wire/README.md` describes the same documents for other languages.
+ * `docs/reference/library.md` has runnable programs, and `docs/reference/wire/README.md` describes the documents for
+ * other languages.
+ *
+ * The other names are grouped by subject: `/contracts`, `/digest`, `/durable`, `/journal` and `/systemd`. Nothing here
+ * imports a package. It runs on Deno and on Node 22 or newer, except where a description starts with "Deno only".
  *
  * @example Decode an attempt, and see why an invalid one is rejected
  * ```ts
@@ -32,6 +42,13 @@
  * @module
  */
 
+// The front page of `deno doc --html` shows the first five names that this file exports by name.
+export { validateManifest } from "./lib/manifest/validate_manifest.ts";
+export { readJournal, readLedger } from "./lib/updater/records.ts";
+export { readUpdaterStatus } from "./lib/updater/status.ts";
+export { managedPaths } from "./contracts/managed_paths.ts";
+
+export * from "./lib/public/essentials.ts";
 export * from "./lib/public/contracts.ts";
 export * from "./lib/public/digest.ts";
 export * from "./lib/public/durable.ts";

@@ -42,7 +42,8 @@ export async function buildPackage(outDir: string): Promise<void> {
   });
 }
 
-async function addLibrary(folder: string): Promise<void> {
+/** Writes the library as JavaScript with type declarations into an existing folder. */
+export async function addLibrary(folder: string): Promise<void> {
   const tarball = join(folder, "library.tgz");
   await runDeno(Deno.execPath(), ["pack", "--allow-dirty", "--no-source-maps", "--output", tarball]);
   execFileSync("tar", ["-xzf", tarball, "-C", folder, "--strip-components=1", "--wildcards", "*.js", "*.d.ts"]);

@@ -101,7 +101,7 @@ export type AgentReleaseSpec =
   & ReleaseSpecShape
   & Required<Pick<ReleaseSpecShape, "revision" | "paused" | "priority">>;
 
-/** Decodes the spec of a release and fills its defaults in. */
+/** Decodes the spec of a release and fills its defaults in. It ignores unknown fields; `validateManifest` finds typos. */
 export const agentReleaseSpec: Decoder<AgentReleaseSpec> = refined(releaseSpecShape, (spec, path) => {
   const seen = new Set<string>();
   spec.artifacts.forEach(({ arch, form }, index) => {

@@ -39,7 +39,7 @@ import { GOOD_BINARIES_MAX } from "./wave_limits.ts";
 /** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";
 
-/** Decodes the spec of a device. */
+/** Decodes the spec of a device. It ignores unknown fields; `validateManifest` finds typos. */
 export const deviceSpec: Decoder<DeviceSpec> = object({
   groups: described("The groups that authorize the device. Nothing targets a device without groups.", groups),
   confirmedAt: described(

@@ -20,7 +20,7 @@ import { type DeviceValues, deviceValues, registryLogins } from "./secrets.ts";
 import { waitForOffline } from "./spec_fields.ts";
 import { type SecretProblem, secretProblems, type ValueChange, valueChange } from "./value_change.ts";
 
-/** Decodes the spec of a deployment. */
+/** Decodes the spec of a deployment. It ignores unknown fields; `validateManifest` finds typos. */
 export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
   allowedGroups,
   targetSelector,

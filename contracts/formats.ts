@@ -91,6 +91,13 @@ export const resourceName: Decoder<string> = text({
   pattern: /^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$/,
 });
 
+/** Decodes the name of a Kubernetes namespace. */
+export const namespaceName: Decoder<string> = text({
+  what: "a namespace (lower-case letters, digits and inner -)",
+  maxChars: 63,
+  pattern: /^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$/,
+});
+
 /** Decodes a group name. */
 export const groupName: Decoder<string> = text({
   what: "a group name (letters, digits and . _ : / -)",

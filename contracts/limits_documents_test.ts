@@ -2,13 +2,13 @@
 import { assert, assertEquals, assertLess, assertLessOrEqual } from "@std/assert";
 import { beat, device, info, release } from "../testing/samples/fleet_documents.ts";
 import { attempt, newerAttempt, statusRolledBack } from "../testing/samples/upgrade_documents.ts";
-import { JOURNAL_HISTORY_MAX, JOURNAL_MAX_BYTES } from "../updater/agent_upgrade/journal.ts";
 import { agentReleaseSpec } from "./agent_release.ts";
 import { agentUpgradeAttempt, agentUpgradeStatus, type PostMortem, selfTestReport } from "./agent_upgrade.ts";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "./buckets.ts";
 import { deviceGroups, deviceInfo, heartbeat } from "./device.ts";
 import { deviceSpec, deviceStatus } from "./device_resource.ts";
 import { ARCHITECTURES, BINARY_FORMS } from "./formats.ts";
+import { JOURNAL_HISTORY_MAX, JOURNAL_MAX_BYTES } from "./journal.ts";
 import {
   ARTIFACT_URL_MAX_CHARS,
   ATTEMPT_MAX_BYTES,

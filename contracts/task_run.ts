@@ -52,7 +52,7 @@ export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
   );
 };
 
-/** Decodes the spec of a run. */
+/** Decodes the spec of a run. It ignores unknown fields; `validateManifest` finds typos. */
 export const taskRunSpec: Decoder<TaskRunSpec> = object({
   allowedGroups,
   targetSelector,

@@ -90,7 +90,7 @@ export type Recurrence = {
   readonly cron?: string;
 };
 
-/** Decodes the spec of a schedule. */
+/** Decodes the spec of a schedule. It ignores unknown fields; `validateManifest` finds typos. */
 export const taskScheduleSpec: Decoder<TaskScheduleSpec> = object({
   schedule: described("When it fires, in UTC.", recurrence, {
     "x-kubernetes-map-type": "atomic",

@@ -5,11 +5,11 @@
  */
 import type { AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
 import type { Decoder } from "../contracts/codec.ts";
-import type { FleetError } from "../contracts/errors.ts";
 import type { RolloutHistoryRecord } from "../contracts/history.ts";
 import type { PlacementRule } from "../contracts/placement.ts";
 import type { Condition, StoredMetadata } from "../contracts/resource.ts";
 import type { SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
+import type { KindRules } from "../lib/manifest/kind_rules.ts";
 import { shell, type ShellCommand } from "../lib/shell_command.ts";
 import {
   type Advice,
@@ -58,23 +58,15 @@ export interface Description {
 }
 
 /** Everything that the store and its clients know about one kind. `nowMs` is always the broker's time. */
-export interface KindDefinition<R extends Resource> {
+export interface KindDefinition<R extends Resource> extends KindRules<R["spec"]> {
   // Schema. The store checks every document against it, as a cluster does with a CRD.
-  readonly name: Decoder<string>;
-  readonly spec: Decoder<R["spec"]>;
   readonly status: Decoder<NonNullable<R["status"]>>;
-  /** Labels that are always set, whatever the writer gave. */
-  readonly forcedLabels?: (name: string) => Labels;
   /** If the spec cannot change after creation, the error message for trying. */
   readonly immutable?: string;
 
   // Manifests.
   /** The YAML that follows `kind:` in the example of `fleetctl apply --help`. */
   readonly example: string;
-  /** The current values of the spec fields that commands set. A manifest that omits such a field keeps its value. */
-  readonly commandFields?: (stored: R["spec"] | undefined) => Partial<R["spec"]>;
-  /** Rules that a new manifest must meet, although a stored resource may break them. */
-  readonly specProblems?: (spec: R["spec"], path: string) => readonly Pick<FleetError, "field" | "message">[];
   readonly applyWarnings?: (spec: R["spec"], stored: R["spec"] | undefined) => string[];
 
   // Words.

@@ -10,8 +10,8 @@ import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/res
 import { kebab } from "../fleet/display/format.ts";
 import type { Labels } from "../fleet/kind.ts";
 import { KINDS, kindsText, namesOfKind } from "../fleet/kinds/registry.ts";
+import { nearestName } from "../lib/manifest/nearest_name.ts";
 import { shell } from "../lib/shell_command.ts";
-import { nearestName } from "./manifest/nearest_name.ts";
 import { JSONPATH, jsonPrinter, OUTPUT_FORMATS, type OutputFormat } from "./render/output.ts";
 
 /** Largest value of `fleetctl --timeout`, in s: an hour. */

@@ -9,7 +9,8 @@ import { gunzipSync, gzipSync } from "node:zlib";
 import { decodeError, parseJson } from "../contracts/codec.ts";
 import { firstRepeated } from "../contracts/container_formats.ts";
 import { containerFiles, GZIP_FILE_MAX_BYTES } from "../contracts/container_settings.ts";
-import type { WorkloadContainer } from "../contracts/podman_workload.ts";
+import { type FleetError, isFleetError } from "../contracts/errors.ts";
+import type { PodmanV0, WorkloadContainer } from "../contracts/podman_workload.ts";
 
 /** Maximum size of the unpacked list as JSON, in bytes. */
 const UNPACKED_FILES_MAX_BYTES = 1_024 * 1_024;
@@ -69,4 +70,18 @@ export function bytesOf({ base64, content = "", gzip, target }: ContainerFile, p
   } catch {
     throw decodeError(path, `is not a file of at most ${GZIP_FILE_MAX_BYTES} bytes, compressed with gzip`);
   }
+}
+
+/** Finds the compressed files that no device could unpack. */
+export function packedFileProblems({ containers }: PodmanV0, path: string): FleetError[] {
+  return containers.flatMap((container, index) => {
+    try {
+      filesOf(container, `${path}.containers[${index}].`);
+      container.files?.forEach((file, at) => bytesOf(file, `${path}.containers[${index}].files[${at}].gzip`));
+      return [];
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      return [error];
+    }
+  });
 }

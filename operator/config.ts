@@ -26,7 +26,7 @@ import {
   optional,
   refined,
 } from "../contracts/codec.ts";
-import { absolutePath, shortText } from "../contracts/formats.ts";
+import { absolutePath, namespaceName, shortText } from "../contracts/formats.ts";
 import {
   FLEET_SIZE_DEFAULT,
   FLEET_SIZE_MAX,
@@ -38,7 +38,6 @@ import {
 import {
   type ClusterAccess,
   inClusterAccess,
-  namespaceName,
   readKubeconfig,
   SERVICE_ACCOUNT_DIRECTORY,
 } from "../fleet/stores/kubernetes/kubeconfig.ts";

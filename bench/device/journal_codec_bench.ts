@@ -4,15 +4,15 @@
  *
  * @module
  */
-import { decodeJournal, encodeJournal } from "../../lib/durable/journal_codec.ts";
-import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS } from "../../testing/samples/upgrade_samples.ts";
 import {
   JOURNAL_HISTORY_MAX,
   JOURNAL_MAX_BYTES,
   RECORD_SCHEMA,
   recordDecoder,
   type UpdaterRecord,
-} from "../../updater/agent_upgrade/journal.ts";
+} from "../../contracts/journal.ts";
+import { decodeJournal, encodeJournal } from "../../lib/durable/journal_codec.ts";
+import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS } from "../../testing/samples/upgrade_samples.ts";
 import { compare } from "../measure/comparison.ts";
 
 const HEX_DIGITS_OF_NUMBER = 12;

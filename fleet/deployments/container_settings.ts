@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText, type FleetError, isFleetError } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { PodmanV0, WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { bytesOf, filesOf } from "../../lib/packed_files.ts";
 import { type Block, type Field, section } from "../display/blocks.ts";
@@ -11,20 +11,6 @@ import { byteSize, joined, partialList } from "../display/format.ts";
 
 /** How many files of a container are named. */
 const FILES_NAMED_MAX = 5;
-
-/** Finds the compressed files that no device could unpack. */
-export function packedFileProblems({ containers }: PodmanV0, path: string): FleetError[] {
-  return containers.flatMap((container, index) => {
-    try {
-      filesOf(container, `${path}.containers[${index}].`);
-      container.files?.forEach((file, at) => bytesOf(file, `${path}.containers[${index}].files[${at}].gzip`));
-      return [];
-    } catch (error) {
-      if (!isFleetError(error)) throw error;
-      return [error];
-    }
-  });
-}
 
 /** One section for each container that has any of these settings. */
 export function settingsSections({ containers }: PodmanV0): Block[] {

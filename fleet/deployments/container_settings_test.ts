@@ -1,9 +1,9 @@
 import { assertEquals } from "@std/assert";
 import { GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
-import { gzipText, packFiles } from "../../lib/packed_files.ts";
+import { gzipText, packedFileProblems, packFiles } from "../../lib/packed_files.ts";
 import { STACK_CONTAINER } from "../../testing/samples/stack_container.ts";
 import { section } from "../display/blocks.ts";
-import { packedFileProblems, settingsSections } from "./container_settings.ts";
+import { settingsSections } from "./container_settings.ts";
 
 const plain = { name: "metrics", image: "localhost/metrics:1" };
 

@@ -3,19 +3,16 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
 import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import {
   type DeploymentPhase,
   type DeploymentStatus,
   type FleetDeployment,
-  fleetDeploymentSpec,
   fleetDeploymentStatus,
 } from "../../contracts/fleet_deployment.ts";
-import { resourceName } from "../../contracts/formats.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { workloadProblems } from "../../contracts/workload_rules.ts";
+import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import {
   type Advice,
@@ -56,11 +53,10 @@ import { wayBackOf } from "../secrets/advice.ts";
 import { secretText, valueChangeText } from "../secrets/catalog.ts";
 import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";
 import { hasSucceeded, rolloutState } from "../rollout/conditions.ts";
-import { packedFileProblems, settingsSections } from "./container_settings.ts";
+import { settingsSections } from "./container_settings.ts";
 
 export const DEPLOYMENT_KIND: KindDefinition<FleetDeployment> = {
-  name: resourceName,
-  spec: fleetDeploymentSpec,
+  ...KIND_RULES.FleetDeployment,
   status: fleetDeploymentStatus,
 
   example: `metadata: {name: web}
@@ -70,11 +66,6 @@ spec:
   podmanV0:
     containers:
       - {name: app, image: "registry.example/shop/app:1.4", ports: [{containerPort: 8080, hostPort: 8080}]}`,
-  // Without defaults, so that applying a manifest that was stored before these fields existed changes nothing.
-  commandFields: (stored) =>
-    defined({ revision: stored?.revision, paused: stored?.paused, acknowledgedHold: stored?.acknowledgedHold }),
-  specProblems: ({ podmanV0 }, path) =>
-    [workloadProblems, packedFileProblems].flatMap((find) => find(podmanV0, `${path}.podmanV0`)),
   applyWarnings: (spec, stored) =>
     [placementWarnings(spec), revisionWarnings("deployment", spec, stored), procBindWarnings(spec.podmanV0)].flat(),
 

@@ -5,11 +5,11 @@
  * @module
  */
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import { type Device, DEVICE_ID_LABEL, deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
+import { type Device, deviceStatus } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { deviceId } from "../../contracts/formats.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
+import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { conditionOf } from "../conditions.ts";
 import { type Cell, type Column, type Field, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
@@ -36,21 +36,11 @@ import { patchedColumn } from "./patching.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
 
 export const DEVICE_KIND: KindDefinition<Device> = {
-  // Stricter than other names, because it becomes part of NATS keys and subjects.
-  name: deviceId,
-  spec: deviceSpec,
+  ...KIND_RULES.Device,
   status: deviceStatus,
-  forcedLabels: (name) => ({ [DEVICE_ID_LABEL]: name }),
 
   example: `metadata: {name: device-1, labels: {site: lab}}
 spec: {groups: [production]}`,
-  commandFields: (stored) =>
-    defined({
-      confirmedAt: stored?.confirmedAt,
-      hold: stored?.hold,
-      metered: stored?.metered,
-      retired: stored?.retired,
-    }),
   applyWarnings: ({ retired }) =>
     retired ? ["it is retired, so its groups have no effect; see 'fleetctl device reinstate'"] : [],
 

@@ -5,14 +5,11 @@
  */
 import {
   type AgentRelease,
-  agentReleaseSpec,
   type AgentReleaseStatus,
   agentReleaseStatus,
-  artifactProblems,
   type ReleaseArtifact,
 } from "../../contracts/agent_release.ts";
-import { defined } from "../../contracts/defined.ts";
-import { resourceName } from "../../contracts/formats.ts";
+import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import {
@@ -62,8 +59,7 @@ import { holdInForce, rolloutState } from "../rollout/conditions.ts";
 import { rolloutOf, rolloutsSection } from "../rollout/history.ts";
 
 export const RELEASE_KIND: KindDefinition<AgentRelease> = {
-  name: resourceName,
-  spec: agentReleaseSpec,
+  ...KIND_RULES.AgentRelease,
   status: agentReleaseStatus,
 
   example: `metadata: {name: agent-1-5}
@@ -73,13 +69,6 @@ spec:
     - {arch: x86_64, form: compiled, url: "https://…", sha256: "…", maxBytes: 104857600}
   allowedGroups: [production]                 # at least one
   targetSelector: {matchLabels: {site: lab}}  # {} selects all devices in those groups`,
-  commandFields: (stored) =>
-    defined({
-      revision: stored?.revision ?? 1,
-      paused: stored?.paused ?? false,
-      acknowledgedHold: stored?.acknowledgedHold,
-    }),
-  specProblems: ({ artifacts }, path) => artifactProblems(artifacts, `${path}.artifacts`),
   applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings("release", spec, stored)],
 
   singular: "release",

@@ -3,14 +3,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { resourceName } from "../../contracts/formats.ts";
-import {
-  SCHEDULE_UID_LABEL,
-  type TaskSchedule,
-  taskScheduleSpec,
-  taskScheduleStatus,
-} from "../../contracts/task_schedule.ts";
+import { SCHEDULE_UID_LABEL, type TaskSchedule, taskScheduleStatus } from "../../contracts/task_schedule.ts";
+import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type CellValue, type Field, section, toned } from "../display/blocks.ts";
 import { age, instantWithAge, joined, withDetail } from "../display/format.ts";
@@ -33,8 +27,7 @@ import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 const TICK_OVERDUE_MS = 5 * 60_000;
 
 export const SCHEDULE_KIND: KindDefinition<TaskSchedule> = {
-  name: resourceName,
-  spec: taskScheduleSpec,
+  ...KIND_RULES.TaskSchedule,
   status: taskScheduleStatus,
 
   example: `metadata: {name: saturday}
@@ -46,11 +39,6 @@ spec:
     targetSelector: {}
     deadlineSeconds: 14400
     systemUpgradeV1: {}`,
-  commandFields: (stored) => defined({ suspend: stored?.suspend, runRequestedAt: stored?.runRequestedAt }),
-  specProblems: ({ schedule }, path) => {
-    const { problem } = readTicks(schedule, `${path}.schedule`);
-    return problem === undefined ? [] : [problem];
-  },
   applyWarnings: ({ suspend, template }, stored) => [
     ...placementWarnings(template),
     ...(suspend && stored?.suspend ? ["it stays suspended; to change that, run 'fleetctl schedule resume'"] : []),

@@ -1,11 +1,11 @@
 /**
- * Turns a schedule into its ticks. The grammar is the part of cron on which common programs agree; `croner` does the
+ * Turns a schedule into its ticks. `contracts/cron.ts` has the grammar; `croner` does the
  * calendar arithmetic, and sees only plain lists of numbers.
  *
  * @module
  */
 import { Cron } from "croner";
-import { decodeError } from "../../contracts/codec.ts";
+import { asCron, cronValues, MONTHS } from "../../contracts/cron.ts";
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import { type Recurrence, WEEKDAYS } from "../../contracts/task_schedule.ts";
 
@@ -15,24 +15,6 @@ const TICK_LATE_MAX_PERCENT = 25;
 export const TICK_LATE_MAX_MS = 3 * 60 * 60_000;
 
 const MINUTE_MS = 60_000;
-const MONTHS = ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
-const MONTH_DAYS_MAX = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-
-interface CronField {
-  readonly what: string;
-  readonly min: number;
-  readonly max: number;
-  readonly names?: readonly string[];
-}
-
-const FIELDS: readonly CronField[] = [
-  { what: "minute", min: 0, max: 59 },
-  { what: "hour", min: 0, max: 23 },
-  { what: "day of month", min: 1, max: 31 },
-  { what: "month", min: 1, max: 12, names: MONTHS },
-  // Not 7: it is Sunday to some programs, Saturday to others, and an error to Kubernetes.
-  { what: "day of week", min: 0, max: 6, names: WEEKDAYS.map((day) => day.slice(0, 3).toUpperCase()) },
-];
 
 /** The ticks of one schedule, in ms since the epoch. */
 export class Ticks {
@@ -41,16 +23,9 @@ export class Ticks {
 
   /** @throws {FleetError} `E_DECODE` if the schedule is ambiguous or never fires */
   constructor(schedule: Recurrence, path = "spec.schedule") {
-    const at = `${path}.${Object.keys(schedule)[0]}`;
+    const values = cronValues(schedule, path);
     this.cron = asCron(schedule);
     const texts = this.cron.split(" ");
-    const values = FIELDS.map((field, index) => parseField(texts[index] ?? "", field, at));
-    const [, , days = [], months = []] = values;
-    const firstDay = Math.min(...days);
-    if (months.every((month) => (MONTH_DAYS_MAX[month - 1] ?? 0) < firstDay)) {
-      const problem = `never fires: there is no day ${firstDay} in ${months.map((n) => MONTHS[n - 1]).join(" or ")}`;
-      throw decodeError(at, `${problem}; for manual runs only, set suspend: true`);
-    }
     const pattern = values.map((list, index) => texts[index] === "*" ? "*" : list.join(",")).join(" ");
     this.#calendar = new Cron(pattern, { utcOffset: 0, mode: "5-part" });
   }
@@ -107,39 +82,4 @@ export function recurrenceText(schedule: Recurrence): string {
 /** `Sat 2026-01-31 02:00` */
 export function tickText(tick: string): string {
   return `${WEEKDAYS[new Date(tick).getUTCDay()]?.slice(0, 3)} ${tick.slice(0, 10)} ${tick.slice(11, 16)}`;
-}
-
-function asCron({ cron = "", daily, weekly, yearly }: Recurrence): string {
-  const at = (daily ?? weekly ?? yearly)?.at;
-  if (at === undefined) return cron.match(/[^ \t\r\n]+/g)?.join(" ") ?? "";
-  const [hour, minute] = at.split(":").map(Number);
-  return `${minute} ${hour} ${yearly?.day ?? "*"} ${yearly?.month ?? "*"} ${
-    weekly ? WEEKDAYS.indexOf(weekly.day) : "*"
-  }`;
-}
-
-function parseField(text: string, { what, min, max, names = [] }: CronField, path: string): number[] {
-  const invalid = (problem: string) => decodeError(path, `${what} ${JSON.stringify(text)} ${problem}`);
-  const ambiguous = (part: string, fix: string) => invalid(`has ${part}, which cron programs read differently; ${fix}`);
-  const valueOf = (word: string) => {
-    const value = /^[0-9]{1,2}$/.test(word) ? Number(word) : min + names.indexOf(word.toUpperCase());
-    if (value >= min && value <= max) return value;
-    if (value === 7) throw ambiguous("a 7", "write SUN or SAT");
-    throw invalid(`must be from ${min} to ${max}${names.length > 0 ? `, or ${names[0]} to ${names.at(-1)}` : ""}`);
-  };
-  const values = new Set<number>();
-  for (const part of text.split(",")) {
-    const [matched, from, to, step] = /^(?:\*|(\w+)(?:-(\w+))?)(?:\/([0-9]+))?$/.exec(part) ?? [];
-    if (matched === undefined) throw invalid("must be *, */STEP, or a list of N, N-M and N-M/STEP");
-    if (from === undefined && part !== text) throw ambiguous("* in a list", `write ${min}-${max}`);
-    const [first, last] = from === undefined ? [min, max] : [valueOf(from), valueOf(to ?? from)];
-    if (first > last) throw ambiguous("a range that wraps around", "split it in two");
-    if (step !== undefined && from !== undefined && to === undefined) {
-      throw ambiguous("a step without a range", `write ${first}-${max}/${step}`);
-    }
-    const stride = Number(step ?? 1);
-    if (stride < 1 || stride > max - min) throw invalid(`must have a step from 1 to ${max - min}`);
-    for (let value = first; value <= last; value += stride) values.add(value);
-  }
-  return [...values];
 }

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { resourceName } from "../../contracts/formats.ts";
-import { TASK_RUN_IMMUTABLE, type TaskRun, taskRunSpec, taskRunStatus } from "../../contracts/task_run.ts";
+import { TASK_RUN_IMMUTABLE, type TaskRun, taskRunStatus } from "../../contracts/task_run.ts";
+import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import {
@@ -40,8 +40,7 @@ const NO_SYSTEM_UPGRADES_STEP =
   "CannotUpgradeSystem means that a device lacks systemd or apt, or that its updater cannot use its ledger";
 
 export const TASK_KIND: KindDefinition<TaskRun> = {
-  name: resourceName,
-  spec: taskRunSpec,
+  ...KIND_RULES.TaskRun,
   status: taskRunStatus,
   immutable: TASK_RUN_IMMUTABLE.message,
 

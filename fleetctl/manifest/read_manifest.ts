@@ -5,10 +5,10 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { hiddenCause } from "../../lib/config/written_text.ts";
-import { type DecodedManifest, decodeManifest, type ManifestInput, type ManifestProblem } from "./decode_manifest.ts";
+import { checkManifest, listItems, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
+import { replaceAt } from "../../lib/manifest/member_at.ts";
+import { validateManifestAt } from "../../lib/manifest/validate_manifest.ts";
+import { inputOf, type ManifestInput } from "./decode_manifest.ts";
 import { MANIFEST_MAX_BYTES } from "./read_input.ts";
 import { readYamlDocuments, type YamlBounds, type YamlDocument } from "./yaml_documents.ts";
 
@@ -85,9 +85,9 @@ function readInto(file: string, document: YamlDocument, inputs: PlacedInput[], p
     found.push({ file, document: number, line: problem.line, path: "", message: problem.message });
   }
   for (const { item, base } of problem === undefined ? itemsOf(value) : []) {
-    const decoded = sizeProblem(item, base) ?? decodeAsMeant(item, base);
+    const decoded = validateManifestAt(item, base);
     if (decoded.ok) {
-      inputs.push({ place: { file, document: number, line: document.lineOf(base) }, input: decoded.input });
+      inputs.push({ place: { file, document: number, line: document.lineOf(base) }, input: inputOf(decoded.resource) });
       continue;
     }
     const place = defined({ file, document: number, subject: subjectOf(item) });
@@ -107,31 +107,8 @@ function readInto(file: string, document: YamlDocument, inputs: PlacedInput[], p
   for (const one of found) problems.push(one);
 }
 
-/** Decodes a document, correcting invalid values whose meaning is unambiguous. */
-function decodeAsMeant(item: unknown, base: string): DecodedManifest {
-  const decoded = decodeManifest(item, base);
-  if (decoded.ok) return decoded;
-  const meant = withClearMeanings(item, base, decoded.problems);
-  return meant === null ? decoded : decodeManifest(meant, base);
-}
-
-/** Expands a list, as printed by `get --output json` and kubectl. */
 function itemsOf(value: unknown): { item: unknown; base: string }[] {
-  if (typeof value === "object" && value !== null && !Array.isArray(value)) {
-    const { kind, items } = value as Record<string, unknown>;
-    const isList = kind === "List" || RESOURCE_KINDS.some((known) => kind === `${known}List`);
-    if (isList && Array.isArray(items)) {
-      return items.map((item: unknown, index) => ({ item, base: `items[${index}]` }));
-    }
-  }
-  return [{ item: value, base: "" }];
-}
-
-function sizeProblem(value: unknown, path: string): { ok: false; problems: ManifestProblem[] } | undefined {
-  const sizeBytes = new TextEncoder().encode(JSON.stringify(value) ?? "").byteLength;
-  if (sizeBytes <= RESOURCE_MAX_BYTES) return undefined;
-  const message = `${path || "document"}: has ${sizeBytes} bytes as JSON, at most ${RESOURCE_MAX_BYTES}`;
-  return { ok: false, problems: [{ path, message }] };
+  return listItems(value)?.map((item, index) => ({ item, base: `items[${index}]` })) ?? [{ item: value, base: "" }];
 }
 
 function subjectOf(value: unknown): string | undefined {
@@ -144,10 +121,7 @@ function subjectOf(value: unknown): string | undefined {
 
 function withHint(problem: ManifestProblem, item: unknown, base: string, document: YamlDocument): ManifestProblem {
   if (problem.hint !== undefined) return problem;
-  const member = memberAt(item, base, problem.path);
-  const value = member?.holder[member.key];
-  const hint = typeof value === "string" ? hiddenCause(meaningOf(value)) : quotesHint(problem, item, base, document);
-  return defined({ ...problem, hint });
+  return defined({ ...problem, hint: quotesHint(problem, item, base, document) });
 }
 
 /** YAML reads `1.10` as the number 1.1. Suggests quotes, but only if they would make the value valid. */
@@ -162,80 +136,7 @@ function quotesHint(
   if (source === undefined || source === "") return undefined;
   const quoted = structuredClone(item);
   replaceAt(quoted, base, problem.path, source);
-  const decoded = decodeManifest(quoted, base);
+  const decoded = checkManifest(quoted, base);
   if (!decoded.ok && decoded.problems.some(({ path }) => path === problem.path)) return undefined;
   return `YAML reads ${source} as a value of that type; put it in quotes: "${source}"`;
-}
-
-/**
- * A copy of the document with surrounding whitespace trimmed, quoted numbers unquoted and SHA-256 digests normalised,
- * only in the fields that have problems: a valid value is never changed.
- *
- * @param base Dotted path of the document
- * @returns null when there is nothing to correct
- */
-function withClearMeanings(value: unknown, base: string, problems: readonly ManifestProblem[]): unknown {
-  let copy: unknown = null;
-  for (const { path, message } of problems) {
-    const found = memberAt(value, base, path);
-    const text = found?.holder[found.key];
-    if (typeof text !== "string") continue;
-    const meant = message.includes("must be an integer") ? numberOf(text) : meaningOf(text);
-    if (meant === text) continue;
-    copy ??= structuredClone(value);
-    replaceAt(copy, base, path, meant);
-  }
-  return copy;
-}
-
-const SHA256_REGEXP = /^(?:sha-?256:)?([0-9a-f]{64})$/i;
-
-function numberOf(text: string): string | number {
-  return /^\s*\d{1,15}\s*$/.test(text) ? Number(text) : text;
-}
-
-function meaningOf(text: string): string {
-  // The lookbehind keeps this linear on long runs of inner whitespace.
-  const trimmed = text.replace(/^[ \t\r\n]+|(?<![ \t\r\n])[ \t\r\n]+$/g, "");
-  return SHA256_REGEXP.exec(trimmed)?.[1]?.toLowerCase() ?? trimmed;
-}
-
-/** Sets the value at a dotted path, if the path exists. */
-function replaceAt(value: unknown, base: string, path: string, replacement: unknown): void {
-  const found = memberAt(value, base, path);
-  if (found !== undefined) found.holder[found.key] = replacement;
-}
-
-interface Member {
-  readonly holder: Record<string, unknown>;
-  readonly key: string;
-}
-
-/** Keys may contain dots, so the longest matching key wins. */
-function memberAt(value: unknown, base: string, path: string): Member | undefined {
-  if (!path.startsWith(base)) return undefined;
-  let rest = path.slice(base.length).replace(/^\./, "");
-  let found: Member | undefined;
-  let node = value;
-  while (rest !== "") {
-    if (typeof node !== "object" || node === null) return undefined;
-    const holder = node as Record<string, unknown>;
-    const index = /^\[(\d+)\]/.exec(rest);
-    const key = index?.[1] ?? longestKey(holder, rest);
-    if (key === undefined || !Object.hasOwn(holder, key)) return undefined;
-    found = { holder, key };
-    node = holder[key];
-    rest = rest.slice(index?.[0].length ?? key.length).replace(/^\./, "");
-  }
-  return found;
-}
-
-function longestKey(holder: Record<string, unknown>, path: string): string | undefined {
-  if (Object.hasOwn(holder, path)) return path;
-  for (let end = path.length - 1; end > 0; end--) {
-    if ((path[end] === "." || path[end] === "[") && Object.hasOwn(holder, path.slice(0, end))) {
-      return path.slice(0, end);
-    }
-  }
-  return undefined;
 }

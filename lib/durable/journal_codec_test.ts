@@ -3,8 +3,8 @@ import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { type Decoder, integer, list, object, text } from "../../contracts/codec.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { JOURNAL_MAX_BYTES } from "../../contracts/journal.ts";
 import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
-import { JOURNAL_MAX_BYTES } from "../../updater/agent_upgrade/journal.ts";
 import { decodeJournal, encodeJournal, type JournalCheck, JournalCorruptError } from "./journal_codec.ts";
 
 const SCHEMA = 3;

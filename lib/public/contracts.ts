@@ -597,4 +597,6 @@ export {
 export type { AppliedPlacement, RetainedDevices } from "../../contracts/removal.ts";
 export type { SecretProblem, ValueChange } from "../../contracts/value_change.ts";
 export { workloadProblems } from "../../contracts/workload_rules.ts";
+export { JOURNAL_MAX_BYTES } from "../../contracts/journal.ts";
+export { LEDGER_MAX_BYTES, type LedgerEntry } from "../../contracts/ledger.ts";
 export * from "./deprecated.ts";

@@ -1,7 +1,8 @@
 /**
- * A checksummed document that detects a torn or altered file. Runs on Deno and Node.
+ * A device's journal and ledger, and their file format, which detects a torn or altered file. Runs on Deno and Node.
  *
- * Describe its body with the decoders of `/contracts`, and write it with `replaceFile` of `/durable`.
+ * For a file of your own, describe its body with the decoders of `/contracts`, and write it with `replaceFile`
+ * of `/durable`.
  *
  * @module
  */
@@ -14,3 +15,4 @@ export {
   JournalCorruptError,
   type JournalReader,
 } from "../durable/journal_codec.ts";
+export { type DeviceJournal, type DeviceLedger, readJournal, readLedger } from "../updater/records.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { canonicalDigest } from "../../contracts/digest.ts";
+import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFailure } from "../../contracts/ledger.ts";
 import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
-import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFailure } from "../../updater/system_upgrade/ledger.ts";
 import type { BootFallback } from "../../updater/system_upgrade/ports.ts";
 import { beginRun, moveRun, type RunMove, type SystemEvent } from "../../updater/system_upgrade/transitions.ts";
 

@@ -5,14 +5,9 @@
  */
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
+import { EMPTY_RECORD, type Failure, type Transaction, type UpdaterRecord } from "../../contracts/journal.ts";
 import { binaryPath, managedPaths } from "../../contracts/managed_paths.ts";
 import type { AgentEvent } from "../../updater/agent_upgrade/transitions.ts";
-import {
-  EMPTY_RECORD,
-  type Failure,
-  type Transaction,
-  type UpdaterRecord,
-} from "../../updater/agent_upgrade/journal.ts";
 
 /** Paths of the samples. */
 export const SAMPLE_PATHS = managedPaths("");

@@ -7,6 +7,7 @@
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { FleetError } from "../../contracts/errors.ts";
+import { isActive } from "../../contracts/journal.ts";
 import { binaryPath, type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
 import type { UpdaterResponse } from "../../contracts/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
@@ -14,7 +15,7 @@ import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile, selectLink } from "../../lib/durable/replace_file.ts";
 import type { Fetcher } from "../../lib/fetch/fetcher.ts";
 import { createLogger, type Logger } from "../../lib/log.ts";
-import { isActive, JournalStore } from "../../updater/agent_upgrade/journal.ts";
+import { JournalStore } from "../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../updater/agent_upgrade/machine.ts";
 import type { Prober } from "../../updater/agent_upgrade/probe.ts";
 import { UpgradeService } from "../../updater/agent_upgrade/upgrade_service.ts";

@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
+import * as deprecated from "../../lib/public/deprecated.ts";
 import * as library from "../../mod.ts";
 
 /** The part of `deno doc --json` that is needed here. */
@@ -11,16 +12,39 @@ type DocSymbol = { name: string; declarations: { def?: { tsType?: DocType } }[] 
 
 const args = ["doc", "--json", import.meta.resolve("../../mod.ts")];
 const { stdout } = await new Deno.Command(Deno.execPath(), { args }).output();
-const nodes: Record<string, { symbols: DocSymbol[] }> = JSON.parse(new TextDecoder().decode(stdout)).nodes;
+const nodes: Record<string, { module_doc: { doc: string }; symbols: DocSymbol[] }> =
+  JSON.parse(new TextDecoder().decode(stdout)).nodes;
 const symbols = Object.values(nodes).flatMap((node) => node.symbols);
 
 /** What `mod.ts` has gained since the last recorded release. Each name here is promised for good. */
 const ADDED_EXPORTS: readonly string[] = ["AppliedPlacement", "Inventory", "RetainedDevices"];
 
+/** The calls for the jobs that `docs/reference/library.md` shows, and their types. They are promised too. */
+const JOB_EXPORTS: readonly string[] = [
+  ...["readJournal", "readLedger", "DeviceJournal", "DeviceLedger", "LedgerEntry", "readUpdaterStatus"],
+  ...["validateManifest", "Manifest", "ManifestProblem", "ManifestResult"],
+];
+
+Deno.test("the generated documentation opens with the essential names, and leaves out the deprecated ones", async () => {
+  const essentials = await Deno.readTextFile(new URL("../../lib/public/essentials.ts", import.meta.url));
+  const listed = essentials.matchAll(/\{([^}]+)\} from/g).flatMap(([, list = ""]) =>
+    list.match(/\b(?!type\b)\w+/g) ?? []
+  );
+  const opening = Object.values(nodes)[0]?.module_doc.doc ?? "";
+  const linked = opening.matchAll(/\{@link (\w+)\}/g).map(([, name]) => name);
+  assertEquals(new Set(linked), new Set(listed));
+  assertEquals(symbols.filter(({ name }) => name in deprecated), []);
+});
+
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {
   const released = await Deno.readTextFile(new URL("../compatibility/fixtures/437d2d7/exports.txt", import.meta.url));
-  const chosen = new Set([...released.trim().split("\n").map((line) => line.split(" ")[0]), ...ADDED_EXPORTS]);
-  assertEquals(new Set(symbols.map(({ name }) => name)).symmetricDifference(chosen), new Set());
+  const chosen = new Set([
+    ...released.trim().split("\n").map((line) => line.split(" ")[0]),
+    ...ADDED_EXPORTS,
+    ...JOB_EXPORTS,
+  ]);
+  const exported = new Set([...symbols.map(({ name }) => name), ...Object.keys(library)]);
+  assertEquals(exported.symmetricDifference(chosen), new Set());
 });
 
 // The compiler misses a field that only the decoder has, and an optional one that only the type has.

@@ -1,5 +1,6 @@
 /** How the limits of downloads, uploads and system upgrades relate. */
 import { assert, assertEquals, assertGreater, assertLess } from "@std/assert";
+import { LEDGER_MAX_BYTES } from "../../contracts/ledger.ts";
 import {
   ARTIFACT_MAX_BYTES,
   ARTIFACT_URL_MAX_CHARS,
@@ -39,7 +40,7 @@ import {
 } from "../../updater/config.ts";
 import { APT_FETCH_TRIES_MAX, APT_SIMULATE_TIMEOUT_MS } from "../../updater/system_upgrade/apt/apt_package_manager.ts";
 import { APT_KILL_GRACE_MS } from "../../updater/system_upgrade/apt/change_unit.ts";
-import { LEDGER_MAX_BYTES, LEDGER_RESERVE_SLOTS } from "../../updater/system_upgrade/ledger.ts";
+import { LEDGER_RESERVE_SLOTS } from "../../updater/system_upgrade/ledger_store.ts";
 import {
   APT_LOOK_TIMEOUT_MS,
   REBOOT_SHOWS_WITHIN_MS,

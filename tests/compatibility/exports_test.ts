@@ -76,6 +76,8 @@ Deno.test("every export of the earlier releases still exists, with the same kind
       symbols.flatMap(({ declarations, name }) => declarations.map(({ kind }) => `${name} ${kind}`))
     ),
   );
+  // `deno doc` leaves out the deprecated numbers.
+  for (const [name, value] of Object.entries(today)) if (typeof value === "number") found.add(`${name} variable`);
   const earlier = (await Promise.all(PUBLISHED_RELEASES.map(earlierExports))).flat();
   const gone = earlier.map(({ kind, name }) => `${name} ${kind}`).filter((item) => !found.has(item));
   assertEquals(gone, []);

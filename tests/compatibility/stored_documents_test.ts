@@ -31,12 +31,12 @@ import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { SETTINGS_KEY, sharedSettings } from "../../operator/control_plane/shared_settings.ts";
-import { JournalStore } from "../../updater/agent_upgrade/journal.ts";
+import { JournalStore } from "../../updater/agent_upgrade/journal_store.ts";
 import { ProcessRecordFile } from "../../updater/services/supervisor/agent_files.ts";
-import { LedgerStore } from "../../updater/system_upgrade/ledger.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { PATHS } from "../../testing/updater/simulated_machine.ts";
 import { nameOf } from "../../testing/builds/earlier_release.ts";
+import { LedgerStore } from "../../updater/system_upgrade/ledger_store.ts";
 import { FIRST_RELEASE } from "./kept_releases.ts";
 import { JOINED_FLEETS, STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_release.ts";
 

@@ -1,6 +1,7 @@
 /** Today's programs go on from what an earlier release has left, and do nothing twice. */
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { JOURNAL_MAX_BYTES } from "../../contracts/journal.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import { updaterResponse } from "../../contracts/updater_protocol.ts";
@@ -21,7 +22,6 @@ import {
   newMachine,
   PATHS,
 } from "../../testing/updater/simulated_machine.ts";
-import { JOURNAL_MAX_BYTES } from "../../updater/agent_upgrade/journal.ts";
 import { operatorLogin, until } from "./mixed_fleet.ts";
 import { type RecordedJournal, STORED_RELEASES, type StoredRelease } from "./stored_release.ts";
 

@@ -5,12 +5,12 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { DEPLOYMENT_REASONS } from "../../contracts/fleet_deployment.ts";
+import { UPDATER_FAILURES } from "../../contracts/ledger.ts";
 import { SYSTEM_UPGRADE_REASONS } from "../../contracts/system_upgrade.ts";
 import { TASK_RUN_REASONS } from "../../contracts/task_run.ts";
 import { UPGRADE_REASONS } from "../../contracts/upgrade_reasons.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { CONDITION_REASONS } from "../../fleet/conditions.ts";
-import { UPDATER_FAILURES } from "../../updater/system_upgrade/ledger.ts";
 import { readWirePages } from "./wire_pages.ts";
 
 const ROOT = new URL("../../", import.meta.url);

@@ -10,6 +10,14 @@ import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
+import {
+  differsOnlyInDetail,
+  type Failure,
+  isActive,
+  publicPhase,
+  statusOf,
+  type UpdaterRecord,
+} from "../../contracts/journal.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { reasonOfCode } from "../../contracts/upgrade_reasons.ts";
 import { Backoff } from "../../lib/async.ts";
@@ -23,15 +31,7 @@ import { ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS, type UpdaterBounds } from
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
 import type { ServiceManager } from "../services/service_manager.ts";
 import { prepareCandidate } from "./candidate.ts";
-import {
-  differsOnlyInDetail,
-  type Failure,
-  isActive,
-  type JournalStore,
-  publicPhase,
-  statusOf,
-  type UpdaterRecord,
-} from "./journal.ts";
+import type { JournalStore } from "./journal_store.ts";
 import type { Prober } from "./probe.ts";
 import { type AgentEffect, type AgentEvent, recover, transition } from "./transitions.ts";
 import { judgeStart, judgeStop } from "./verdict.ts";

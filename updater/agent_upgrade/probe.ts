@@ -9,6 +9,7 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
 import { type Architecture, bounded } from "../../contracts/formats.ts";
+import type { Failure } from "../../contracts/journal.ts";
 import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS, SELF_TEST_REPORT_MAX_BYTES } from "../../contracts/limits.ts";
 import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, READINESS_STEPS } from "../../contracts/readiness.ts";
 import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
@@ -16,7 +17,6 @@ import { loweredBound } from "../../lib/config/bounds.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { agentCommand, type AgentSurroundings, executableProblem, newInvocationId } from "../services/agent_command.ts";
 import { type CandidateRunner, lastLines, runBounded, type RunOutcome } from "../services/run_bounded.ts";
-import type { Failure } from "./journal.ts";
 import { boundedPostMortem } from "./verdict.ts";
 
 export type ProbeOutcome =

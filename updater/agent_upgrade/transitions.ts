@@ -9,10 +9,6 @@
 import { type AgentUpgradeAttempt, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
-import type { AttemptOutcome, DurablePhase } from "../../contracts/updater_protocol.ts";
-import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
-import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
 import {
   type Failure,
   JOURNAL_HISTORY_MAX,
@@ -20,7 +16,11 @@ import {
   type Step,
   type Transaction,
   type UpdaterRecord,
-} from "./journal.ts";
+} from "../../contracts/journal.ts";
+import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import type { AttemptOutcome, DurablePhase } from "../../contracts/updater_protocol.ts";
+import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
 
 /** Part of each event that ends a preparation, so that the count needs no journal write of its own. */
 interface Downloaded {

@@ -9,6 +9,7 @@ import { defined } from "../../contracts/defined.ts";
 import type { DeviceHold } from "../../contracts/device.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
+import { isActive, isQuarantined, type UpdaterRecord, viewOf } from "../../contracts/journal.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater_protocol.ts";
@@ -28,7 +29,7 @@ import {
 import type { UpdaterHandlers } from "../socket/server.ts";
 import type { SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
 import { installedDigest, selectedBinary } from "./binaries.ts";
-import { isActive, isQuarantined, type JournalStore, statusOf, type UpdaterRecord } from "./journal.ts";
+import type { JournalStore } from "./journal_store.ts";
 import type { AgentUpgradeMachine } from "./machine.ts";
 
 interface UpgradeServiceOptions {
@@ -217,14 +218,6 @@ export function updaterStateOf(
     capabilities: updater.capabilities,
     busy: isActive(record),
     quarantined: isQuarantined(record),
-    transaction: now && {
-      phase: now.phase,
-      attemptId: now.attempt.attemptId,
-      attemptDigest: now.digest,
-      targetVersion: now.attempt.targetVersion,
-      targetPath: now.targetPath,
-      previousPath: now.previousPath,
-      status: statusOf(now, updater.journalUnit),
-    },
+    transaction: now && viewOf(now, updater.journalUnit),
   };
 }

@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { canonicalDigest } from "../../contracts/digest.ts";
+import { EMPTY_RECORD, type UpdaterRecord } from "../../contracts/journal.ts";
 import { SAMPLE_RECORDS, sampleAttempt } from "../../testing/samples/upgrade_samples.ts";
 import { type AdmissionFacts, admit } from "./upgrade_service.ts";
-import { EMPTY_RECORD, type UpdaterRecord } from "./journal.ts";
 
 const FACTS: AdmissionFacts = {
   deviceId: "device-1",

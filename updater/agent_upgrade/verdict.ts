@@ -7,6 +7,7 @@
 import type { PostMortem } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
+import type { Failure } from "../../contracts/journal.ts";
 import {
   DETAIL_MAX_CHARS,
   POST_MORTEM_LINE_MAX_CHARS,
@@ -18,7 +19,6 @@ import {
 import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, readinessStepOf } from "../../contracts/readiness.ts";
 import { withLastLines } from "../machine/record_store.ts";
 import type { StartOutcome, StopOutcome } from "../services/service_manager.ts";
-import type { Failure } from "./journal.ts";
 import type { AgentEvent } from "./transitions.ts";
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;

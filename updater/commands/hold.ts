@@ -16,8 +16,8 @@ import { HOLD_MAX_S, holdFromOptions, type HoldOptions } from "../../lib/hold_op
 import type { Logger } from "../../lib/log.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES, usageError } from "../../lib/program.ts";
+import { readUpdaterStatus } from "../../lib/updater/status.ts";
 import { EXIT_ACTIVE, idleCommand } from "./idle.ts";
-import { askState } from "./socket_client.ts";
 
 /** Maximum size of a device's hold file, in bytes: the longest reason, with room for fields added later. */
 const HOLD_FILE_MAX_BYTES = 4_096;
@@ -75,7 +75,7 @@ export async function unholdCommand({ fs, paths, print, signal }: CommandContext
   const wasThere = await asRoot(() => fs.remove(holdPath(paths)));
   if (wasThere) await fs.syncDirectory(paths.stateDirectory);
   // This tells an agent that waits for a change. It would also find out by itself within a minute.
-  await askState(paths.updaterSocket, signal).catch(() => {});
+  await readUpdaterStatus(paths.updaterSocket, { signal }).catch(() => {});
   print(wasThere ? "hold ended" : "no hold was set on this device");
   return EXIT_CODES.ok;
 }

@@ -6,15 +6,18 @@
  */
 import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { isActive, isQuarantined, isRetrying, statusOf } from "../../contracts/journal.ts";
+import { isUpgrading } from "../../contracts/ledger.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
-import { isActive, isQuarantined, isRetrying, JournalStore, statusOf } from "../agent_upgrade/journal.ts";
+import { readUpdaterStatus } from "../../lib/updater/status.ts";
+import { JournalStore } from "../agent_upgrade/journal_store.ts";
 import { currentBootId } from "../services/processes.ts";
-import { askState, ifRunning } from "./socket_client.ts";
-import { isUpgrading, LedgerStore } from "../system_upgrade/ledger.ts";
+import { LedgerStore } from "../system_upgrade/ledger_store.ts";
+import { ifRunning } from "./socket_client.ts";
 import { EXIT_QUARANTINED } from "./status.ts";
 
 /** Exit code of `idle` while an upgrade is in progress. */
@@ -61,7 +64,7 @@ export async function idleCommand(
 }
 
 async function liveActivity(paths: ManagedPaths, signal: AbortSignal): Promise<Activity | null> {
-  const state = await ifRunning(askState(paths.updaterSocket, signal));
+  const state = await ifRunning(readUpdaterStatus(paths.updaterSocket, { signal }));
   if (state === null) return null;
   const { busy, quarantined, transaction, systemUpgrade } = state;
   return {

@@ -7,6 +7,7 @@
 import { decodeBytes, object } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { type Architecture, deviceId } from "../../contracts/formats.ts";
+import { isRetrying } from "../../contracts/journal.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
@@ -14,7 +15,6 @@ import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { printable, printableJsonLine } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { installedBinaries } from "../agent_upgrade/binaries.ts";
-import { isRetrying } from "../agent_upgrade/journal.ts";
 import type { OutputFormat } from "../command_line.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
 import { journalCorruption, replaceCorruptJournal, UNJOINED_ID } from "../repair/replace_records.ts";

@@ -7,6 +7,7 @@
 import { BUILD_VERSION } from "../../contracts/build_info.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { isActive, isQuarantined, type UpdaterRecord } from "../../contracts/journal.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { aborted, pause, WakeUp } from "../../lib/async.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
@@ -17,7 +18,7 @@ import type { Logger } from "../../lib/log.ts";
 import { MEMORY_TRIM_ENVIRONMENT } from "../../lib/memory_trim.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { notifierFromEnvironment } from "../../lib/systemd/notify.ts";
-import { isActive, isQuarantined, JournalStore, type UpdaterRecord } from "../agent_upgrade/journal.ts";
+import { JournalStore } from "../agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
 import { selfTestProber } from "../agent_upgrade/probe.ts";
 import { UpgradeService } from "../agent_upgrade/upgrade_service.ts";

@@ -5,6 +5,7 @@
  */
 import { type AgentUpgradeStatus, isTerminalPhase, type PostMortem } from "../../contracts/agent_upgrade.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import { isRetrying } from "../../contracts/journal.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { ENVIRONMENT_STEPS, readinessStepOf } from "../../contracts/readiness.ts";
 import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/system_upgrade.ts";
@@ -12,10 +13,10 @@ import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { printable, printableJsonLine } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { isRetrying } from "../agent_upgrade/journal.ts";
+import { readUpdaterStatus } from "../../lib/updater/status.ts";
 import type { OutputFormat } from "../command_line.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
-import { askRepair, askState } from "./socket_client.ts";
+import { askRepair } from "./socket_client.ts";
 
 /** Exit code of `status`, `idle` and `repair` when root has something to repair, or may step in. */
 export const EXIT_QUARANTINED = 3;
@@ -26,7 +27,7 @@ export async function statusCommand(
   print: (text: string) => void,
   signal: AbortSignal,
 ): Promise<number> {
-  const state = await askState(paths.updaterSocket, signal);
+  const state = await readUpdaterStatus(paths.updaterSocket, { signal });
   print(output === "json" ? printableJsonLine(state) : renderState(state, await agentService(paths, signal)));
   return needsRoot(state) ? EXIT_QUARANTINED : EXIT_CODES.ok;
 }

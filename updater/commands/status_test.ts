@@ -1,11 +1,11 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { EMPTY_RECORD } from "../../contracts/journal.ts";
+import { statusOfRun } from "../../contracts/ledger.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { SAMPLE_LEDGERS } from "../../testing/samples/ledger_samples.ts";
 import { SAMPLE_RECORDS } from "../../testing/samples/upgrade_samples.ts";
-import { EMPTY_RECORD } from "../agent_upgrade/journal.ts";
 import { updaterStateOf } from "../agent_upgrade/upgrade_service.ts";
-import { statusOfRun } from "../system_upgrade/ledger.ts";
 import { renderReport, renderState } from "./status.ts";
 
 const IDLE: UpdaterState = {

@@ -5,15 +5,16 @@
  */
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { isActive } from "../../contracts/journal.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
-import { isActive, JournalStore } from "../agent_upgrade/journal.ts";
+import { JournalStore } from "../agent_upgrade/journal_store.ts";
 import { resolveAccounts, type UpdaterConfig } from "../config.ts";
-import { LedgerStore } from "../system_upgrade/ledger.ts";
+import { LedgerStore } from "../system_upgrade/ledger_store.ts";
 import { EXIT_ACTIVE } from "./idle.ts";
 
 /** How often an updater on trial looks for the trial's end, in ms: short next to the 30 s that it lasts. */

@@ -14,6 +14,7 @@ import { makeDirectoryDurably, syncDirectory, syncFile } from "../../lib/durable
 import { decodeJournal, encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { splitPath } from "../../lib/durable/path.ts";
 import { removeStaleTemps, renameDurably, replaceFile } from "../../lib/durable/replace_file.ts";
+import { readRecord } from "../../lib/updater/records.ts";
 
 const FILE_MODE = 0o600;
 const DIRECTORY_MODE = 0o700;
@@ -216,18 +217,6 @@ export class RecordStore<T> {
 function decodeRecord<T>(bytes: Uint8Array | null, format: RecordFormat<T>): { seq: number; body: T } {
   if (bytes === null) return { seq: 0, body: format.empty };
   return decodeJournal(bytes, { schema: format.schema, body: format.decoder, maxBytes: format.maxBytes });
-}
-
-async function readRecord<T>(fs: FileSystem, { name, path, maxBytes }: RecordFormat<T>): Promise<Uint8Array | null> {
-  try {
-    return await fs.readFile(path, maxBytes);
-  } catch (error) {
-    if (!isFleetError(error, "E_FS_TOO_LARGE")) throw error;
-    throw new FleetError(`Cannot trust the ${name} ${path}: it is larger than ${maxBytes} bytes`, {
-      code: "E_JOURNAL_CORRUPT",
-      cause: error,
-    });
-  }
 }
 
 /** Attaches as many of the newest output lines as fit in `maxBytes` of JSON, so that the report fits in a record. */

@@ -27,6 +27,14 @@ import {
   shortText,
   version,
 } from "../../contracts/formats.ts";
+import {
+  isActive,
+  isRetrying,
+  publicPhase,
+  statusOf,
+  type Transaction,
+  type UpdaterRecord,
+} from "../../contracts/journal.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import {
@@ -40,14 +48,6 @@ import {
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { BINARIES_SHOWN_MAX, installedBinaries, installedDigest, selectedBinary } from "../agent_upgrade/binaries.ts";
-import {
-  isActive,
-  isRetrying,
-  publicPhase,
-  statusOf,
-  type Transaction,
-  type UpdaterRecord,
-} from "../agent_upgrade/journal.ts";
 import type { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
 import { refuse } from "../machine/refusal.ts";
 import type { ServiceManager } from "../services/service_manager.ts";

@@ -7,6 +7,8 @@ import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { type Architecture, bounded } from "../../contracts/formats.ts";
+import type { UpdaterRecord } from "../../contracts/journal.ts";
+import { EMPTY_LEDGER } from "../../contracts/ledger.ts";
 import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import { JOURNAL_CORRUPT } from "../../contracts/updater_protocol.ts";
@@ -17,8 +19,8 @@ import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { replaceFileWith } from "../../lib/durable/replace_file.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { installedDigest } from "../agent_upgrade/binaries.ts";
-import { JournalStore, type UpdaterRecord } from "../agent_upgrade/journal.ts";
-import { EMPTY_LEDGER, LedgerStore } from "../system_upgrade/ledger.ts";
+import { JournalStore } from "../agent_upgrade/journal_store.ts";
+import { LedgerStore } from "../system_upgrade/ledger_store.ts";
 
 const ARCHIVE_MODE = 0o600;
 

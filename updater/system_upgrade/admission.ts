@@ -4,6 +4,14 @@
  *
  * @module
  */
+import {
+  isUpgrading,
+  type Ledger,
+  LEDGER_ENTRIES_MAX,
+  statusOfEntry,
+  statusOfRun,
+  unexpired,
+} from "../../contracts/ledger.ts";
 import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, TASK_DEADLINE_MAX_S } from "../../contracts/limits.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import {
@@ -15,7 +23,6 @@ import {
   uuidReused,
   wrongDevice,
 } from "../machine/refusal.ts";
-import { isUpgrading, type Ledger, LEDGER_ENTRIES_MAX, statusOfEntry, statusOfRun, unexpired } from "./ledger.ts";
 
 export interface UpgradeAdmissionFacts extends Omit<Availability, "systemUpgradeActive"> {
   readonly deviceId: string | undefined;

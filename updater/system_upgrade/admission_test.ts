@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { canonicalDigest } from "../../contracts/digest.ts";
+import { EMPTY_LEDGER, type Ledger, LEDGER_ENTRIES_MAX } from "../../contracts/ledger.ts";
 import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, TASK_DEADLINE_MAX_S } from "../../contracts/limits.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import {
@@ -9,7 +10,6 @@ import {
   sampleSystemAttempt,
 } from "../../testing/samples/ledger_samples.ts";
 import { admitUpgrade, clockProblem, hasExpired, type UpgradeAdmissionFacts } from "./admission.ts";
-import { EMPTY_LEDGER, type Ledger, LEDGER_ENTRIES_MAX } from "./ledger.ts";
 
 const FACTS: UpgradeAdmissionFacts = {
   deviceId: "device-1",

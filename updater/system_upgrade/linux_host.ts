@@ -5,6 +5,7 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { upgradeFailure } from "../../contracts/ledger.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
@@ -12,7 +13,6 @@ import type { Logger } from "../../lib/log.ts";
 import { REBOOT_RETRY_MS, REBOOT_RETRY_WINDOW_MS, type UpdaterBounds } from "../config.ts";
 import { PROCESS_POLL_MS } from "../services/processes.ts";
 import { isSystemStopping, SYSTEM_TOOL_TIMEOUT_MS, type SystemTool } from "../services/systemd/system_tool.ts";
-import { upgradeFailure } from "./ledger.ts";
 import type { StepResult, UnitCommand, UpgradeHost } from "./ports.ts";
 import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
 

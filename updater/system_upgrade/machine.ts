@@ -6,12 +6,13 @@
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type FailureReason, type Ledger, statusOfRun, upgradeFailure } from "../../contracts/ledger.ts";
 import { PACKAGES_NAMED_MAX } from "../../contracts/limits.ts";
 import { type PackageGroup, packageName } from "../../contracts/system_upgrade.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
-import { type FailureReason, type Ledger, type LedgerStore, statusOfRun, upgradeFailure } from "./ledger.ts";
+import type { LedgerStore } from "./ledger_store.ts";
 import type { BootFallback, PackageManager, StepResult, UpgradeHost } from "./ports.ts";
 import { spaceProblem } from "./space_rule.ts";
 import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgradeTransition } from "./transitions.ts";

@@ -8,6 +8,7 @@ import type { DeviceHold } from "../../contracts/device.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { isUpgrading, statusOfRun } from "../../contracts/ledger.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import {
   APT_FULL_UPGRADE_V1,
@@ -19,7 +20,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Mutex } from "../machine/mutex.ts";
 import { refuse } from "../machine/refusal.ts";
 import { admitUpgrade } from "./admission.ts";
-import { isUpgrading, LedgerStore, statusOfRun } from "./ledger.ts";
+import { LedgerStore } from "./ledger_store.ts";
 import { type StepContext, type SystemMachineOptions, SystemUpgradeMachine } from "./machine.ts";
 import type { BootFacts } from "./transitions.ts";
 

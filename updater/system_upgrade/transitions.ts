@@ -9,15 +9,6 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
-import {
-  isTerminalSystemPhase,
-  type PackageGroup,
-  type SystemUpgradeAttempt,
-  type SystemUpgradePhase,
-  type SystemUpgradeSummary,
-} from "../../contracts/system_upgrade.ts";
-import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
 import {
   isUpgrading,
   type Ledger,
@@ -27,7 +18,16 @@ import {
   unexpired,
   type UpgradeFailure,
   upgradeFailure,
-} from "./ledger.ts";
+} from "../../contracts/ledger.ts";
+import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import {
+  isTerminalSystemPhase,
+  type PackageGroup,
+  type SystemUpgradeAttempt,
+  type SystemUpgradePhase,
+  type SystemUpgradeSummary,
+} from "../../contracts/system_upgrade.ts";
+import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
 import type { FallbackState } from "./ports.ts";
 
 export type SystemEvent =

@@ -16,6 +16,7 @@ import {
   text,
 } from "../../../contracts/codec.ts";
 import { errorText, FleetError } from "../../../contracts/errors.ts";
+import { namespaceName } from "../../../contracts/formats.ts";
 import { readToEnd } from "../../../lib/byte_io.ts";
 import { readGuardedFile } from "../../../lib/config/read_config.ts";
 import { writtenText } from "../../../lib/config/written_text.ts";
@@ -32,12 +33,6 @@ export const SERVICE_ACCOUNT_DIRECTORY = "/var/run/secrets/kubernetes.io/service
 
 /** The way out whenever kubectl can connect and this client cannot. */
 export const OR_KUBECTL_PROXY = "or connect through 'kubectl proxy'";
-
-export const namespaceName = text({
-  what: "a namespace (lower-case letters, digits and inner -)",
-  maxChars: 63,
-  pattern: /^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$/,
-});
 
 /** Text from the kubeconfig itself, or from a file that may be replaced while the program runs. */
 export type Material = { readonly value: string } | { readonly file: string };

@@ -1,6 +1,7 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { assertKept, assertNothingLeft, assertTold } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
+import { followLibraryPage } from "./library_page.ts";
 import { assertPictured, followTutorial } from "./tutorial.ts";
 
 Deno.test("the demo runs all three jobs, and the tutorial goes on from its fleet", async (t) => {
@@ -13,6 +14,8 @@ Deno.test("the demo runs all three jobs, and the tutorial goes on from its fleet
   });
 
   await t.step("the printed commands and the dashboard work", () => assertKept(demo, "2.0.0", "agent"));
+
+  await t.step("the programs on the library's page print what it shows", (t) => followLibraryPage(t, type));
 
   await t.step("the tutorial's commands print what it shows", () => followTutorial(type));
 

@@ -1,5 +1,5 @@
 /**
- * Holds the tutorial to a running demo.
+ * Holds the tutorial, or another page, to a running demo.
  *
  * @module
  */
@@ -18,14 +18,16 @@ export function assertPictured(output: string): void {
   for (const line of shown) assertStringIncludes(oneSpaced(output), ` ${oneSpaced(line)} `);
 }
 
+export const followTutorial = (type: OtherTerminal) => followPage(PAGE, 11, type);
+
 /**
- * Types each `$` line of the tutorial's `console` blocks. It must exit with 0, or as its comment says, and print the
+ * Types each `$` line of a page's `console` blocks. It must exit with 0, or as its comment says, and print the
  * lines below it, in which `…` stands for anything.
  */
-export async function followTutorial(type: OtherTerminal): Promise<void> {
-  const steps = PAGE.matchAll(/```console\n([^]*?)```/g).flatMap(([, block = ""]) => block.split(/^\$ /m).slice(1))
+export async function followPage(page: string, stepsMin: number, type: OtherTerminal): Promise<void> {
+  const steps = page.matchAll(/```console\n([^]*?)```/g).flatMap(([, block = ""]) => block.split(/^\$ /m).slice(1))
     .toArray();
-  assert(steps.length > 10, "docs/start/tutorial.md has no commands");
+  assert(steps.length >= stepsMin, `the page has only ${steps.length} commands`);
   for (const step of steps) {
     const [command = "", ...shown] = step.trimEnd().split("\n");
     const { code, output } = await type(command);

@@ -15,6 +15,7 @@ import { Fleet } from "../../../testing/fleet/fleet.ts";
 import { FleetOperator } from "../../../testing/operator/fleet_operator.ts";
 import { FleetctlProgram } from "../../../testing/fleetctl/fleetctl_program.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { savePrograms } from "../demo/library_page.ts";
 import type { Workspace } from "./workspace.ts";
 
 const WAIT_MS = 120_000;
@@ -53,6 +54,12 @@ async function runExamples(space: Workspace, project: string, runtime: string[],
   const login = ["NATS_USER=operator", `NATS_PASSWORD=${fleet.operatorPassword}`];
   const twoHeartbeats = /(device-1 runs 1\.0\.0, heartbeat \d+\n){2}/;
   await interruptAfter(space, project, [...login, ...runtime, "heartbeats.js", fleet.server.url], twoHeartbeats);
+
+  await savePrograms(project);
+  const root = join(fleet.directory, "d1");
+  assertStringIncludes(await run("health.mjs", root), "healthy");
+  assertStringIncludes(await run("upgrades.mjs", root), "last agent upgrade: none");
+  assertStringIncludes(await run("validate.mjs"), "did you mean matchLabels?");
 
   assertEquals([await run("journal.js", "runs"), await run("journal.js", "runs")], ["run 1", "run 2"]);
   const digest = sha256Hex(await Deno.readFile(join(project, "runs")));

@@ -25,6 +25,10 @@ import config from "../../../deno.json" with { type: "json" };
 const TYPED_PROGRAM = `import { heartbeat, type TaskSchedule, type TickRecord } from "${config.name}/contracts";
 // @ts-expect-error: it is private
 import type { MINUTE_MS } from "${config.name}/contracts";
+import { validateManifest } from "${config.name}/essentials";
+const result = validateManifest({});
+// @ts-expect-error: only a release has a version
+export const version = result.ok && result.resource.kind === "Device" && result.resource.spec.version;
 export type Fields = [TaskSchedule["spec"]["schedule"], TickRecord["dueAt"]];
 // @ts-expect-error: it is a number
 export const sequence: string = heartbeat({}, "").sequence;

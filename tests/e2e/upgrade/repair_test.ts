@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../contracts/journal.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { decodeJournal, encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
@@ -8,7 +9,6 @@ import type { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
 import { type ProgramResult, tryProgram } from "../../../testing/run_program.ts";
 import { ownCache } from "../../../testing/builds/own_cache.ts";

@@ -7,9 +7,9 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
+import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../contracts/journal.ts";
 import { decodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import type { LabBuild, LabFleet } from "../lab_fleet.ts";
 import { assertEnd, publishedStatus } from "../scenario.ts";
 import { expectedEnd, foundProblem, type FoundState, type JournalState, type Versions } from "./after_cut.ts";

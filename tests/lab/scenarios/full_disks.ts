@@ -5,7 +5,7 @@
  */
 import { assertEquals, assertLess } from "@std/assert";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { JOURNAL_RESERVE_SLOTS } from "../../../updater/agent_upgrade/journal.ts";
+import { JOURNAL_RESERVE_SLOTS } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AGENT, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { assertEnd, catchIn, journalPhase, type Scenario } from "../scenario.ts";
 

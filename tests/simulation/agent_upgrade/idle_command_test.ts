@@ -1,18 +1,19 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
+import { isUpgrading } from "../../../contracts/ledger.ts";
 import type { DurablePhase } from "../../../contracts/updater_protocol.ts";
 import { silentLogger as log } from "../../../lib/log.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { holdCommand, readHold } from "../../../updater/commands/hold.ts";
 import { EXIT_ACTIVE, idleCommand } from "../../../updater/commands/idle.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
-import { isUpgrading, LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
 import { attemptOf } from "../../../testing/samples/agent_samples.ts";
 import { FakeUpdater } from "../../../testing/fakes/fake_updater.ts";
 import { FIRST_BOOT, NEXT_BOOT, SAMPLE_LEDGERS } from "../../../testing/samples/ledger_samples.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
+import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
 
 const NO_SIGNAL = new AbortController().signal;
 

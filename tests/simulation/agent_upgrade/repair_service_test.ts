@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import type { UpdaterRecord } from "../../../contracts/journal.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";
@@ -15,7 +16,7 @@ import {
 } from "../../../testing/updater/simulated_device.ts";
 import { type AgentBehaviour, agentBinary, SimulatedService } from "../../../testing/updater/simulated_service.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { JournalStore, type UpdaterRecord } from "../../../updater/agent_upgrade/journal.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { type RepairResponse, RepairService } from "../../../updater/repair/repair_service.ts";

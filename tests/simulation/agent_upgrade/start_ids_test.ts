@@ -1,6 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
+import type { Transaction } from "../../../contracts/journal.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { JournalStore, type Transaction } from "../../../updater/agent_upgrade/journal.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { FakeServiceManager } from "../../../testing/fakes/fake_service_manager.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";

@@ -1,10 +1,10 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
-import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { SAMPLE_LEDGERS } from "../../../testing/samples/ledger_samples.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
+import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
 
 Deno.test("a journal that could not be read back is not written, and the previous one stays", async () => {
   const fs = new MemoryFileSystem();

@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
+import { JOURNAL_HISTORY_MAX } from "../../../contracts/journal.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
@@ -12,7 +13,7 @@ import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
 import { fastClock, PATHS, proberOf, runningAgent, setUpDisk } from "../../../testing/updater/simulated_device.ts";
 import { agentBinary, type AgentProcess, SimulatedService } from "../../../testing/updater/simulated_service.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { JOURNAL_HISTORY_MAX, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";

@@ -14,7 +14,7 @@ import {
   setUpDisk,
 } from "../../../testing/updater/simulated_device.ts";
 import { SimulatedService } from "../../../testing/updater/simulated_service.ts";
-import { JOURNAL_RESERVE_SLOTS, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { JOURNAL_RESERVE_SLOTS, JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { phaseOn } from "./legal_end.ts";
 

@@ -5,11 +5,12 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import type { UpgradePhase } from "../../../contracts/agent_upgrade.ts";
+import { publicPhase } from "../../../contracts/journal.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
-import { JournalStore, publicPhase } from "../../../updater/agent_upgrade/journal.ts";
 import { PATHS, type Scenario } from "../../../testing/updater/simulated_device.ts";
 import { type AgentProcess, readAgent } from "../../../testing/updater/simulated_service.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 
 /** Public phase of the journal on a disk; `none` without a transaction. It throws where the journal is corrupt. */
 export async function phaseOn(disk: FileSystem): Promise<UpgradePhase | "none"> {

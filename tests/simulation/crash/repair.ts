@@ -4,7 +4,7 @@
  * @module
  */
 import { createLogger } from "../../../lib/log.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { type RepairResponse, RepairService } from "../../../updater/repair/repair_service.ts";

@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
+import { EMPTY_RECORD } from "../../../contracts/journal.ts";
+import { EMPTY_LEDGER, type Ledger } from "../../../contracts/ledger.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { EMPTY_RECORD } from "../../../updater/agent_upgrade/journal.ts";
 import { admit } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";
-import { EMPTY_LEDGER, type Ledger } from "../../../updater/system_upgrade/ledger.ts";
 import type { StepContext } from "../../../updater/system_upgrade/machine.ts";
 import { SystemUpgradeService } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import {

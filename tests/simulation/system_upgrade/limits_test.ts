@@ -3,6 +3,14 @@ import { IntentCache } from "../../../agent/upgrade/intent_cache.ts";
 import { SYSTEM_INTENTS_MAX, systemIntentSource } from "../../../agent/upgrade/system_upgrades.ts";
 import { BUCKET_SPECS, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import {
+  type Ledger,
+  LEDGER_ENTRIES_MAX,
+  LEDGER_MAX_BYTES,
+  ledgerDecoder,
+  type LedgerEntry,
+  statusOfRun,
+} from "../../../contracts/ledger.ts";
+import {
   COMMAND_NAME_MAX_CHARS,
   COMMAND_REPORT_MAX_BYTES,
   DETAIL_MAX_CHARS,
@@ -27,15 +35,7 @@ import {
   sampleSystemAttempt,
   SIMULATED,
 } from "../../../testing/samples/ledger_samples.ts";
-import {
-  type Ledger,
-  LEDGER_ENTRIES_MAX,
-  LEDGER_MAX_BYTES,
-  LEDGER_RESERVE_SLOTS,
-  ledgerDecoder,
-  type LedgerEntry,
-  statusOfRun,
-} from "../../../updater/system_upgrade/ledger.ts";
+import { LEDGER_RESERVE_SLOTS } from "../../../updater/system_upgrade/ledger_store.ts";
 import { executeStep } from "../../../updater/system_upgrade/machine.ts";
 import { upgradeTransition } from "../../../updater/system_upgrade/transitions.ts";
 

@@ -7,7 +7,7 @@ import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";
 import { renewLedgerCommand } from "../../../updater/repair/replace_records.ts";
-import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
+import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
 import type { PackageManager, UpgradeHost } from "../../../updater/system_upgrade/ports.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import { FaultyFileSystem } from "../../../testing/fakes/faulty_file_system.ts";

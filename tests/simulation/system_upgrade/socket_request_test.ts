@@ -1,5 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import type { DeviceHold } from "../../../contracts/device.ts";
+import { isActive } from "../../../contracts/journal.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater_protocol.ts";
 import { silentLogger } from "../../../lib/log.ts";
@@ -18,7 +19,7 @@ import {
 } from "../../../testing/updater/simulated_device.ts";
 import { SimulatedService } from "../../../testing/updater/simulated_service.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { isActive, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";

@@ -2,7 +2,6 @@ import { assert, assertEquals } from "@std/assert";
 import { isTerminalSystemPhase } from "../../../contracts/system_upgrade.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
-import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
 import { countingGate, killingGate, type KillPoint } from "../../../testing/updater/killing_gate.ts";
 import type { Gate } from "../../../testing/updater/gated_file_system.ts";
 import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
@@ -19,6 +18,7 @@ import {
   newMachine,
   PATHS,
 } from "../../../testing/updater/simulated_machine.ts";
+import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
 
 /** Lives in a row that are killed at the same point. */
 const LIVES_KILLED = 4;

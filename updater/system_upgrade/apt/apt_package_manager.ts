@@ -5,6 +5,7 @@
  */
 import { errorText, isFleetError } from "../../../contracts/errors.ts";
 import { bounded } from "../../../contracts/formats.ts";
+import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../../../contracts/ledger.ts";
 import { POST_MORTEM_LINES_MAX } from "../../../contracts/limits.ts";
 import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
@@ -22,7 +23,6 @@ import {
   type UpdaterBounds,
 } from "../../config.ts";
 import { isSystemStopping, type SystemTool } from "../../services/systemd/system_tool.ts";
-import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../ledger.ts";
 import { APT_LOOK_TIMEOUT_MS } from "../linux_host.ts";
 import type {
   CommandWords,

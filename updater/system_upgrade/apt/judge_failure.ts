@@ -6,10 +6,10 @@
  */
 import { defined } from "../../../contracts/defined.ts";
 import { bounded } from "../../../contracts/formats.ts";
+import { type FailureReason, type UpgradeFailure, upgradeFailure } from "../../../contracts/ledger.ts";
 import { COMMAND_NAME_MAX_CHARS, COMMAND_REPORT_MAX_BYTES } from "../../../contracts/limits.ts";
 import type { CommandReport } from "../../../contracts/system_upgrade.ts";
 import { withLastLines } from "../../machine/record_store.ts";
-import { type FailureReason, type UpgradeFailure, upgradeFailure } from "../ledger.ts";
 import type { CommandEnd } from "../ports.ts";
 
 /** The step decides the reason if no rule matches. `begin` means that the command never started. */

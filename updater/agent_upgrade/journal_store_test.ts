@@ -1,8 +1,5 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
-import { encodeJournal } from "../../lib/durable/journal_codec.ts";
-import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS, sampleAttempt } from "../../testing/samples/upgrade_samples.ts";
 import {
   differsOnlyInDetail,
   JOURNAL_HISTORY_MAX,
@@ -11,7 +8,10 @@ import {
   recordDecoder,
   type Transaction,
   type UpdaterRecord,
-} from "./journal.ts";
+} from "../../contracts/journal.ts";
+import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import { encodeJournal } from "../../lib/durable/journal_codec.ts";
+import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS, sampleAttempt } from "../../testing/samples/upgrade_samples.ts";
 import { transition } from "./transitions.ts";
 import { boundedPostMortem } from "./verdict.ts";
 

@@ -5,22 +5,11 @@
  *
  * @module
  */
-import {
-  decodeError,
-  type Decoder,
-  flag,
-  integer,
-  list,
-  nullable,
-  object,
-  oneOf,
-  optional,
-} from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, FAILURE_CLASSES, type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { detail, instant, reason, sha256Hex, shortText, uuid } from "../../contracts/formats.ts";
-import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { decodeError, type Decoder, flag, integer, list, nullable, object, oneOf, optional } from "./codec.ts";
+import { defined } from "./defined.ts";
+import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
+import { detail, instant, reason, sha256Hex, shortText, uuid } from "./formats.ts";
+import { TRANSITIONS_MAX } from "./limits.ts";
 import {
   APT_FULL_UPGRADE_V1,
   type CommandReport,
@@ -38,19 +27,15 @@ import {
   systemUpgradeSummary,
   type SystemUpgradeTransition,
   systemUpgradeTransition,
-} from "../../contracts/system_upgrade.ts";
-import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
+} from "./system_upgrade.ts";
 
 /** Maximum number of unexpired attempts in the ledger; more runs than this in a week indicate a loop. */
 export const LEDGER_ENTRIES_MAX = 128;
 /** Maximum size of the ledger, in bytes: every entry at its longest, and one status. */
-export const LEDGER_MAX_BYTES = 96 * 1_024;
-/** Preallocated ledger slots: more than an upgrade writes once it starts changing packages. */
-export const LEDGER_RESERVE_SLOTS = 8;
+export const LEDGER_MAX_BYTES = 98_304;
 
 /** Version of the ledger's body. A reader refuses a newer one. */
-const LEDGER_SCHEMA = 1;
+export const LEDGER_SCHEMA = 1;
 
 /** Steps within a phase: `configuring` belongs to `checking`, and `auditing` to `upgrading`. */
 const LEDGER_STEPS = ["none", "configuring", "auditing"] as const;
@@ -120,12 +105,19 @@ export interface LedgerRun {
 
 /** A finished attempt, which never runs again. */
 export interface LedgerEntry {
+  /** The attempt's UUID. */
   readonly attemptId: string;
+  /** SHA-256 over the canonical JSON of the attempt as received. */
   readonly attemptDigest: string;
+  /** The phase in which it ended. */
   readonly phase: SystemUpgradePhase;
+  /** Why it ended that way, as one word. */
   readonly reason: string;
+  /** When the updater accepted it. */
   readonly startedAt: string;
+  /** When it ended. */
   readonly at: string;
+  /** When the attempt expires. After that, the updater may drop this entry. */
   readonly expiresAt: string;
 }
 
@@ -205,44 +197,6 @@ export const ledgerDecoder: Decoder<Ledger> = (value, path) => {
     throw decodeError("entries", "hold the outcome of the attempt that is still under way");
   }
   return ledger;
-};
-
-function formatOf(paths: ManagedPaths): RecordFormat<Ledger> {
-  return {
-    name: "ledger",
-    path: paths.ledger,
-    reserveDirectory: paths.ledgerReserveDirectory,
-    reserveSlots: LEDGER_RESERVE_SLOTS,
-    maxBytes: LEDGER_MAX_BYTES,
-    schema: LEDGER_SCHEMA,
-    decoder: ledgerDecoder,
-    empty: EMPTY_LEDGER,
-  };
-}
-
-async function withLedgerErrors<T>(paths: ManagedPaths, reading: Promise<T>): Promise<T> {
-  try {
-    return await reading;
-  } catch (error) {
-    if (!isFleetError(error, "E_JOURNAL_CORRUPT")) throw error;
-    // The ledger shares the journal's codec, whose messages name the journal.
-    const problem = errorText(error).replace(/^Cannot trust the (?:journal|ledger)(?: \S+)?: /, "");
-    throw new FleetError(`Cannot trust the ledger ${paths.ledger}: ${problem}`, {
-      code: "E_LEDGER_CORRUPT",
-      failureClass: "internal",
-      cause: error,
-    });
-  }
-}
-
-export type LedgerStore = RecordStore<Ledger>;
-
-/** The ledger's {@link RecordStore}. `open` and `read` throw `E_LEDGER_CORRUPT`. */
-export const LedgerStore = {
-  open: (fs: FileSystem, paths: ManagedPaths) => withLedgerErrors(paths, RecordStore.open(fs, formatOf(paths))),
-  read: (fs: FileSystem, paths: ManagedPaths) => withLedgerErrors(paths, RecordStore.read(fs, formatOf(paths))),
-  overwrite: (fs: FileSystem, paths: ManagedPaths, ledger: Ledger) =>
-    RecordStore.overwrite(fs, formatOf(paths), ledger),
 };
 
 export function isUpgrading({ run }: Ledger): boolean {

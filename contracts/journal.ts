@@ -15,29 +15,26 @@ import {
   type PostMortem,
   postMortem,
   type UpgradePhase,
-} from "../../contracts/agent_upgrade.ts";
-import { decodeError, type Decoder, integer, list, nullable, object, oneOf, optional } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { FAILURE_CLASSES, type FailureClass } from "../../contracts/errors.ts";
-import { absolutePath, detail, instant, reason, sha256Hex, shortText } from "../../contracts/formats.ts";
-import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
-import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+} from "./agent_upgrade.ts";
+import { decodeError, type Decoder, integer, list, nullable, object, oneOf, optional } from "./codec.ts";
+import { defined } from "./defined.ts";
+import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
+import { absolutePath, detail, instant, reason, sha256Hex, shortText } from "./formats.ts";
+import { TRANSITIONS_MAX } from "./limits.ts";
+import { binaryPath, type ManagedPaths, managedPaths, versionOfBinary } from "./managed_paths.ts";
 import {
   type AttemptOutcome,
   attemptOutcome,
   DURABLE_PHASES,
   type DurablePhase,
-} from "../../contracts/updater_protocol.ts";
-import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
-import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
+  type TransactionView,
+} from "./updater_protocol.ts";
+import type { UpgradeReason } from "./upgrade_reasons.ts";
 
-/** Maximum size of the journal, in bytes. */
-export const JOURNAL_MAX_BYTES = 64 * 1_024;
+/** Maximum size of the journal, in bytes. The updater neither writes nor reads a larger one. */
+export const JOURNAL_MAX_BYTES = 65_536;
 /** Remembered outcomes, so that a repeated old attempt never runs again. */
 export const JOURNAL_HISTORY_MAX = 64;
-/** Preallocated journal slots: more than the writes that the longest transaction still needs once the disk is full. */
-export const JOURNAL_RESERVE_SLOTS = 12;
 
 /** Version of the journal's body. A reader refuses a newer one. */
 export const RECORD_SCHEMA = 1;
@@ -124,7 +121,7 @@ function stepFits(phase: DurablePhase, step: Step): boolean {
 }
 
 /** Decodes a record and checks its invariants, so that the updater never follows a path it does not manage. */
-export function recordDecoder(paths: ManagedPaths): Decoder<UpdaterRecord> {
+export function recordDecoder(paths: Pick<ManagedPaths, "binariesDirectory">): Decoder<UpdaterRecord> {
   return (value, path) => {
     const record = recordShape(value, path);
     const { transaction } = record;
@@ -140,27 +137,14 @@ export function recordDecoder(paths: ManagedPaths): Decoder<UpdaterRecord> {
   };
 }
 
-function formatOf(paths: ManagedPaths): RecordFormat<UpdaterRecord> {
-  return {
-    name: "journal",
-    path: paths.journal,
-    reserveDirectory: paths.reserveDirectory,
-    reserveSlots: JOURNAL_RESERVE_SLOTS,
-    maxBytes: JOURNAL_MAX_BYTES,
-    schema: RECORD_SCHEMA,
-    decoder: recordDecoder(paths),
-    empty: EMPTY_RECORD,
-  };
-}
-
-export type JournalStore = RecordStore<UpdaterRecord>;
-
-/** The journal's {@link RecordStore}. `open` and `read` throw `E_JOURNAL_CORRUPT`. */
-export const JournalStore = {
-  open: (fs: FileSystem, paths: ManagedPaths) => RecordStore.open(fs, formatOf(paths)),
-  read: (fs: FileSystem, paths: ManagedPaths) => RecordStore.read(fs, formatOf(paths)),
-  overwrite: (fs: FileSystem, paths: ManagedPaths, record: UpdaterRecord) =>
-    RecordStore.overwrite(fs, formatOf(paths), record),
+/**
+ * Like {@link recordDecoder}, for a reader that does not know the updater's root: it may have a copy of the file, or a
+ * device's disk mounted elsewhere. The root is taken from the record's own target path.
+ */
+export const recordOfAnyRoot: Decoder<UpdaterRecord> = (value, path) => {
+  const targetPath = recordShape(value, path).transaction?.targetPath ?? "";
+  const rootLength = Math.max(0, targetPath.lastIndexOf(managedPaths().binariesDirectory));
+  return recordDecoder(managedPaths(targetPath.slice(0, rootLength)))(value, path);
 };
 
 /** The phase shown in a status. A rollback is not over until the previous agent has started. */
@@ -229,4 +213,17 @@ export function statusOf(now: Transaction, journalUnit?: string): AgentUpgradeSt
     bootId: now.bootId,
     invocationId: now.invocationId,
   });
+}
+
+/** What the socket and the library show of a transaction. */
+export function viewOf(now: Transaction, journalUnit?: string): TransactionView {
+  return {
+    phase: now.phase,
+    attemptId: now.attempt.attemptId,
+    attemptDigest: now.digest,
+    targetVersion: now.attempt.targetVersion,
+    targetPath: now.targetPath,
+    previousPath: now.previousPath,
+    status: statusOf(now, journalUnit),
+  };
 }

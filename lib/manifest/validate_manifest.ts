@@ -1,0 +1,99 @@
+/**
+ * Validates a parsed manifest, for `fleetctl apply` and for other tools.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
+import { hiddenCause } from "../config/written_text.ts";
+import { checkManifest, type ManifestProblem, type ManifestResult } from "./check_manifest.ts";
+import { memberAt, replaceAt } from "./member_at.ts";
+
+/**
+ * Validates a manifest of any kind with the code that `fleetctl apply` runs before it connects. It returns the typed
+ * resource, or the problems with their paths. Unlike the decoders of specs, it refuses unknown fields.
+ *
+ * Like `apply`, it corrects a value whose meaning is clear, such as a port in quotes. The document is not changed. It
+ * cannot check what depends on the fleet, such as an edit of a `TaskRun` that exists already.
+ *
+ * @param document One parsed YAML or JSON document. For a `List`, pass each of its `items`
+ * @example
+ * ```ts
+ * import { validateManifest } from "./validate_manifest.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const header = { apiVersion: "fleet.nationtech.io/v1alpha1", kind: "Device", metadata: { name: "till-7" } };
+ * assertEquals(validateManifest({ ...header, spec: { groups: ["shops"] } }).ok, true);
+ * assertEquals(validateManifest({ ...header, spec: { group: ["shops"] } }), {
+ *   ok: false,
+ *   problems: [{ path: "spec.group", message: "spec.group: is not a known field", hint: "did you mean groups?" }],
+ * });
+ * ```
+ */
+export function validateManifest(document: unknown): ManifestResult {
+  return validateManifestAt(document, "");
+}
+
+/** `base` is the document's dotted path within a list. */
+export function validateManifestAt(document: unknown, base: string): ManifestResult {
+  const unfit = sizeProblem(document);
+  if (unfit !== undefined) return { ok: false, problems: [{ path: base, message: `${base || "document"}: ${unfit}` }] };
+  const asWritten = checkManifest(document, base);
+  if (asWritten.ok) return asWritten;
+  const meant = withClearMeanings(document, base, asWritten.problems);
+  const result = meant === null ? asWritten : checkManifest(meant, base);
+  if (result.ok) return result;
+  return { ok: false, problems: result.problems.map((problem) => withHiddenCause(problem, document, base)) };
+}
+
+function sizeProblem(document: unknown): string | undefined {
+  let json: string;
+  try {
+    json = JSON.stringify(document) ?? "";
+  } catch {
+    return "cannot be written as JSON: it contains itself or a BigInt, or is nested too deeply";
+  }
+  const sizeBytes = new TextEncoder().encode(json).byteLength;
+  return sizeBytes > RESOURCE_MAX_BYTES ? `has ${sizeBytes} bytes as JSON, at most ${RESOURCE_MAX_BYTES}` : undefined;
+}
+
+/** Points out a character that the reader cannot see. */
+function withHiddenCause(problem: ManifestProblem, document: unknown, base: string): ManifestProblem {
+  if (problem.hint !== undefined) return problem;
+  const member = memberAt(document, base, problem.path);
+  const value = member?.holder[member.key];
+  return typeof value === "string" ? defined({ ...problem, hint: hiddenCause(meaningOf(value)) }) : problem;
+}
+
+/**
+ * A copy of the document with surrounding whitespace trimmed, quoted numbers unquoted and SHA-256 digests normalised,
+ * only in the fields that have problems: a valid value is never changed.
+ *
+ * @param base Dotted path of the document
+ * @returns null when there is nothing to correct
+ */
+function withClearMeanings(value: unknown, base: string, problems: readonly ManifestProblem[]): unknown {
+  let copy: unknown = null;
+  for (const { path, message } of problems) {
+    const found = memberAt(value, base, path);
+    const text = found?.holder[found.key];
+    if (typeof text !== "string") continue;
+    const meant = message.includes("must be an integer") ? numberOf(text) : meaningOf(text);
+    if (meant === text) continue;
+    copy ??= structuredClone(value);
+    replaceAt(copy, base, path, meant);
+  }
+  return copy;
+}
+
+const SHA256_REGEXP = /^(?:sha-?256:)?([0-9a-f]{64})$/i;
+
+function numberOf(text: string): string | number {
+  return /^\s*\d{1,15}\s*$/.test(text) ? Number(text) : text;
+}
+
+function meaningOf(text: string): string {
+  // The lookbehind keeps this linear on long runs of inner whitespace.
+  const trimmed = text.replace(/^[ \t\r\n]+|(?<![ \t\r\n])[ \t\r\n]+$/g, "");
+  return SHA256_REGEXP.exec(trimmed)?.[1]?.toLowerCase() ?? trimmed;
+}
