@@ -7,7 +7,6 @@
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { type Device, deviceStatus } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { deviceId } from "../../contracts/formats.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { conditionOf } from "../conditions.ts";

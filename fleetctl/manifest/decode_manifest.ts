@@ -4,8 +4,7 @@
  * @module
  */
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import { labels } from "../../contracts/formats.ts";
-import { type Annotations, annotations, type ResourceKind } from "../../contracts/resource.ts";
+import type { Annotations, ResourceKind } from "../../contracts/resource.ts";
 import type { Labels } from "../../fleet/kind.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { checkManifest, type Manifest, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
