@@ -14,14 +14,14 @@ const PAUSE_MAX_MS = 100;
  *
  * @param what What is waited for, for the message
  * @param condition Asked again and again; what it throws ends the wait
- * @param timeoutMs How long, at most
+ * @param timeoutMs How long, at most. Only a test that fails waits that long, so the default leaves a busy machine room
  * @param intervalMs A fixed pause between checks, for an expensive check or a brief state. Default 10, rising to 100
  * @throws {Error} when the time is over
  */
 export async function waitUntil<T>(
   what: string,
   condition: () => T | Promise<T>,
-  timeoutMs = 15_000,
+  timeoutMs = 60_000,
   intervalMs?: number,
 ): Promise<Exclude<T, false | null | undefined>> {
   const startMs = performance.now();

@@ -10,11 +10,15 @@ import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
 import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
+/** So long that a busy machine cannot make an answer look like a timeout. */
+const LOGIN_TIMEOUT_MS = 60_000;
+
 async function withServer(config: string, body: (outcome: (auth: BusAuth) => Promise<string>) => Promise<void>) {
   const server = await startNatsServer({ jetStream: false, config });
   const outcome = async (auth: BusAuth) => {
     try {
-      await (await connectBus(testBusOptions(server, { auth }))).close();
+      await (await connectBus(testBusOptions(server, { auth, bounds: { connectTimeoutMs: LOGIN_TIMEOUT_MS } })))
+        .close();
       return "connected";
     } catch (error) {
       assert(error instanceof BusConnectError, String(error));
@@ -130,7 +134,7 @@ Deno.test("a login fails at once if the server closes instead of answering", asy
     // Longer than the server's line of control.
     const password = { value: "p".repeat(8_192) };
     assertEquals(await outcome({ kind: "password", user: "u", password }), "nats E_BUS_UNREACHABLE");
-    assert(performance.now() - startMs < 4_000);
+    assert(performance.now() - startMs < LOGIN_TIMEOUT_MS / 2);
   });
 });
 

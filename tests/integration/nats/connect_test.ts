@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
+import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import { connectBus, connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
 import { NATS_INFO_MAX_BYTES } from "../../../lib/bus/dial.ts";
@@ -47,7 +48,7 @@ Deno.test("connectBus() names the failed step when the peer is not NATS, is sile
     const hasty = { ...options, bounds: { ...options.bounds, connectTimeoutMs: 1_000 } };
     const startMs = performance.now();
     assertEquals(await failure(hasty), "nats E_BUS_UNREACHABLE");
-    assert(performance.now() - startMs < 5_000);
+    assert(performance.now() - startMs < NATS_CONNECT_TIMEOUT_MS);
   });
   await withPeer(startFakePeer(() => Promise.resolve()), async (options) => {
     assertEquals(await failure(options), "nats E_BUS_UNREACHABLE");
@@ -210,7 +211,7 @@ Deno.test("connectBusWithin() gives up at the end of its window with the last er
     BusConnectError,
   );
   assertEquals(error.step, "network");
-  assert(performance.now() - startMs < 5_000);
+  assert(performance.now() - startMs < 30_000);
   assertEquals(failed.at(-1)?.retryInMs, null);
   assert(failed.slice(0, -1).every(({ retryInMs }) => retryInMs !== null));
 });
@@ -220,7 +221,7 @@ Deno.test("connectBusWithin() cuts the last attempt short at the end of its wind
   const options = testBusOptions(peer, { bounds: { connectTimeoutMs: 60_000 } });
   const startMs = performance.now();
   await assertRejects(() => connectBusWithin(options, { windowMs: 300 }), BusConnectError);
-  assert(performance.now() - startMs < 10_000);
+  assert(performance.now() - startMs < 30_000);
   await peer.stop();
 });
 

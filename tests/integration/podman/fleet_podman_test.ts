@@ -1,5 +1,5 @@
 /** A person at `fleetctl`, the operator and the agent as processes, a real broker and a real Podman. */
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assertEquals } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { OPERATOR, ProcessDevice } from "../../../testing/agent/agent_process.ts";
 import { fromBundle } from "../../../testing/builds/from_bundle.ts";
@@ -118,8 +118,10 @@ Deno.test({
         await waitUntil("the failure", async () => await figures() === "0/1 failed 1", 60_000, 250);
         // What ran before runs on while its successor cannot be had.
         assertEquals(await running(), "foreign running,web.app running");
-        const told = await fleetctl("describe", "device", DEVICE_ID);
-        assertStringIncludes(told, "DeploymentFailed: The device cannot run web (app) and keeps retrying");
+        // The operator writes the status of the device apart from that of the deployment.
+        const problem = "DeploymentFailed: The device cannot run web (app) and keeps retrying";
+        const isTold = async () => (await fleetctl("describe", "device", DEVICE_ID)).includes(problem);
+        await waitUntil(problem, isTold, 60_000, 250);
         await fleetctl("delete", "deployment", "web");
         await waitUntil("its end", async () => await running() === "foreign running", 60_000);
         assertEquals(await operator.end("SIGTERM"), 0);

@@ -54,11 +54,15 @@ async function stopContainers({ directory }: PodmanService, state: string): Prom
 }
 
 podmanTest("only a shutdown stops containers, each before those that it needs", async (service, engine) => {
-  const recorder = (name: string, delayS: number, ...needs: string[]) =>
-    start(service, engine, name, {
-      command: ["/bin/sh", "-c", `trap 'sleep ${delayS}; echo ${name} >>/out/stops; exit' TERM; sleep 999 & wait`],
+  const recorder = async (name: string, delayS: number, ...needs: string[]) => {
+    const trap = `trap 'sleep ${delayS}; echo ${name} >>/out/stops; exit' TERM`;
+    await start(service, engine, name, {
+      command: ["/bin/sh", "-c", `${trap}; : >/out/${name}; sleep 999 & wait`],
       dependsOn: needs.map((name) => ({ name })),
     });
+    // The first process of a container ignores a signal for which it has no trap yet.
+    await waitUntil(`the trap of ${name}`, () => Deno.stat(`${service.directory}/tmp/${name}`).catch(() => null));
+  };
   // A dependency that has restarted is younger than those that need it.
   await recorder("web", 1, "cache", "api");
   await recorder("api", 0.5, "db");
