@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "@std/assert";
+import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { TEST_BOUNDS } from "../../../testing/operator/start_operator.ts";
@@ -58,5 +58,5 @@ testOnNats("a broker that stops answering is waited for", async (world, server) 
   server.resume();
   await world.release("stable");
   await world.untilRelease("stable", { current: 1 });
-  assert(world.operators.every((operator) => operator.figures.failing === 0));
+  await waitUntil("the last retry", () => world.operators.every((operator) => operator.figures.failing === 0));
 });
