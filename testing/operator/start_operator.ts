@@ -13,6 +13,8 @@ import { waitUntil } from "../wait_until.ts";
 
 /** Times that suit a test. */
 export const TEST_BOUNDS = { heartbeatIntervalMs: 100, staleAfterMs: 1_000, lostAfterMs: 1_500 };
+/** For a test that counts writes. A stall of the machine changes no device's liveness. */
+export const STEADY_BOUNDS = { ...TEST_BOUNDS, staleAfterMs: 600_000, lostAfterMs: 1_200_000 };
 
 /** Runs an operator as its program does, with probes and metrics on a free port, until it is disposed of. */
 export function startOperator(options: Omit<Parameters<typeof runOperator>[0], "log">) {

@@ -8,6 +8,7 @@ import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { withFleetInMemory } from "../../../testing/operator/brokers.ts";
+import { STEADY_BOUNDS } from "../../../testing/operator/start_operator.ts";
 
 /** Registers a test of one operator over a broker in memory. */
 function test(name: string, body: (world: InProcessFleet) => Promise<void>): void {
@@ -324,14 +325,16 @@ test("a deleted device is recreated without its groups", async (world) => {
   await world.untilRelease("stable", { targets: 0 });
 });
 
-test("an idle operator writes nothing, whatever heartbeats arrive", async (world) => {
-  for (let index = 0; index < 5; index++) world.device(`d${index}`);
-  for (let index = 0; index < 5; index++) await world.groups(`d${index}`, ["edge"]);
-  await world.release("stable");
-  await world.untilRelease("stable", { current: 5 });
-  await world.rest();
-  const before = await world.revision(BUCKETS.resources);
-  const beats = await world.revision(BUCKETS.deviceHeartbeat);
-  await waitUntil("heartbeats", async () => await world.revision(BUCKETS.deviceHeartbeat) > beats + 40);
-  assertEquals(await world.revision(BUCKETS.resources), before);
-});
+Deno.test("operator: an idle operator writes nothing, whatever heartbeats arrive", () =>
+  withFleetInMemory(async (world) => {
+    await world.operator({ bounds: STEADY_BOUNDS });
+    for (let index = 0; index < 5; index++) world.device(`d${index}`);
+    for (let index = 0; index < 5; index++) await world.groups(`d${index}`, ["edge"]);
+    await world.release("stable");
+    await world.untilRelease("stable", { current: 5 });
+    await world.rest();
+    const before = await world.revision(BUCKETS.resources);
+    const beats = await world.revision(BUCKETS.deviceHeartbeat);
+    await waitUntil("heartbeats", async () => await world.revision(BUCKETS.deviceHeartbeat) > beats + 40);
+    assertEquals(await world.revision(BUCKETS.resources), before);
+  }));

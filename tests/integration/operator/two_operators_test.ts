@@ -4,6 +4,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { STEADY_BOUNDS } from "../../../testing/operator/start_operator.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 const DEVICES = 60;
@@ -36,8 +37,8 @@ testOnNats("two operators write exactly one attempt per device and identity, and
   const ending = new AbortController();
   const written: string[] = [];
   const recording = recordIntents(world, ending.signal, written);
-  await world.operator();
-  await world.operator();
+  await world.operator({ bounds: STEADY_BOUNDS });
+  await world.operator({ bounds: STEADY_BOUNDS });
   await makeFleet(world);
   await world.release("stable");
   await world.untilRelease("stable", { targets: DEVICES, current: DEVICES });
@@ -69,13 +70,13 @@ testOnNats("another operator finishes the work of one that is stopped midway", a
   const ending = new AbortController();
   const written: string[] = [];
   const recording = recordIntents(world, ending.signal, written);
-  const stop = await world.operator();
+  const stop = await world.operator({ bounds: STEADY_BOUNDS });
   await makeFleet(world);
   await world.release("stable");
   await waitUntil("the first attempts", () => written.length > 0);
   await stop();
   const atStop = written.length;
-  await world.operator();
+  await world.operator({ bounds: STEADY_BOUNDS });
   await world.untilRelease("stable", { targets: DEVICES, current: DEVICES });
   await world.rest();
   assert(atStop <= DEVICES);
