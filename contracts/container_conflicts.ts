@@ -6,6 +6,7 @@
  */
 import { decodeError } from "./codec.ts";
 import { firstRepeated } from "./container_formats.ts";
+import type { UsedSecret } from "./container_secret.ts";
 import { type ContainerSettings, SECRET_MODE_DEFAULT } from "./container_settings.ts";
 import { ENVIRONMENT_MAX } from "./limits.ts";
 import type { Rule } from "./schema.ts";
@@ -19,16 +20,7 @@ interface Container extends ContainerSettings {
   readonly networkMode?: string;
   readonly restartPolicy?: string;
   readonly healthCheck?: unknown;
-  readonly secrets?: Secret[];
-}
-
-interface Secret {
-  readonly name: string;
-  readonly env?: string;
-  readonly target?: string;
-  readonly mode?: string;
-  readonly uid?: number;
-  readonly gid?: number;
+  readonly secrets?: UsedSecret[];
 }
 
 export const CONTAINER_RULES: readonly Rule[] = [{
@@ -87,8 +79,8 @@ export function checkContainer(container: Container, path: string): void {
 }
 
 /** Podman gives a container one copy of each secret, so all mounts of it have the same owner and mode. -1 if they agree. */
-function firstDifferingMount(secrets: readonly Secret[]): number {
-  const access = ({ gid = 0, mode = SECRET_MODE_DEFAULT, uid = 0 }: Secret) => `${parseInt(mode, 8)} ${uid} ${gid}`;
+function firstDifferingMount(secrets: readonly UsedSecret[]): number {
+  const access = ({ gid = 0, mode = SECRET_MODE_DEFAULT, uid = 0 }: UsedSecret) => `${parseInt(mode, 8)} ${uid} ${gid}`;
   return secrets.findIndex((secret) => {
     const first = secrets.find(({ env, name }) => env === undefined && name === secret.name);
     return secret.env === undefined && access(first ?? secret) !== access(secret);

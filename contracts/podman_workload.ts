@@ -18,15 +18,9 @@ import {
   text,
 } from "./codec.ts";
 import { checkContainer, checkDependencies, CONTAINER_RULES, DEPENDENCY_RULE } from "./container_conflicts.ts";
-import {
-  containerName,
-  containerPath,
-  environmentName,
-  firstRepeated,
-  mountTarget,
-  NO_DOT_SEGMENTS,
-} from "./container_formats.ts";
-import { CONTAINER_SETTINGS, fileAccess, OWNER_ID_MAX, SECRET_MODE_DEFAULT } from "./container_settings.ts";
+import { containerName, containerPath, environmentName, firstRepeated, NO_DOT_SEGMENTS } from "./container_formats.ts";
+import { usedSecret } from "./container_secret.ts";
+import { CONTAINER_SETTINGS, OWNER_ID_MAX } from "./container_settings.ts";
 import { labels } from "./formats.ts";
 import { image } from "./image_reference.ts";
 import {
@@ -56,7 +50,6 @@ import {
   WORKLOAD_MAX_BYTES,
 } from "./limits.ts";
 import { described, keyedBy, schemaOf, withRules } from "./schema.ts";
-import { secretName } from "./secrets.ts";
 
 export { containerName, image };
 
@@ -190,30 +183,6 @@ const healthCheck = object({
   // Requires entry schema 3.
   restart: described("Whether the agent restarts the container while it is unhealthy. Default false.", optional(flag)),
 });
-
-const usedSecretShape = object({
-  name: described("The secret's name in the fleet, or else in Podman.", secretName),
-  env: described(
-    "The environment variable that receives it. By default it is mounted at '/run/secrets/NAME'.",
-    optional(environmentName),
-  ),
-  // Requires entry schema 4.
-  target: described("The path to mount it at instead.", optional(mountTarget)),
-  // These require entry schema 5.
-  ...fileAccess(SECRET_MODE_DEFAULT),
-});
-/** Decodes a reference to a secret. */
-const usedSecret = withRules(
-  refined(usedSecretShape, (secret, path) => {
-    const ofFile = (["target", "mode", "uid", "gid"] as const).find((member) => secret[member] !== undefined);
-    if (secret.env !== undefined && ofFile !== undefined) throw decodeError(path, `has both env and ${ofFile}`);
-    return secret;
-  }),
-  {
-    rule: "!has(self.env) || !has(self.target) && !has(self.mode) && !has(self.uid) && !has(self.gid)",
-    message: "must not have env together with target, mode, uid or gid",
-  },
-);
 
 const ownLabels = refined(labels, (value, path) => {
   const own = Object.keys(value).find((key) => key.startsWith(OWN_LABEL_PREFIX));
