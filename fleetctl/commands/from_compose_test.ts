@@ -464,6 +464,7 @@ Deno.test("from-compose fails on a key that changes the stack, until it is waive
     ["privileged: true", "web.privileged", "never privileged"],
     ["enviroment: {A: b}", "web.enviroment", "did you mean environment?"],
     ["deploy: {resources: {limits: {pids: 9}}}", "web.deploy", "limits.pids: has no counterpart"],
+    ["uid: 1000", "web.uid", "has no counterpart"],
     ["stop_grace_period: 2m", "web.stop_grace_period", "is 120 s"],
     ["cap_add: [SYS_ADMIN]", "web.cap_add", "SYS_ADMIN"],
     ["sysctls: {vm.swappiness: 1}", "web.sysctls", "net.*"],

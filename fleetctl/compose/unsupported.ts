@@ -35,7 +35,6 @@ const LOSSES: Reasons = [
   ["driver driver_opts", "devices use Podman's default drivers; use network_mode host or a path on the device"],
   ["volumes_from", "mount the same named volumes in both services instead"],
   ["post_start pre_stop", "devices run no hooks; do it in the entrypoint, or in a service that others depend on"],
-  ["uid gid mode", "a secret belongs to the container's root, and all its users can read it; remove it"],
 ];
 
 /** Reports every key that the conversion has not read. */
