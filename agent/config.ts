@@ -9,6 +9,7 @@ import { absolutePath, deviceId } from "../contracts/formats.ts";
 import { fleetId } from "../contracts/joining.ts";
 import { HEARTBEAT_INTERVAL_MS, NATS_CONNECT_TIMEOUT_MS, NATS_RETRY_WINDOW_MS } from "../contracts/limits.ts";
 import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
+import { described } from "../contracts/schema.ts";
 import {
   NATS_PING_INTERVAL_MS,
   NATS_RECONNECT_MAX_MS,
@@ -61,15 +62,23 @@ export const UNUSED_IMAGES_KEPT = 2;
 export const FETCHED_IMAGES_MAX = 1_024;
 
 const podman = object({
-  enabled: flag,
-  /** Defaults to the rootless socket of the agent's user, `/run/user/UID/podman/podman.sock`. */
-  socket: optional(absolutePath),
-  /** Size limit of each container's log, if Podman logs to a file. */
-  logMaxBytes: optional(integer(CONTAINER_LOG_MIN_BYTES)),
-  /** Private registry logins, as written by `podman login --authfile`. */
-  registryAuthFile: optional(absolutePath),
-  /** How many pulled images to keep after they fall out of use. */
-  unusedImages: optional(integer(0, FETCHED_IMAGES_MAX)),
+  enabled: described("Whether the agent runs deployments.", flag),
+  socket: described(
+    "Podman's socket. Default: that of the agent's user, /run/user/UID/podman/podman.sock.",
+    optional(absolutePath),
+  ),
+  logMaxBytes: described(
+    "The size limit of each container's log, if Podman logs to a file. Default 10 MiB.",
+    optional(integer(CONTAINER_LOG_MIN_BYTES)),
+  ),
+  registryAuthFile: described(
+    "Logins to private registries, as 'podman login --authfile' writes them.",
+    optional(absolutePath),
+  ),
+  unusedImages: described(
+    `How many pulled images to keep after they fall out of use. Default ${UNUSED_IMAGES_KEPT}.`,
+    optional(integer(0, FETCHED_IMAGES_MAX)),
+  ),
 });
 
 /** The compiled limits, which `bounds` may lower. */
@@ -102,16 +111,23 @@ export type AgentBounds = Bounds<typeof DEFAULT_BOUNDS>;
 export const NATS_RETRY = { minMs: NATS_RECONNECT_MIN_MS, maxMs: NATS_RECONNECT_MAX_MS };
 
 const agentConfigShape = object({
-  deviceId: optional(deviceId),
-  join: optional(object({ fleetId })),
+  deviceId: described("The device's name in the fleet. Required, unless the device joins.", optional(deviceId)),
+  join: described(
+    "Joins with a token, instead of deviceId and a login.",
+    optional(object({ fleetId: described("The fleet to join.", fleetId) })),
+  ),
   nats: natsSettings,
-  identity: optional(identitySettings),
-  root: optional(absolutePath),
-  /** Disabled by default; deployments then fail with `PodmanDisabled`. */
-  podman: optional(podman),
-  /** Whether `fleetctl logs` may read this device. Enabled by default. */
-  logs: optional(object({ enabled: flag })),
-  logLevel: optional(oneOf(LOG_LEVELS)),
+  identity: described("Logs in with an access token from an OpenID issuer.", optional(identitySettings)),
+  root: described(
+    "A prefix of all managed paths, for simulating several devices on one machine.",
+    optional(absolutePath),
+  ),
+  podman: described("Without this section, deployments fail with PodmanDisabled.", optional(podman)),
+  logs: described(
+    "Access to the device's logs.",
+    optional(object({ enabled: described("Whether 'fleetctl logs' may read this device. By default it may.", flag) })),
+  ),
+  logLevel: described("The lowest level that is logged. Default info.", optional(oneOf(LOG_LEVELS))),
   bounds: optional(boundsDecoder(DEFAULT_BOUNDS)),
 });
 

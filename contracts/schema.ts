@@ -1,6 +1,6 @@
 /**
- * What a decoder says about itself, as the OpenAPI schema that Kubernetes uses. The CRDs and `fleetctl explain` are
- * made from it. It never affects decoding.
+ * What a decoder says about itself, as the OpenAPI schema that Kubernetes uses. The CRDs, the JSON Schemas and
+ * `fleetctl explain` are made from it. It never affects decoding.
  *
  * @module
  */
@@ -66,7 +66,7 @@ export function setSchema(decoder: AnyDecoder, schema: Schema): void {
   Object.assign(decoder, { [SCHEMA]: schema });
 }
 
-/** Documents a field for users, in whole sentences. Every field of a resource needs it. */
+/** Documents a field for users, in whole sentences. Every field of a resource or a configuration needs it. */
 export function described<D extends AnyDecoder>(description: string, decoder: D, keywords: Schema = {}): D {
   return withSchema({ description, ...keywords }, decoder);
 }

@@ -1,5 +1,6 @@
 # Runs containers with rootless Podman. Edit it and apply it again to roll out a change.
 # Every field: fleetctl explain deployment.spec
+# yaml-language-server: $schema=../schemas/deployment.schema.json
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: FleetDeployment
 metadata:

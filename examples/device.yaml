@@ -1,5 +1,6 @@
 # A device appears by itself when its agent first reports, but without groups, so nothing targets it.
 # This gives it a group and labels. Every field: fleetctl explain device.spec
+# yaml-language-server: $schema=../schemas/device.schema.json
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: Device
 metadata:

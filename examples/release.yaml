@@ -1,5 +1,6 @@
 # Upgrades the agent. "fleetctl release create --print" writes such a manifest, with the real artifacts, from a
 # release folder. Every field: fleetctl explain release.spec
+# yaml-language-server: $schema=../schemas/release.schema.json
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: AgentRelease
 metadata:

@@ -1,5 +1,6 @@
 # Starts a system upgrade at recurring times. "fleetctl apply --dry-run" shows the next ones.
 # Every field: fleetctl explain schedule.spec
+# yaml-language-server: $schema=../schemas/schedule.schema.json
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: TaskSchedule
 metadata:

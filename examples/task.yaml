@@ -1,5 +1,6 @@
 # Upgrades all packages once, and reboots the devices on which anything changed. It starts as soon as it is applied, and
 # cannot be changed. "fleetctl task run" does the same without a file. Every field: fleetctl explain task.spec
+# yaml-language-server: $schema=../schemas/task.schema.json
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: TaskRun
 metadata:

@@ -5,6 +5,7 @@
  */
 import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../contracts/codec.ts";
 import { absolutePath } from "../contracts/formats.ts";
+import { described } from "../contracts/schema.ts";
 import { natsSettings } from "../lib/bus/nats_settings.ts";
 import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../lib/identity/identity_settings.ts";
 import { IDENTITY_TEXT_MAX_CHARS, identityWord, issuerUrl } from "../lib/identity/issuer.ts";
@@ -19,12 +20,15 @@ export const REGISTRY_SETTINGS_FILE = "joining.json";
 
 /** That file, beside `callout.json`. It lets the callout admit devices by their keys, and keep revoked ones out. */
 export const registrySettings = object({
-  /** A login that may read and write the bucket `device-logins`. */
-  nats: natsSettings,
-  /** A random secret, the same for all callouts, from which they derive the ids and receipts of devices. */
-  receiptKeyFile: absolutePath,
-  /** A login to the system account that may list and close connections. Without it, revoked devices stay connected. */
-  system: optional(natsSettings),
+  nats: described("A login that may read and write the bucket device-logins.", natsSettings),
+  receiptKeyFile: described(
+    "A random secret, the same for all callouts, from which they derive the IDs and receipts of devices.",
+    absolutePath,
+  ),
+  system: described(
+    "A login to the system account, to close connections. Without it, revoked devices stay connected.",
+    optional(natsSettings),
+  ),
 });
 
 /** Asymmetric ones only: with a shared secret, whoever can verify a token could also issue one. */
@@ -39,21 +43,32 @@ export const grantedClaimName = refined(identityWord, (name, path) => {
 });
 
 export const tokenSettings = object({
-  /** Must equal the token's `iss`. */
-  issuer: issuerUrl,
-  audience: identityWord,
-  /** Default `device_id`. A claim's name is a top-level key, or a JSON Pointer such as `/realm_access/roles`. */
-  deviceIdClaim: optional(identityWord),
-  /** The claim must equal the value, list it, or have it as a key. */
-  requiredClaim: object({ name: grantedClaimName, value: text({ what: "text", maxChars: IDENTITY_TEXT_MAX_CHARS }) }),
-  /** Default RS256. */
-  algorithms: optional(list(oneOf(ALGORITHMS), ALGORITHMS.length, 1)),
-  /** Default: from the issuer's discovery document. */
-  jwksUrl: optional(issuerUrl),
-  /** Where the callout saves the issuer's keys, for a start while the issuer is unreachable. */
-  jwksFile: optional(absolutePath),
-  /** PEM roots for the issuer, trusted in addition to the system's. */
-  caFile: optional(absolutePath),
+  issuer: described("Must equal the token's iss. HTTPS, except on loopback.", issuerUrl),
+  audience: described("Must be in the token's aud. For Zitadel, the project's ID.", identityWord),
+  deviceIdClaim: described(
+    "The claim with the device ID, which users must not be able to change. Default device_id.",
+    optional(identityWord),
+  ),
+  requiredClaim: described(
+    "A claim that only an administrator can grant, such as a role.",
+    object({
+      name: described("A top-level key, or a JSON Pointer such as /realm_access/roles.", grantedClaimName),
+      value: described(
+        "The claim must equal this value, list it, or have it as a key.",
+        text({ what: "text", maxChars: IDENTITY_TEXT_MAX_CHARS }),
+      ),
+    }),
+  ),
+  algorithms: described(
+    "The accepted signature algorithms. Default RS256.",
+    optional(list(oneOf(ALGORITHMS), ALGORITHMS.length, 1)),
+  ),
+  jwksUrl: described("The issuer's key set. Default: from its discovery document.", optional(issuerUrl)),
+  jwksFile: described(
+    "Where the callout saves the issuer's keys, for a start while the issuer is unreachable.",
+    optional(absolutePath),
+  ),
+  caFile: described("CA certificates (PEM) for the issuer, in addition to the system's.", optional(absolutePath)),
 });
 
 export type TokenSettings = Decoded<typeof tokenSettings>;

@@ -35,6 +35,7 @@ import {
   NATS_CONNECT_TIMEOUT_MS,
   STALE_AFTER_MS,
 } from "../contracts/limits.ts";
+import { described } from "../contracts/schema.ts";
 import {
   type ClusterAccess,
   inClusterAccess,
@@ -87,13 +88,13 @@ const GROUP_SOURCES = ["device-spec", "bucket"] as const;
 
 export const kubernetesSettings = refined(
   object({
-    /** Default the pod's service account. */
-    kubeconfig: optional(absolutePath),
-    context: optional(shortText),
-    /** Default that of the context or the pod. */
-    namespace: optional(namespaceName),
-    /** Default {@link SERVICE_ACCOUNT_DIRECTORY}. */
-    serviceAccountDirectory: optional(absolutePath),
+    kubeconfig: described("A kubeconfig file. Default: the pod's service account.", optional(absolutePath)),
+    context: described("A context of the kubeconfig. Default: its current one.", optional(shortText)),
+    namespace: described("The fleet's namespace. Default: that of the context or the pod.", optional(namespaceName)),
+    serviceAccountDirectory: described(
+      `Where the pod's token, ca.crt and namespace are mounted. Default ${SERVICE_ACCOUNT_DIRECTORY}.`,
+      optional(absolutePath),
+    ),
   }),
   (value, path) => {
     if (value.context === undefined || value.kubeconfig !== undefined) return value;
@@ -103,19 +104,31 @@ export const kubernetesSettings = refined(
 
 const operatorConfigShape = object({
   nats: natsSettings,
-  /** Keeps the resources in a Kubernetes namespace. Default in NATS. */
-  kubernetes: optional(kubernetesSettings),
-  /** Devices that the buckets are sized for. Default {@link FLEET_SIZE_DEFAULT}. */
-  fleetSize: optional(integer(1, FLEET_SIZE_MAX)),
-  /** Replicas of every bucket; the cluster needs at least as many servers. Default 1. */
-  replicas: optional(oneOf([1, 3, 5])),
-  /** Default `device-spec`. */
-  groups: optional(object({ source: oneOf(GROUP_SOURCES) })),
-  /** Where to serve `/healthz`, `/readyz` and `/metrics`. Default nowhere. */
+  kubernetes: described(
+    "Keeps the resources in a Kubernetes namespace instead of NATS. In a pod, {} is enough.",
+    optional(kubernetesSettings),
+  ),
+  fleetSize: described(
+    `How many devices the buckets and caches are sized for. Default ${FLEET_SIZE_DEFAULT}.`,
+    optional(integer(1, FLEET_SIZE_MAX)),
+  ),
+  replicas: described(
+    "Copies of each bucket. The NATS cluster needs at least as many servers. Default 1.",
+    optional(oneOf([1, 3, 5])),
+  ),
+  groups: described(
+    "Where a device's groups come from. Default: its spec.groups.",
+    optional(
+      object({
+        source: described(
+          "device-spec reads spec.groups; bucket reads the bucket device-groups, which you maintain.",
+          oneOf(GROUP_SOURCES),
+        ),
+      }),
+    ),
+  ),
   metrics: optional(listenerSettings),
-  /** Lowest level that is logged. Default `info`. */
-  logLevel: optional(oneOf(LOG_LEVELS)),
-  /** Default {@link DEFAULT_BOUNDS}. */
+  logLevel: described("The lowest level that is logged. Default info.", optional(oneOf(LOG_LEVELS))),
   bounds: optional(bounds),
 });
 

@@ -7,6 +7,7 @@
 import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { shortText } from "../contracts/formats.ts";
+import { described } from "../contracts/schema.ts";
 import { DASHBOARD_POLL_MS } from "../dashboard/model/live_fleet.ts";
 import { Dashboard, isLoopbackHost } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
@@ -23,19 +24,21 @@ import { listenHost } from "./metrics/listener.ts";
 /** The default port of a team's dashboard. */
 const DASHBOARD_PORT_DEFAULT = 8_470;
 
-const dashboardConfig = refined(
+export const dashboardConfig = refined(
   object({
     nats: natsSettings,
-    kubernetes: optional(kubernetesSettings),
-    /** Shown in the header. Default the first server's host. */
-    name: optional(shortText),
-    /** Default loopback. */
-    host: optional(listenHost),
-    /** Default {@link DASHBOARD_PORT_DEFAULT}. With 0 the system picks one, and the log names it. */
-    port: optional(integer(0, 65_535)),
-    /** Declares that only a login proxy can reach the port. */
-    behindProxy: optional(flag),
-    logLevel: optional(oneOf(LOG_LEVELS)),
+    kubernetes: described("Reads the resources from Kubernetes, as in operator.json.", optional(kubernetesSettings)),
+    name: described("The fleet's name in the header. Default: the first server's host.", optional(shortText)),
+    host: described(
+      "The address to listen on. Default 127.0.0.1; anything but loopback needs behindProxy.",
+      optional(listenHost),
+    ),
+    port: described(
+      `The port to listen on. Default ${DASHBOARD_PORT_DEFAULT}. With 0 the system picks one, and the log names it.`,
+      optional(integer(0, 65_535)),
+    ),
+    behindProxy: described("Declares that only a proxy with a login can reach the port.", optional(flag)),
+    logLevel: described("The lowest level that is logged. Default info.", optional(oneOf(LOG_LEVELS))),
   }),
   (config) => {
     if (config.behindProxy || config.host === undefined || isLoopbackHost(config.host)) return config;

@@ -14,6 +14,7 @@ import {
   SERVICE_STOP_TIMEOUT_MS,
   SOCKET_READ_TIMEOUT_MS,
 } from "../contracts/limits.ts";
+import { described } from "../contracts/schema.ts";
 import { boundsDecoder } from "../lib/config/bounds.ts";
 import type { AgentUser } from "./services/agent_command.ts";
 import { SERVICE_RESTART_DELAY_MS } from "./services/service_manager.ts";
@@ -70,25 +71,42 @@ const bounds = boundsDecoder(DEFAULT_BOUNDS);
 export type UpdaterBounds = Decoded<typeof bounds>;
 
 export const updaterConfig = object({
-  /** The one device whose attempts are accepted. Absent on a device that joins: its agent learns the id, and checks it. */
-  deviceId: optional(deviceId),
-  /** `systemd`: units on a device. `process`: the updater supervises the agent itself. */
-  services: object({ kind: oneOf(["systemd", "process"]) }),
-  /**
-   * The user that runs the agent and the self-test under `process`; defaults to the updater's. Under `systemd`, the
-   * unit sets the user.
-   */
-  agentUser: optional(accountName),
-  /** The group that may connect to the socket; defaults to the updater's. */
-  socketGroup: optional(accountName),
-  tls: optional(object({
-    /** Certificates (PEM) to trust in addition to the system's. */
-    caFile: optional(absolutePath),
-  })),
-  oci: optional(object({
-    /** Whether to follow a registry's blob redirects, over https only and without credentials. */
-    followBlobRedirects: optional(flag),
-  })),
+  deviceId: described(
+    "The one device whose attempts are accepted. A device that joins leaves this check to its agent.",
+    optional(deviceId),
+  ),
+  services: described(
+    "What starts and stops the agent.",
+    object({
+      kind: described(
+        "Use systemd on a device. With process, the updater supervises the agent itself.",
+        oneOf(["systemd", "process"]),
+      ),
+    }),
+  ),
+  agentUser: described(
+    "With services.kind process, the user that runs the agent and its self-test. Default: the updater's.",
+    optional(accountName),
+  ),
+  socketGroup: described(
+    "The group that may connect to the socket, and so request upgrades. Default: the updater's.",
+    optional(accountName),
+  ),
+  tls: described(
+    "TLS for downloads of artifacts.",
+    optional(object({
+      caFile: described("CA certificates (PEM) to trust in addition to the system's.", optional(absolutePath)),
+    })),
+  ),
+  oci: described(
+    "Downloads from OCI registries.",
+    optional(object({
+      followBlobRedirects: described(
+        "Whether to follow redirects for a blob, over HTTPS and without credentials. Default true.",
+        optional(flag),
+      ),
+    })),
+  ),
   bounds: optional(bounds),
 });
 export type UpdaterConfig = Decoded<typeof updaterConfig>;

@@ -14,6 +14,7 @@ import {
   PATH_MAX_CHARS,
   SHORT_TEXT_MAX_CHARS,
 } from "../../contracts/limits.ts";
+import { described } from "../../contracts/schema.ts";
 import { type ClusterAccess, defaultKubeconfigs, readKubeconfig } from "../../fleet/stores/kubernetes/kubeconfig.ts";
 import { type BusAuth, NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { readConfig } from "../../lib/config/read_config.ts";
@@ -24,15 +25,30 @@ export const DEFAULT_SERVER = "nats://127.0.0.1:4222";
 const path = text({ what: "a path", maxChars: PATH_MAX_CHARS });
 
 export const connectionConfig = object({
-  servers: optional(list(text({ what: "a NATS URL", maxChars: ARTIFACT_URL_MAX_CHARS }), NATS_SERVERS_MAX, 1)),
-  user: optional(text({ what: "a user", maxChars: SHORT_TEXT_MAX_CHARS })),
-  passwordFile: optional(path),
-  tokenFile: optional(path),
-  credentialsFile: optional(path),
-  caFile: optional(path),
-  kubeconfig: optional(path),
-  context: optional(text({ what: "a context", maxChars: SHORT_TEXT_MAX_CHARS })),
-  namespace: optional(text({ what: "a namespace", maxChars: SHORT_TEXT_MAX_CHARS })),
+  servers: described(
+    `The NATS servers. Default ${DEFAULT_SERVER}.`,
+    optional(list(text({ what: "a NATS URL", maxChars: ARTIFACT_URL_MAX_CHARS }), NATS_SERVERS_MAX, 1)),
+  ),
+  user: described(
+    "The user to log in as. It needs passwordFile.",
+    optional(text({ what: "a user", maxChars: SHORT_TEXT_MAX_CHARS })),
+  ),
+  passwordFile: described("A file with the user's password.", optional(path)),
+  tokenFile: described("A file with a token to log in with.", optional(path)),
+  credentialsFile: described("A NATS credentials file to log in with: a user's JWT and nkey seed.", optional(path)),
+  caFile: described(
+    "CA certificates (PEM) in addition to the system's. Setting it makes TLS mandatory.",
+    optional(path),
+  ),
+  kubeconfig: described("A kubeconfig file, if the resources are in Kubernetes.", optional(path)),
+  context: described(
+    "A context of the kubeconfig. Default: its current one.",
+    optional(text({ what: "a context", maxChars: SHORT_TEXT_MAX_CHARS })),
+  ),
+  namespace: described(
+    "The fleet's namespace in Kubernetes. Default: that of the context.",
+    optional(text({ what: "a namespace", maxChars: SHORT_TEXT_MAX_CHARS })),
+  ),
 });
 
 export type ConnectionConfig = Decoded<typeof connectionConfig>;

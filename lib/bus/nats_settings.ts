@@ -18,6 +18,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { absolutePath, shortText } from "../../contracts/formats.ts";
 import type { Credential } from "../../contracts/joining.ts";
 import { NATS_CONNECT_TIMEOUT_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { described } from "../../contracts/schema.ts";
 import { serverUrl } from "../../contracts/server_url.ts";
 import {
   consumerNamePrefix,
@@ -54,17 +55,23 @@ const user = refined(shortText, (value, path) => {
   return value;
 });
 
-const natsShape = object({
-  /** All of them must belong to the same cluster. */
-  servers: list(serverUrl, NATS_SERVERS_MAX, 1),
-  user: optional(user),
-  passwordFile: optional(absolutePath),
-  tokenFile: optional(absolutePath),
-  /** A NATS credentials file: user JWT and nkey seed. */
-  credentialsFile: optional(absolutePath),
-  /** PEM roots, trusted in addition to the system's. Setting it makes TLS mandatory. */
-  caFile: optional(absolutePath),
-});
+const natsShape = described(
+  "The NATS servers, and at most one login.",
+  object({
+    servers: described("The servers, which must all belong to one cluster.", list(serverUrl, NATS_SERVERS_MAX, 1)),
+    user: described("The user to log in as. It needs passwordFile.", optional(user)),
+    passwordFile: described("A file with the user's password.", optional(absolutePath)),
+    tokenFile: described("A file with a token to log in with.", optional(absolutePath)),
+    credentialsFile: described(
+      "A NATS credentials file to log in with: a user's JWT and nkey seed.",
+      optional(absolutePath),
+    ),
+    caFile: described(
+      "CA certificates (PEM) in addition to the system's. Setting it makes TLS mandatory.",
+      optional(absolutePath),
+    ),
+  }),
+);
 
 export type NatsSettings = Decoded<typeof natsShape>;
 

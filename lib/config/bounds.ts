@@ -4,14 +4,17 @@
  * @module
  */
 import { type Decoder, integer, object, optional } from "../../contracts/codec.ts";
+import { described } from "../../contracts/schema.ts";
 
 /** The bounds in effect for a table of limits. */
 export type Bounds<Limits> = { readonly [Name in keyof Limits]: number };
 
 /** Decodes the `bounds` of a configuration: each name in `limits` is optional, from 1 up to its limit. */
 export function boundsDecoder<Limits extends Bounds<Limits>>(limits: Limits): Decoder<Partial<Bounds<Limits>>> {
-  const members = Object.entries<number>(limits).map(([name, limit]) => [name, optional(integer(1, limit))]);
-  return object(Object.fromEntries(members)) as Decoder<Partial<Bounds<Limits>>>;
+  const bound = (limit: number) => described("The default is the highest value.", optional(integer(1, limit)));
+  const members = Object.entries<number>(limits).map(([name, limit]) => [name, bound(limit)]);
+  const bounds = object(Object.fromEntries(members)) as Decoder<Partial<Bounds<Limits>>>;
+  return described("Shortens timeouts and intervals, in milliseconds, for tests and demos.", bounds);
 }
 
 /** The lower of a limit and its configured bound, if there is one. */

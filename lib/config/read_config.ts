@@ -88,7 +88,9 @@ export async function readConfig<T>(path: string, decoder: Decoder<T>, options: 
   }
   const { value, repeated } = read;
   const problems = knownProblems(decoder, value, "").map((problem) => fieldProblem(value, problem));
-  const ignored = [...repeated, ...unknownProblems(decoder, value).map(({ message }) => message)];
+  // Editors read `$schema` to find the file's JSON Schema.
+  const unknown = unknownProblems(decoder, value).filter(({ field }) => field !== "$schema");
+  const ignored = [...repeated, ...unknown.map(({ message }) => message)];
   const { onUnknown } = options;
   if (onUnknown === undefined) problems.push(...ignored);
   // Reported even when there are errors: a misspelt name is often why a field is missing.

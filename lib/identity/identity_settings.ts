@@ -5,6 +5,7 @@
  */
 import { type Decoded, decodeError, list, object, oneOf, optional, refined } from "../../contracts/codec.ts";
 import { absolutePath } from "../../contracts/formats.ts";
+import { described } from "../../contracts/schema.ts";
 import { identityWord, issuerUrl } from "./issuer.ts";
 
 /** Maximum number of scopes that an agent requests: each makes its token longer. */
@@ -19,18 +20,25 @@ export function zitadelRolesClaim(projectId: string): string {
 }
 
 const shape = object({
-  issuer: issuerUrl,
-  /** A service user's key, as Zitadel hands it out. */
-  keyFile: absolutePath,
-  /** The Zitadel project, from which the default scopes follow. */
-  projectId: optional(identityWord),
-  scopes: optional(list(identityWord, TOKEN_SCOPES_MAX)),
-  /** Default: Zitadel's, `/oauth/v2/token` below the issuer. */
-  tokenUrl: optional(issuerUrl),
-  /** Whether the assertion is the grant (the default) or authenticates a client: RFC 7523, sections 2.1 and 2.2. */
-  grant: optional(oneOf(["jwt-bearer", "client-credentials"])),
-  /** PEM roots for the issuer, trusted in addition to the system's. */
-  caFile: optional(absolutePath),
+  issuer: described("The issuer's URL. HTTPS, except on loopback.", issuerUrl),
+  keyFile: described("The key of the device's service user, as Zitadel hands it out.", absolutePath),
+  projectId: described(
+    "The Zitadel project, from which the scopes follow. Set either this or scopes.",
+    optional(identityWord),
+  ),
+  scopes: described(
+    "The scopes to request. Set either this or projectId.",
+    optional(list(identityWord, TOKEN_SCOPES_MAX)),
+  ),
+  tokenUrl: described(
+    "The token endpoint. Default: by discovery, or /oauth/v2/token below the issuer.",
+    optional(issuerUrl),
+  ),
+  grant: described(
+    "Whether the signed assertion is the grant (jwt-bearer, the default) or authenticates a client.",
+    optional(oneOf(["jwt-bearer", "client-credentials"])),
+  ),
+  caFile: described("CA certificates (PEM) for the issuer, in addition to the system's.", optional(absolutePath)),
 });
 
 export type IdentitySettings = Decoded<typeof shape>;

@@ -83,7 +83,7 @@ const metadataDecoder = {
   annotations: optional((value, path) => annotations(value, path)),
 };
 
-function documentDecoder(kind: ResourceKind) {
+export function documentDecoder(kind: ResourceKind) {
   return object({
     apiVersion: oneOf([API_VERSION]),
     kind: oneOf([kind]),

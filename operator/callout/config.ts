@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { type Decoded, object, oneOf, optional } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { absolutePath } from "../../contracts/formats.ts";
+import { described } from "../../contracts/schema.ts";
 import { REGISTRY_SETTINGS_FILE, registrySettings, tokenSettings } from "../../fleet/callout_settings.ts";
 import { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import { natsSecretFiles, type NatsSettings, natsSettings } from "../../lib/bus/nats_settings.ts";
@@ -35,15 +36,11 @@ export const CALLOUT_BOUNDS = {
 
 export const calloutSettings = object({
   nats: natsSettings,
-  /** Seed of the account key that the server knows as `auth_callout.issuer`. */
-  signingKeyFile: absolutePath,
-  /** Seed of the curve key that the server knows as `auth_callout.xkey`. */
-  encryptionKeyFile: absolutePath,
-  /** Default: no issuer. */
-  tokens: optional(tokenSettings),
-  /** Where to serve `/healthz`, `/readyz` and `/metrics`. Default nowhere. */
+  signingKeyFile: described("The seed of the account key that the server knows as auth_callout.issuer.", absolutePath),
+  encryptionKeyFile: described("The seed of the curve key that the server knows as auth_callout.xkey.", absolutePath),
+  tokens: described("Admits devices with access tokens from an OpenID issuer.", optional(tokenSettings)),
   metrics: optional(listenerSettings),
-  logLevel: optional(oneOf(LOG_LEVELS)),
+  logLevel: described("The lowest level that is logged. Default info.", optional(oneOf(LOG_LEVELS))),
   bounds: optional(boundsDecoder(CALLOUT_BOUNDS)),
 });
 

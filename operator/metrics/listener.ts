@@ -6,6 +6,7 @@
 import { isIP } from "node:net";
 import { type Decoded, integer, object, optional, text } from "../../contracts/codec.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
+import { described } from "../../contracts/schema.ts";
 import type { Logger } from "../../lib/log.ts";
 
 export const listenHost = text({
@@ -15,12 +16,16 @@ export const listenHost = text({
 });
 
 /** Decodes `metrics` in `operator.json`. */
-export const listenerSettings = object({
-  /** With 0 the system picks a port, and the log names it. */
-  port: integer(0, 65_535),
-  /** Default loopback, because the endpoints have no authentication. */
-  host: optional(listenHost),
-});
+export const listenerSettings = described(
+  "Where to serve /healthz, /readyz and /metrics. Default: nowhere.",
+  object({
+    port: described("The port to listen on. With 0 the system picks one, and the log names it.", integer(0, 65_535)),
+    host: described(
+      "The address to listen on. Default 127.0.0.1, because the endpoints have no login.",
+      optional(listenHost),
+    ),
+  }),
+);
 export type ListenerSettings = Decoded<typeof listenerSettings>;
 
 export interface Monitored {

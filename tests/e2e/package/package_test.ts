@@ -78,6 +78,12 @@ async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void
     await space.run(project, DENO, "check", "--all", "typed.ts");
   });
 
+  await t.step("a program can import the package's JSON Schemas", async () => {
+    const program = `import schema from "${config.name}/schemas/task.schema.json" with { type: "json" };`;
+    await Deno.writeTextFile(join(project, "schema.js"), `${program} console.log(schema.title);`);
+    assertEquals(await space.run(project, DENO, "run", "schema.js"), "TaskRun");
+  });
+
   await t.step("fleetctl demo upgrades its devices, and cleans up after Ctrl-C", async () => {
     const { code, output } = await interruptAfter(space, project, [fleetctl, "demo", "--plain"], /^2\. /m);
     assertStringIncludes(output, "Stopped by SIGINT; everything is cleaned up");

@@ -41,6 +41,12 @@ Deno.test("readConfig() returns the decoded file, even through a symlink", async
   });
 });
 
+Deno.test("readConfig() ignores the $schema with which a file tells editors its schema", async () => {
+  await withFile('{"$schema": "operator.schema.json", "port": 3}', 0o640, async (path) => {
+    assertEquals(await readConfig(path, decoder), { port: 3 });
+  });
+});
+
 Deno.test("readConfig() names every problem of the file at once", async () => {
   await withFile('{"port": 10, "verbose": "yes", "ports": 1}', 0o640, async (path) => {
     assertEquals(await configProblems(path), [
