@@ -46,6 +46,12 @@ function isAbsent(way: Way | Absent): way is Absent {
   return "whyAbsent" in way;
 }
 
+/** Plain `deno bench` may not read the environment, and would ask for permission on a terminal. */
+function isReversed(): boolean {
+  const { state } = Deno.permissions.querySync({ name: "env", variable: REVERSED_VARIABLE });
+  return state === "granted" && Deno.env.get(REVERSED_VARIABLE) === "1";
+}
+
 function register(group: string, name: string, way: Way, baseline: boolean, runs: number | undefined): void {
   // One run warms up; the runtime's default of twenty would take most of the time where a run takes long.
   const options = { group, name, baseline, ...(runs === undefined ? {} : { n: runs, warmup: 1 }) };
@@ -86,6 +92,6 @@ export function compare({ group, ours, theirs, aims = {}, runs, sizeBytes }: Com
   if (present.length === 0) return;
   const baseline = present[0]?.[0];
   const ways = [[OURS, ours] as const, ...present];
-  if (Deno.env.get(REVERSED_VARIABLE) === "1") ways.reverse();
+  if (isReversed()) ways.reverse();
   for (const [name, way] of ways) register(group, name, way, name === baseline, runs);
 }

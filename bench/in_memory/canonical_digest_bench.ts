@@ -6,16 +6,14 @@
  */
 import { createHash } from "node:crypto";
 import { canonicalDigest } from "../../contracts/digest.ts";
+import { attempt, statusRolledBack } from "../../testing/samples/upgrade_documents.ts";
 import { compare } from "../measure/comparison.ts";
 
-const SAMPLES = { attempt: "agent_upgrade_attempt.json", status: "agent_upgrade_status_rolled_back.json" };
+const SAMPLES = { attempt, status: statusRolledBack };
 /** Keeps what is computed alive. */
 let characters = 0;
 
-for (const [name, file] of Object.entries(SAMPLES)) {
-  const document: unknown = JSON.parse(
-    await Deno.readTextFile(new URL(`../../tests/golden/wire/${file}`, import.meta.url)),
-  );
+for (const [name, document] of Object.entries(SAMPLES)) {
   compare({
     group: `canonical-digest-${name}`,
     ours: {
