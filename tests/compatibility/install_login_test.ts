@@ -18,13 +18,13 @@ function provesKeys(agent: readonly string[], option: string): Promise<void> {
     const identity = await plane.issuer.enroll(DEVICE_ID, world.path("key.json"));
     const key = JSON.parse(await Deno.readTextFile(identity.keyFile));
     await world.write(world.path("unknown.json"), JSON.stringify({ ...key, keyId: "unknown" }), 0o600);
-    async function installKey(keyFile: string) {
+    async function installKey(keyFile: string, bounds = {}) {
       const config = {
         deviceId: DEVICE_ID,
         root: world.root,
         nats: { servers: [plane.url], caFile: plane.caFile },
         identity: { ...identity, keyFile },
-        bounds: { natsRetryWindowMs: 3_000, natsConnectTimeoutMs: 3_000 },
+        bounds,
       };
       await world.write(world.path("agent.json"), JSON.stringify(config));
       const env = { DENO_DIR: world.path("deno"), DENO_NO_UPDATE_CHECK: "1" };
@@ -36,7 +36,9 @@ function provesKeys(agent: readonly string[], option: string): Promise<void> {
     assertEquals([right.code, right.err], [0, ""]);
     assertMatch((await world.orders()).findLast((order) => order.includes("--config")) ?? "", new RegExp(option));
     const before = await Deno.readTextFile(world.device("/etc/harmony-fleet/agent.json"));
-    const wrong = await installKey(world.path("unknown.json"));
+    // Only the login that must fail gets a short window. A busy machine could not finish the other within it.
+    const short = { natsRetryWindowMs: 3_000, natsConnectTimeoutMs: 3_000 };
+    const wrong = await installKey(world.path("unknown.json"), short);
     assertMatch(wrong.err, /cannot log in with the new configuration: nats: .+\n.*restored the previous configuration/);
     assertEquals([wrong.code, await Deno.readTextFile(world.device("/etc/harmony-fleet/agent.json"))], [1, before]);
   });

@@ -304,12 +304,20 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       await engine.start(id);
       world.crash?.(id, 4);
       await waitUntil("4 restarts", async () => ((await only(world, "loop")).restarts ?? 0) >= 4, 60_000);
-      await engine.stop(id, true);
-      // Podman calls it stopped for as long as it may still restart it.
-      await waitUntil("its end", async () => (await only(world, "loop")).state === "exited", 30_000);
+      const end = async () => {
+        await engine.stop(id, true);
+        // Podman calls it stopped for as long as it may still restart it.
+        await waitUntil("its end", async () => (await only(world, "loop")).state === "exited", 30_000);
+      };
+      await end();
       assert((await only(world, "loop")).exitCode !== 0);
-      await engine.start(id);
-      assert(((await only(world, "loop")).restarts ?? 0) < 4);
+      // A look that comes late finds four new restarts. A count that went on would never be lower again.
+      await waitUntil("a count from zero", async () => {
+        await engine.start(id);
+        if (((await only(world, "loop")).restarts ?? 0) < 4) return true;
+        await end();
+        return false;
+      });
       await engine.stop(id);
       await engine.remove(id);
     },
