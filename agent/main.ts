@@ -233,7 +233,7 @@ async function runWithId(
 ): Promise<void> {
   const { config } = options;
   const formerIds = await formerIdsOf(config, host.log);
-  const { log, ...logs } = deviceLogs(config, podmanSocket(config), host, formerIds);
+  const { log, ...logs } = deviceLogs(config, podmanSocket(config), host, formerIds, Deno.env.get("HOME"));
   using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
   const login = joining && memberAuth(joining.member);
   const auth = login ? { ...login, source: joining } : configuredAuth(config, tokens);

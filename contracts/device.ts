@@ -113,6 +113,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   workloads: optional(workloadSupport),
   binarySha256: optional(sha256Hex),
   logs: optional(flag),
+  hostLogs: optional(flag),
   hold: optional(deviceHold),
   serverMove: optional(integer(0)),
   serverTrust: optional(serverTrust),
@@ -142,6 +143,8 @@ export type DeviceInfo = {
   readonly binarySha256?: string;
   /** Whether the agent answers requests for logs; absent for older agents, which do not. */
   readonly logs?: boolean;
+  /** Whether the agent also passes on requests for the host's logs; absent for older agents, and if logs are off. */
+  readonly hostLogs?: boolean;
   /** The updater's hold, while it is in force. */
   readonly hold?: DeviceHold;
   /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */

@@ -21,6 +21,7 @@ pure("a device info validates every field", () => {
     inventory: TILL_INVENTORY,
     workloads,
     logs: true,
+    hostLogs: true,
     serverMove: 1,
     serverTrust: { caFile: false, authorities: ["0123456789abcdef"] },
     metered: true,

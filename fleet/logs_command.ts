@@ -1,9 +1,10 @@
 /**
- * The `fleetctl logs` command that shows why a deployment has failed on a device.
+ * The `fleetctl logs` commands that advice suggests.
  *
  * @module
  */
 import type { DeploymentReason } from "../contracts/fleet_deployment.ts";
+import type { HostLogName } from "../contracts/logs.ts";
 import { shell, type ShellCommand } from "../lib/shell_command.ts";
 
 /** After any other failure, the program has not run and so has printed nothing. */
@@ -13,6 +14,10 @@ const REASONS_WITH_OUTPUT: readonly string[] = [
   "ContainerUnhealthy",
   "RolledBack",
 ] satisfies DeploymentReason[];
+
+export function hostLogCommand(device: string, log: HostLogName): ShellCommand {
+  return shell`fleetctl logs ${device} --host ${log}`;
+}
 
 /** Undefined if no container's output would explain the failure. */
 export function logsCommand(

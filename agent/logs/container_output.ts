@@ -3,22 +3,16 @@
  *
  * @module
  */
-import { Buffer } from "node:buffer";
 import { join } from "node:path";
-import { decodeBytes, type Decoded, integer, map, nullable, object, optional } from "../../contracts/codec.ts";
+import { type Decoded, integer, map, nullable, object, optional } from "../../contracts/codec.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { REDACTED } from "../../lib/printable.ts";
-import { engineError } from "../podman/engine_error.ts";
 import { anyString } from "../podman/podman_answers.ts";
 import { containerPath, decoded, PodmanApi } from "../podman/podman_api.ts";
-import { PODMAN_ANSWER_MAX_BYTES } from "../podman/podman_http.ts";
 import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import type { Cursor } from "./cursor.ts";
 import { type LogEnd, readLogFile } from "./log_file.ts";
-
-/** Shorter lines of a secret are not hidden, in characters: a `}` would turn up everywhere. */
-const SECRET_LINE_MIN_CHARS = 4;
+import { withoutSecrets } from "./without_secrets.ts";
 
 /** Podman's log drivers that write a file. Both use the same format. */
 const FILE_DRIVERS = ["k8s-file", "json-file"];
@@ -89,27 +83,7 @@ export class PodmanOutput implements ContainerOutput {
     const { Path, Type } = found.HostConfig.LogConfig;
     if (!Path || !FILE_DRIVERS.includes(Type)) return null;
     const { lines, ...end } = await readLogFile(Path, tail, cursor);
-    const secrets = lines.length === 0 ? [] : await this.#secretLines(join(found.StaticDir, "../../.."));
-    const hidden = (text: string) => secrets.reduce((shown, secret) => shown.replaceAll(secret, REDACTED), text);
-    return { ...end, lines: lines.map((line) => ({ ...line, text: hidden(line.text) })) };
-  }
-
-  /** The lines of all of Podman's secrets, longest first. They come from its file: the API of 4.3 reveals no value. */
-  async #secretLines(storage: string): Promise<string[]> {
-    const path = `${storage}/secrets/filedriver/secretsdata.json`;
-    const bytes = await this.#options.fileSystem.readFile(path, PODMAN_ANSWER_MAX_BYTES);
-    if (bytes === null) return [];
-    let values: Record<string, string>;
-    try {
-      values = decodeBytes(map(anyString, anyString, Number.MAX_SAFE_INTEGER), bytes, PODMAN_ANSWER_MAX_BYTES);
-    } catch {
-      // The parser's message could quote a value.
-      throw engineError("E_ENGINE_ANSWER", `Cannot hide the values of secrets: ${path} is damaged`);
-    }
-    return Object.values(values)
-      .flatMap((value) => Buffer.from(value, "base64").toString().split("\n"))
-      .map((line) => line.trim())
-      .filter((line) => line.length >= SECRET_LINE_MIN_CHARS)
-      .sort((one, other) => other.length - one.length);
+    const storage = join(found.StaticDir, "../../..");
+    return { ...end, lines: await withoutSecrets(lines, storage, this.#options.fileSystem) };
   }
 }

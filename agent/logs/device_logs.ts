@@ -10,8 +10,10 @@ import type { AgentConfig } from "../config.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import { AgentLines } from "./agent_lines.ts";
 import { PodmanOutput } from "./container_output.ts";
+import { type HostOutput, hostOutput } from "./host_output.ts";
 import { LastWords } from "./last_words.ts";
 import { LogService } from "./log_service.ts";
+import { withoutSecrets } from "./without_secrets.ts";
 
 interface DeviceLogs {
   /** The logger that the agent must use. */
@@ -21,18 +23,30 @@ interface DeviceLogs {
   readonly lastWords?: LastWords;
 }
 
-/** @param socket Podman's; null when the agent manages no workloads */
+/**
+ * @param socket Podman's; null when the agent manages no workloads
+ * @param home The home folder of the agent's account
+ */
 export function deviceLogs(
   { deviceId, logLevel, logs, paths }: AgentConfig,
   socket: string | null,
   ports: { readonly clock: Clock; readonly fileSystem: FileSystem; readonly log: Logger },
   formerIds?: FormerIds,
+  home?: string,
 ): DeviceLogs {
   if (!logs.enabled) return { log: ports.log };
   const { clock, fileSystem } = ports;
   const agent = new AgentLines(clock);
   const log = agent.recording(ports.log, logLevel);
-  const common = { deviceId, agent, clock, log };
+  const fromUpdater = hostOutput(paths.updaterSocket);
+  const host: HostOutput = async (query, signal) => {
+    const found = await fromUpdater(query, signal);
+    if (socket === null || home === undefined) return found;
+    // Podman is not asked for its storage folder, because the kernel's log is needed most when Podman hangs.
+    const storage = `${home}/.local/share/containers/storage`;
+    return { ...found, lines: await withoutSecrets(found.lines, storage, fileSystem) };
+  };
+  const common = { deviceId, agent, host, clock, log };
   if (socket === null) return { log, service: new LogService({ ...common, containers: null }) };
   const output = new PodmanOutput({ socket, deviceId, formerIds, fileSystem });
   const directory = `${paths.agentStateDirectory}/last-words`;

@@ -27,6 +27,7 @@ import { podmanName, successorName } from "../workloads/container_labels.ts";
 import type { AgentLines } from "./agent_lines.ts";
 import type { ContainerOutput } from "./container_output.ts";
 import { type Cursor, firstAfter } from "./cursor.ts";
+import { HOST_OUTPUT_TIMEOUT_MS, type HostOutput } from "./host_output.ts";
 import type { LastWords } from "./last_words.ts";
 import type { LogEnd } from "./log_file.ts";
 import { NewestLines } from "./newest_lines.ts";
@@ -43,6 +44,7 @@ const LINES_MAX_BYTES = LOG_ANSWER_MAX_BYTES - 1_024;
 interface LogServiceOptions {
   readonly deviceId: string;
   readonly agent: Pick<AgentLines, "lines">;
+  readonly host: HostOutput;
   /** Null when the agent manages no workloads. */
   readonly containers: { readonly output: ContainerOutput; readonly lastWords: Pick<LastWords, "read"> } | null;
   readonly clock: Clock;
@@ -51,6 +53,8 @@ interface LogServiceOptions {
 
 interface Found extends LogEnd {
   readonly origin?: string;
+  readonly hostCursor?: string | undefined;
+  readonly late?: true | undefined;
 }
 
 export class LogService {
@@ -98,7 +102,8 @@ export class LogService {
     try {
       const wanted = decodeBytes(logRequest, request, LOG_REQUEST_MAX_BYTES);
       const options = { clock: this.#options.clock, signal };
-      return await withDeadline(READ_TIMEOUT_MS, "read the log", (limit) => this.#read(wanted, limit), options);
+      const timeoutMs = READ_TIMEOUT_MS + (wanted.host === undefined ? 0 : HOST_OUTPUT_TIMEOUT_MS);
+      return await withDeadline(timeoutMs, "read the log", (limit) => this.#read(wanted, limit), options);
     } catch (error) {
       return refusal(errorText(error), isFleetError(error, "E_NOT_FOUND") ? "NotFound" : "Unavailable");
     }
@@ -108,21 +113,26 @@ export class LogService {
     const { afterUs, sinceS, tail } = request;
     const nowUs = 1_000 * this.#options.clock.nowMs();
     const cursor = afterUs === undefined ? undefined : { afterUs, nowUs };
-    const { cursorUs, isCut, lines, origin } = await this.#find(request, cursor, signal);
+    const { cursorUs, isCut, lines, ...found } = await this.#find(request, cursor, signal);
     const wanted = lines.filter(({ atUs }) => sinceS === undefined || atUs > nowUs - 1e6 * sinceS);
     const newest = new NewestLines(tail, LINES_MAX_BYTES);
     for (const line of wanted) newest.add(line);
     const cut = (isCut && wanted.length === lines.length) || newest.isCut || undefined;
     // An empty log has no cursor of its own, and a rollback may bring the follower back to the log before it.
-    return defined({ schema: LOGS_SCHEMA, lines: newest.lines, cursorUs: cursorUs || (afterUs ?? 0), cut, origin });
+    return defined({ schema: LOGS_SCHEMA, lines: newest.lines, cursorUs: cursorUs || (afterUs ?? 0), cut, ...found });
   }
 
   async #find(
-    { container, previous, tail }: LogRequest,
+    { afterHostCursor: after, container, host, previous, tail }: LogRequest,
     cursor: Cursor | undefined,
     signal: AbortSignal,
   ): Promise<Found> {
     const { agent, containers } = this.#options;
+    if (host !== undefined) {
+      const query = defined({ log: host, previous, tail: Math.max(1, tail), after });
+      const { cursor: hostCursor = after, cutBy, lines } = await this.#options.host(query, signal);
+      return { lines, cursorUs: 0, hostCursor, isCut: cutBy === "size", late: cutBy === "time" || undefined };
+    }
     if (container === undefined) return linesAfter(agent.lines, cursor);
     if (containers === null) throw notFound("it runs no containers, because Podman is not enabled");
     const path = `${container.deployment}/${container.name}`;

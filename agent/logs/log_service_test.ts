@@ -13,6 +13,7 @@ import { LastWords } from "./last_words.ts";
 import { LogService } from "./log_service.ts";
 
 const APP = { deployment: "web", name: "app" };
+const NO_HOST = () => Promise.resolve({ lines: [] });
 const NEVER = new AbortController().signal;
 
 function device() {
@@ -24,7 +25,14 @@ function device() {
   const output: ContainerOutput = { open: (name) => Promise.resolve(containers.get(name) ?? null) };
   const fileSystem = new MemoryFileSystem();
   const lastWords = new LastWords({ directory: "/words", output, fileSystem, clock, log });
-  const service = new LogService({ deviceId: "d", agent, containers: { output, lastWords }, clock, log });
+  const service = new LogService({
+    deviceId: "d",
+    host: NO_HOST,
+    agent,
+    containers: { output, lastWords },
+    clock,
+    log,
+  });
   function add(name: string, texts: readonly string[], changes: Partial<OwnContainer> = {}): void {
     const [deployment = "", container = ""] = name.split(/[._]/);
     containers.set(name, {

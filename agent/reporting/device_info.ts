@@ -159,6 +159,7 @@ export class DeviceInfoPublisher {
       step,
       ...defined({ ...optional, metered: this.#options.metering?.isOn }),
       logs: this.#options.servesLogs ?? false,
+      ...this.#options.servesLogs ? { hostLogs: true } : {},
       bootId: facts.bootId,
       startedAt: this.#startedAt,
       updatedAt,

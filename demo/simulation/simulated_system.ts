@@ -8,6 +8,7 @@ import { pause } from "../../lib/async.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import type { OperatingSystem } from "../../updater/commands/serve.ts";
 import type { BootFallback, PackageManager, StepResult } from "../../updater/system_upgrade/ports.ts";
+import { SimulatedJournal } from "./simulated_journal.ts";
 
 /** The updater exits with this to have the demo reboot its device. No real updater does. */
 export const REBOOT_EXIT_CODE = 100;
@@ -31,10 +32,12 @@ const NO_FALLBACK: BootFallback = {
 export async function simulatedSystem(root: string): Promise<OperatingSystem> {
   const bootFile = `${root}/simulated-boot.json`;
   const { bootId, count }: Boot = await Deno.readTextFile(bootFile).then(JSON.parse, () => newBoot(bootFile, 0));
+  const logs = await SimulatedJournal.open(root, bootId, kernelOf(count));
   return {
+    logs,
     boot: { bootId, kernel: kernelOf(count) },
     steps: {
-      packages: simulatedApt(count),
+      packages: simulatedApt(count, logs),
       fallback: NO_FALLBACK,
       host: {
         spaces: () => Promise.resolve([{ path: "/", device: 1, freeBytes: 2 ** 34 }]),
@@ -49,7 +52,7 @@ export async function simulatedSystem(root: string): Promise<OperatingSystem> {
   };
 }
 
-function simulatedApt(reboots: number): PackageManager {
+function simulatedApt(reboots: number, logs: SimulatedJournal): PackageManager {
   const plan = {
     upgraded: [{ name: "simulated-libssl", from: `3.0.${reboots}`, to: `3.0.${reboots + 1}` }],
     installed: [{ name: `linux-image-${kernelOf(reboots + 1)}`, to: "1" }],
@@ -64,7 +67,11 @@ function simulatedApt(reboots: number): PackageManager {
       Promise.resolve({ ok: true, value: { plan, archiveBytes: ARCHIVE_BYTES, downloadBytes: ARCHIVE_BYTES } }),
     download: step,
     configure: (_, signal) => step(signal),
-    upgrade: (_, signal) => step(signal),
+    upgrade: async (_, signal) => {
+      const packages = [...plan.upgraded, ...plan.installed];
+      await logs.write("system-upgrade", packages.map(({ name, to }) => `Setting up ${name} (${to}) ...`));
+      return await step(signal);
+    },
     removeOldKernels: () => Promise.resolve(),
     tidy: () => Promise.resolve(),
   };

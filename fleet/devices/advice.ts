@@ -16,6 +16,7 @@ import { reportedValue } from "../fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
 import { extraSilenceMs } from "../liveness.ts";
+import { hostLogCommand } from "../logs_command.ts";
 import { fullDisks, isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
 import type { DeviceDetails } from "./sections.ts";
@@ -30,7 +31,6 @@ export const CREDENTIALS_EXPIRY_WARNING_MS = 14 * 24 * 60 * 60_000;
 
 const AGENT_CONFIG = managedPaths().agentConfig;
 const CHECK_NAME = `check that this name matches deviceId in ${AGENT_CONFIG} on the device`;
-const CHECK_AGENT_LOG = "on the device: journalctl -u fleet-agent --since -10m";
 const CHECK_CLOCK = "check time synchronization on the device: timedatectl status";
 const CHECK_UPDATER = [
   "on the device, as root: systemctl status fleet-updater",
@@ -64,14 +64,14 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     ),
     silence(status, details),
     startup(status, name),
-    restarting(status),
+    restarting(status, name),
     failedUpgrade(status, details),
     rollback(status, details),
     blockedRelease(status, details),
     ...workloadAdvice(details),
     ...awaitedDeployments(details),
     failedSystemUpgrade(details),
-    failedPackage(status),
+    failedPackage(status, name),
     ...vitalsAdvice(details),
   ].filter((advice) => advice !== undefined);
 }
@@ -80,9 +80,11 @@ function advise(code: string, problem: string, steps: readonly string[] = []): A
   return { code, problem, steps };
 }
 
-/** The journal is for a device that sends no logs. */
 function agentLogSteps(name: string): string[] {
-  return [`read the agent's log: ${shell`fleetctl logs ${name}`}`, `or ${CHECK_AGENT_LOG}`];
+  return [
+    `read the agent's log: ${shell`fleetctl logs ${name}`}`,
+    `or with its earlier runs: ${hostLogCommand(name, "agent")}`,
+  ];
 }
 
 function quarantine({ quarantined, upgrade }: DeviceStatus): Advice | undefined {
@@ -95,11 +97,11 @@ function quarantine({ quarantined, upgrade }: DeviceStatus): Advice | undefined 
   ]);
 }
 
-function failedPackage({ packageProblem }: DeviceStatus): Advice | undefined {
+function failedPackage({ packageProblem }: DeviceStatus, name: string): Advice | undefined {
   if (packageProblem === undefined) return undefined;
   return advise("UpdaterPackageFailed", `The previous updater is still running: ${packageProblem}`, [
     "fix the cause or publish a fixed package, then start 'fleetctl task run'",
-    "on the device: journalctl -u fleet-updater-takeover -u fleet-updater",
+    `read the updater's log: ${hostLogCommand(name, "updater")}`,
   ]);
 }
 
@@ -168,12 +170,15 @@ function startup({ step, blocked, updaterVersion }: DeviceStatus, name: string):
   );
 }
 
-function restarting({ restartingSince: since }: DeviceStatus): Advice | undefined {
+function restarting({ restartingSince: since }: DeviceStatus, name: string): Advice | undefined {
   if (since === undefined) return undefined;
-  return advise("Restarting", `The agent has kept restarting since ${since}`, [CHECK_AGENT_LOG]);
+  return advise("Restarting", `The agent has kept restarting since ${since}`, [
+    `see why it ended: ${hostLogCommand(name, "agent")}`,
+    "if it never stays up long enough to answer, on the device: journalctl -u fleet-agent",
+  ]);
 }
 
-function failedUpgrade(status: DeviceStatus, { isReleaseStopped }: DeviceDetails): Advice | undefined {
+function failedUpgrade(status: DeviceStatus, { device, isReleaseStopped }: DeviceDetails): Advice | undefined {
   const { quarantined, upgrade, desiredReason, desiredRelease = "NAME" } = status;
   if (quarantined || (desiredReason !== "Failed" && desiredReason !== "RolledBack")) return undefined;
   const earlier = status.earlierFailures?.find(({ blocking }) => blocking);
@@ -189,10 +194,14 @@ function failedUpgrade(status: DeviceStatus, { isReleaseStopped }: DeviceDetails
   const outcome = desiredReason === "RolledBack"
     ? "and was rolled back; the previous agent is running again"
     : "before the switch; the previous agent never stopped";
-  return advise(desiredReason, `${failure} ${outcome}`, failureSteps(upgrade, isReleaseStopped));
+  return advise(desiredReason, `${failure} ${outcome}`, failureSteps(upgrade, isReleaseStopped, device.metadata.name));
 }
 
-function failureSteps({ failureClass, releaseName = "NAME" }: DeviceUpgrade, isReleaseStopped: boolean): string[] {
+function failureSteps(
+  { failureClass, releaseName = "NAME" }: DeviceUpgrade,
+  isReleaseStopped: boolean,
+  name: string,
+): string[] {
   const retry = `then retry, which is not automatic: ${shell`fleetctl release retry ${releaseName}`}`;
   const pause = shell`fleetctl release pause ${releaseName}`;
   switch (failureClass) {
@@ -211,7 +220,7 @@ function failureSteps({ failureClass, releaseName = "NAME" }: DeviceUpgrade, isR
         "apply the corrected release; devices try a corrected artifact immediately",
       ];
     default:
-      return ["report this as a bug, with the device's log: journalctl -u fleet-updater --since -1h", retry];
+      return [`report this as a bug, with the updater's log: ${hostLogCommand(name, "updater")}`, retry];
   }
 }
 
@@ -311,7 +320,7 @@ const FIND_CONFLICT = "on the device, find the package to hold, pin or fix: apt-
 /** The other reasons clear up without help, or need more explanation than one line. */
 const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>>> = {
   DiskFull: "free up space on that file system, as root: apt-get clean; apt autoremove --purge",
-  ReadOnlyFileSystem: "mount it if it is not mounted; otherwise check dmesg, because the disk may be failing",
+  ReadOnlyFileSystem: "mount it if it is not mounted; otherwise the disk may be failing, so read the kernel's log",
   DpkgBroken: FIX_PACKAGES,
   UpgradeFailed: FIX_PACKAGES,
   UpgradeTimedOut: FIX_PACKAGES,
@@ -330,6 +339,7 @@ function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice 
   const { error, reason = "Internal" } = latest;
   return advise("SystemUpgradeFailed", withCause(`The last system upgrade failed (${reason})`, error), [
     SYSTEM_UPGRADE_STEPS[reason as SystemUpgradeReason] ?? `look up ${reason} in docs/guides/system-upgrades.md`,
+    ...reason === "ReadOnlyFileSystem" ? [`to read it: ${hostLogCommand(device.metadata.name, "kernel")}`] : [],
     `then start a new task: ${shell`fleetctl task run NAME --group GROUP -l device-id=${device.metadata.name}`}`,
   ]);
 }

@@ -100,7 +100,7 @@ Deno.test("deviceAdvice() points to the updater when a running agent has lost it
   const { updaterVersion: _, ...status } = sampleDeviceStatus({ step: "ready", blocked: "it waits" });
   const steps = (device: Device) => deviceAdvice({ ...details, device })[0]?.steps.join("\n") ?? "";
   assert(steps({ ...details.device, status }).includes("systemctl status fleet-updater"));
-  assert(steps(details.device).includes("journalctl -u fleet-agent"));
+  assert(steps(details.device).includes("--host agent"));
 });
 
 Deno.test("deviceAdvice() lists problems that need a site visit first", () => {
@@ -123,8 +123,8 @@ Deno.test("deviceAdvice() gives different steps for each failure class", () => {
   assert(text(failed("version")).includes("fleetctl release pause r"));
   assert(text(failed("environment")).includes("fleetctl release retry r"));
   assert(text(failed("policy")).includes("fleetctl get release r -o yaml"));
-  assert(text(failed("internal")).includes("journalctl -u fleet-updater"));
-  assert(text(failed(undefined)).includes("journalctl -u fleet-updater"));
+  assert(text(failed("internal")).includes("--host updater"));
+  assert(text(failed(undefined)).includes("--host updater"));
   assert(text({ desiredRelease: "r", desiredReason: "Failed" }).includes("failed here earlier"));
   assertEquals(codes({ ...failed("version"), desiredReason: "RolledBack" }), ["RolledBack"]);
 });

@@ -14,7 +14,6 @@ import {
   type SystemUpgradeStatus,
   type SystemUpgradeSummary,
 } from "../../contracts/system_upgrade.ts";
-import { shell } from "../../lib/shell_command.ts";
 import { entryState, foundReport } from "../deployments/reports.ts";
 import { deploymentStatusColumns } from "../deployments/kind.ts";
 import { type Block, type CellValue, type Field, section, tableBlock, toned } from "../display/blocks.ts";
@@ -27,6 +26,7 @@ import {
   type SystemUpgradeOnDevice,
 } from "../fleet_access.ts";
 import { phaseTone } from "../kind.ts";
+import { hostLogCommand } from "../logs_command.ts";
 
 /** Maximum number of system upgrades per device that `fleetctl describe` lists; JSON has all that are kept. */
 export const SYSTEM_UPGRADES_LISTED_MAX = 10;
@@ -60,10 +60,7 @@ function agentUpgradeBlocks(details: DeviceDetails): Block[] {
   const waiting: Field = ["Waiting", unansweredIntent(details)];
   if (upgradeStatus.kind === "absent") return [{ fields: [waiting] }];
   const status = upgradeStatus.value;
-  const { attemptId, rejectedRevision, downloadedBytes, drainMs, journalUnit, invocationId, postMortem } = status;
-  const journal = invocationId === undefined
-    ? shell`journalctl -u ${journalUnit}`
-    : shell`journalctl -u ${journalUnit} _SYSTEMD_INVOCATION_ID=${invocationId}`;
+  const { attemptId, rejectedRevision, downloadedBytes, drainMs, journalUnit, postMortem } = status;
   const fields: Field[] = [
     phaseField(status),
     ["Target", status.targetVersion],
@@ -74,7 +71,7 @@ function agentUpgradeBlocks(details: DeviceDetails): Block[] {
     ["Drained in", drainMs === undefined ? undefined : duration(drainMs)],
     ["Detail", status.detail || undefined],
     ["Error", toned(status.error, "bad")],
-    ["Journal", journalUnit && journal],
+    ["Journal", journalUnit && hostLogCommand(details.device.metadata.name, "agent")],
     waiting,
   ];
   return [{ fields }, timeline(status), ...(postMortem === undefined ? [] : [postMortemSection(postMortem)])];
@@ -101,7 +98,7 @@ function postMortemSection(postMortem: PostMortem): Block {
 }
 
 /** The running or latest upgrade in full, and the others as one row each. */
-function systemUpgradeBlocks({ systemUpgrades: { found, problem }, nowMs }: DeviceDetails): Block[] {
+function systemUpgradeBlocks({ device, systemUpgrades: { found, problem }, nowMs }: DeviceDetails): Block[] {
   if (problem !== undefined) return [problemBlock("unavailable", problem)];
   const main = found.find(({ status }) => status.kind === "value" && !isTerminalSystemPhase(status.value.phase)) ??
     found.find(({ status }) => status.kind === "value");
@@ -119,14 +116,19 @@ function systemUpgradeBlocks({ systemUpgrades: { found, problem }, nowMs }: Devi
   if (main?.status.kind !== "value") return [table, more];
   const status = main.status.value;
   return [
-    { fields: systemUpgradeFields(main, status, nowMs) },
+    { fields: systemUpgradeFields(device.metadata.name, main, status, nowMs) },
     section("Last lines", { lines: status.failedCommand?.lastLines ?? [] }),
     timeline(status),
     section("Others", table, more),
   ];
 }
 
-function systemUpgradeFields(task: SystemUpgradeOnDevice, status: SystemUpgradeStatus, nowMs: number): Field[] {
+function systemUpgradeFields(
+  device: string,
+  task: SystemUpgradeOnDevice,
+  status: SystemUpgradeStatus,
+  nowMs: number,
+): Field[] {
   const { completedAt, failedCommand, firstHeartbeat, journalUnit, startedAt, summary = {} } = status;
   const names = (group?: PackageGroup) => group?.names.length ? partialList(group.names, group.count) : undefined;
   const elapsed = completedAt && duration(Date.parse(completedAt) - Date.parse(startedAt));
@@ -151,7 +153,7 @@ function systemUpgradeFields(task: SystemUpgradeOnDevice, status: SystemUpgradeS
     ["Detail", status.detail],
     ["Error", toned(status.error, "bad")],
     ["Command", failedCommand && joined([failedCommand.command, exitText(failedCommand)])],
-    ["Journal", journalUnit && shell`journalctl -u ${journalUnit}`],
+    ["Journal", journalUnit && hostLogCommand(device, "system-upgrade")],
   ];
 }
 

@@ -12,7 +12,7 @@ import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
 import { joined, withCause, withDetail } from "../display/format.ts";
 import { type FleetAccess, reportedValue } from "../fleet_access.ts";
-import { logsCommand } from "../logs_command.ts";
+import { hostLogCommand, logsCommand } from "../logs_command.ts";
 import { setSecretCommand } from "../secrets/advice.ts";
 import { memberOf, namedBy } from "../secrets/device_values.ts";
 import { type DeviceDetails, isReportOutdated } from "./sections.ts";
@@ -20,6 +20,8 @@ import { type DeviceDetails, isReportOutdated } from "./sections.ts";
 interface WorkloadHelp {
   readonly steps: readonly string[];
   readonly retries?: true;
+  /** Whether the agent's log says more about the cause. */
+  readonly isInAgentLog?: true;
 }
 
 const INSPECT_CONTAINERS: WorkloadHelp = {
@@ -52,8 +54,8 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
       "check the image's name in the manifest, and the device's login if the registry needs one",
       "if the registry was down, wait: devices pull again by themselves",
       "on the device: check that it reaches the registry and has free disk space",
-      "on the device: journalctl -u fleet-agent --since -1h",
     ],
+    isInAgentLog: true,
     retries: true,
   },
   LabelMissing: { steps: ["give the device that label, or the variable a default"] },
@@ -64,6 +66,10 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
   SecretMissing: { steps: missingSecretSteps([], []), retries: true },
 };
+
+function stepsOn(device: string, { isInAgentLog, steps }: WorkloadHelp): readonly string[] {
+  return isInAgentLog ? [...steps, `read the agent's log: ${hostLogCommand(device, "agent")}`] : steps;
+}
 
 function missingSecretSteps(names: readonly string[], groups: readonly string[]): string[] {
   return [
@@ -79,7 +85,9 @@ export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
     if (status.kind !== "value" || status.value.phase !== "failed" || isReportOutdated(found)) return [];
     const { containers, error, name = deploymentId, reason } = status.value;
     const failed = containers.filter(({ state }) => state === "failed").map((container) => container.name);
-    const { steps, retries } = WORKLOAD_HELP[reason ?? ""] ?? INSPECT_CONTAINERS;
+    const help = WORKLOAD_HELP[reason ?? ""] ?? INSPECT_CONTAINERS;
+    const { retries } = help;
+    const steps = stepsOn(deviceId, help);
     const problem = `The device cannot run ${withDetail(name, joined(failed))}${retries ? " and keeps retrying" : ""}`;
     const compare = `see whether other devices fail too: ${shell`fleetctl describe deployment ${name}`}`;
     const logs = logsCommand(deviceId, name, status.value);
@@ -107,7 +115,9 @@ export async function causeAdvice({ metadata, spec, status }: FleetDeployment, f
   // The deployment's own advice covers containers that fail.
   if (reason === "ContainerFailed" || reason === "RolledBack") return [];
   const advice = { code: "DeploymentFailed", problem: `${deviceId} cannot run it because of ${reason}` };
-  if (reason !== "SecretMissing") return [{ ...advice, steps: WORKLOAD_HELP[reason]?.steps ?? [] }];
+  if (reason !== "SecretMissing") {
+    return [{ ...advice, steps: stepsOn(deviceId, WORKLOAD_HELP[reason] ?? INSPECT_CONTAINERS) }];
+  }
   const delivered = found.entry?.document.values?.secrets;
   const unset = namedBy(spec.podmanV0).secrets.filter((name) => memberOf(delivered, name) === undefined);
   // The advice about that removal knows whose secret it was.

@@ -67,7 +67,9 @@ export function holdAdvice(
   const steps: Readonly<Record<string, string[]>> = {
     CanaryFailed: [look, undo, retry],
     CanaryRestarted: [
-      noun === "release" ? `on ${hold.device}, see why the agent ended: journalctl -u fleet-agent` : look,
+      noun === "release"
+        ? `see why the agent ended: ${shell`fleetctl logs ${hold.device ?? "NAME"} --host agent`}`
+        : look,
       undo,
       retry,
     ],

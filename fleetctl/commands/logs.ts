@@ -6,8 +6,12 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import { HOST_LOG_TIMEOUT_MS } from "../../contracts/host_logs.ts";
 import {
   type ContainerPath,
+  HOST_LOGS,
+  HOST_LOGS_SCHEMA,
+  type HostLogName,
   LOG_LINES_MAX,
   type LogAnswer,
   type LogRequest,
@@ -29,13 +33,22 @@ const HELP = `
 The device must be online. 'fleetctl describe device NAME' lists its deployments, and
 'fleetctl describe deployment NAME' their containers.
 
+--host reads the device's journal:
+  agent            the agent, including earlier runs and why they ended
+  updater          the updater, which installs agents and starts system upgrades
+  system-upgrade   what apt and dpkg printed while they changed packages
+  kernel           the kernel's messages since the device booted
+
 Examples:
   fleetctl logs device-1                        the agent's recent lines
   fleetctl logs device-1 web/nginx --since 1h   a container's output
   fleetctl logs device-1 web/nginx --follow     and what it prints from now on
-  fleetctl logs device-1 web/nginx --previous   the last words of the one that was rolled back`;
+  fleetctl logs device-1 web/nginx --previous   the last words of the one that was rolled back
+  fleetctl logs device-1 --host updater         why an upgrade failed
+  fleetctl logs device-1 --host kernel -p       the kernel's last lines before the reboot`;
 
 interface LogsOptions {
+  readonly host?: HostLogName;
   readonly tail?: number;
   /** In s. */
   readonly since?: number;
@@ -45,20 +58,26 @@ interface LogsOptions {
 }
 
 export function addLogs(root: Command, runner: CommandRunner): void {
-  const logs = root.command("logs").description("show the output of a container, or a device's agent")
+  const logs = root.command("logs").description("show the logs of a container, or of a device's agent or host")
     .argument("<device>", "device name", (name) => checkedName(root, "Device", name))
     .argument("[deployment/container]", "whose output (default: the agent's)", (text) => parseContainer(root, text))
+    .addOption(new Option("--host <log>", "a log from the device's journal").choices(HOST_LOGS))
     .option("--tail <lines>", `only the last lines (default: ${TAIL_DEFAULT}, or all with --since)`, parseTail)
     .option("--since <span>", "only lines of the last 90s, 15m, 2h or 1d", parseSince)
     .addOption(new Option("-f, --follow", "keep printing new lines").conflicts("previous"))
-    .option("-p, --previous", "the container that was last rolled back or replaced")
-    .option("--timestamps", "start each line with the device's time, as the agent's always do")
+    .option("-p, --previous", "the container that was last rolled back or replaced; with --host, the previous boot")
+    .option("--timestamps", "start each line with the device's time, as is always done for the agent and the host")
     .addHelpText("after", HELP);
   logs.action((device: string, container: ContainerPath | undefined, options: LogsOptions) => {
-    if (options.previous && container === undefined) logs.error("--previous needs a DEPLOYMENT/CONTAINER");
+    const isForHost = options.host !== undefined;
+    if (isForHost && container !== undefined) logs.error("--host cannot be combined with a DEPLOYMENT/CONTAINER");
+    if (options.previous && container === undefined && !isForHost) {
+      logs.error("--previous needs a DEPLOYMENT/CONTAINER or --host");
+    }
     return runner.onServer(async (core, { timeoutMs }) => {
-      await requireLogs(core, device);
-      const ask = (request: LogRequest, id?: string) => askForLogs(core, device, request, timeoutMs, id);
+      await requireLogs(core, device, isForHost);
+      const waitMs = timeoutMs + (isForHost ? HOST_LOG_TIMEOUT_MS : 0);
+      const ask = (request: LogRequest, id?: string) => askForLogs(core, device, request, waitMs, id);
       await showLogs(ask, container, options, runner.world);
     });
   });
@@ -87,20 +106,26 @@ function parseSince(text: string): number {
 async function showLogs(
   ask: (request: LogRequest, id?: string) => Promise<LogAnswer>,
   container: ContainerPath | undefined,
-  { follow, previous, since: sinceS, tail, timestamps }: LogsOptions,
+  { follow, host, previous, since: sinceS, tail, timestamps }: LogsOptions,
   { signal, terminal }: FleetctlWorld,
 ): Promise<void> {
-  async function show(request: Omit<LogRequest, "schema">, id?: string): Promise<number> {
-    const { cursorUs, cut, lines, origin } = await ask(defined({ schema: LOGS_SCHEMA, container, ...request }), id);
+  async function show(request: Omit<LogRequest, "schema">, id?: string): Promise<LogAnswer> {
+    const schema = host === undefined ? LOGS_SCHEMA : HOST_LOGS_SCHEMA;
+    const answer = await ask(defined({ schema, container, host, ...request }), id);
+    const { cut, late, lines, origin } = answer;
     if (origin !== undefined) await note(terminal, `the last lines of ${origin}`);
     if (cut || lines.length === LOG_LINES_MAX) await note(terminal, "the answer is full, so older lines are left out");
+    if (late) await note(terminal, "the device is reading its journal slowly, so older lines are left out");
     const time = (atUs: number) => timestamps || !container ? `${new Date(atUs / 1_000).toISOString()} ` : "";
     await terminal.out(lines.map(({ atUs, text }) => `${time(atUs)}${printableLogLine(text)}\n`).join(""));
-    return cursorUs;
+    return answer;
   }
 
   const lines = tail ?? (sinceS === undefined ? TAIL_DEFAULT : LOG_LINES_MAX);
-  let afterUs = await show(defined({ tail: lines, sinceS, previous }));
+  let last = await show(defined({ tail: lines, sinceS, previous }));
+  if (host !== undefined && last.hostCursor === undefined && !last.late) {
+    await note(terminal, `the device's journal has no ${host} lines${previous ? " from the previous boot" : ""}`);
+  }
   let problem: string | undefined;
   let id = crypto.randomUUID();
   let askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
@@ -109,7 +134,7 @@ async function showLogs(
     // After a timeout, the same request follows without a pause: on a slow link its answer may arrive at any moment.
     askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
     try {
-      afterUs = await show({ tail: LOG_LINES_MAX, afterUs }, id);
+      last = await show(defined({ tail: LOG_LINES_MAX, afterUs: last.cursorUs, afterHostCursor: last.hostCursor }), id);
       id = crypto.randomUUID();
       problem = undefined;
     } catch (error) {

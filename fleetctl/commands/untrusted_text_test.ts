@@ -1,4 +1,4 @@
-import { assert, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
@@ -33,7 +33,7 @@ Deno.test("a URL's signature is hidden from people, but kept in machine-readable
   assertStringIncludes((await runLine(fleet, "export")).out, signed("5ec2"));
 });
 
-Deno.test("what a device reports stays one word in a suggested command", async () => {
+Deno.test("what a device reports stays out of a suggested command", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.device("d1", ["edge"], sampleDeviceStatus({}));
   await fleet.report(BUCKETS.upgradeStatus, "d1", {
@@ -50,5 +50,6 @@ Deno.test("what a device reports stays one word in a suggested command", async (
     invocationId: "$(reboot)",
   }, 0);
   const { out } = await runLine(fleet, "describe device d1");
-  assertStringIncludes(out, "journalctl -u 'a; reboot' _SYSTEMD_INVOCATION_ID='$(reboot)'\n");
+  assertStringIncludes(out, " fleetctl logs d1 --host agent\n");
+  assertEquals(out.match(/reboot/g), null);
 });

@@ -24,15 +24,18 @@ function logsError(device: string, code: string, problem: string): FleetError {
 }
 
 /** @throws {FleetError} unless this login, the server and the device all allow a request */
-export async function requireLogs(core: BusCore, device: string): Promise<void> {
+export async function requireLogs(core: BusCore, device: string, isForHost: boolean): Promise<void> {
   const refuse = (code: string, problem: string) => logsError(device, code, problem);
   const viewer = readOnlyUser(core.options.auth);
   if (viewer !== undefined) throw new ReadOnlyError(`read the logs of ${device}`, viewer);
   const entry = await new NatsBucket(core, BUCKETS.deviceInfo).get(deviceKey(device));
   if (entry === null) throw refuse("E_NOT_FOUND", "no agent has reported under this name");
-  const { agentVersion, logs } = decodeBytes(deviceInfo, entry.value, documentMaxBytes(BUCKETS.deviceInfo));
+  const { agentVersion, hostLogs, logs } = decodeBytes(deviceInfo, entry.value, documentMaxBytes(BUCKETS.deviceInfo));
   if (logs === undefined) throw refuse("E_LOGS", `its agent ${agentVersion} is too old to send them; upgrade it`);
   if (!logs) throw refuse("E_LOGS_OFF", "they are switched off by logs.enabled in its agent.json");
+  if (isForHost && !hostLogs) {
+    throw refuse("E_LOGS", `its agent ${agentVersion} is too old to send the host's logs; upgrade it`);
+  }
   if (!await carriesAnswers(core, device)) {
     throw refuse("E_LOGS", "an earlier release configured the NATS server; run 'install.sh --control-plane' again");
   }

@@ -10,6 +10,7 @@ import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import type { UpdaterBounds, UpdaterConfig } from "../config.ts";
+import { journalctl } from "../host_logs/journalctl.ts";
 import { currentBootId } from "../services/processes.ts";
 import { systemTool } from "../services/systemd/system_tool.ts";
 import { AptPackageManager } from "../system_upgrade/apt/apt_package_manager.ts";
@@ -24,6 +25,9 @@ export async function linuxSystem(paths: ManagedPaths, config: UpdaterConfig, lo
   return {
     boot: bootId === undefined ? null : { bootId, kernel: Deno.osRelease() },
     steps: config.services.kind === "systemd" ? await aptSteps(paths, config.bounds ?? {}, log) : null,
+    logs: config.services.kind === "systemd" && bootId !== undefined
+      ? journalctl(systemTool(systemClock), bootId)
+      : null,
   };
 }
 

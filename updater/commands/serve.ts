@@ -14,6 +14,7 @@ import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { artifactFetcher } from "../../lib/fetch/fetcher.ts";
+import { environment as processEnvironment } from "../../lib/http/proxy.ts";
 import type { Logger } from "../../lib/log.ts";
 import { MEMORY_TRIM_ENVIRONMENT } from "../../lib/memory_trim.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
@@ -23,6 +24,9 @@ import { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
 import { selfTestProber } from "../agent_upgrade/probe.ts";
 import { UpgradeService } from "../agent_upgrade/upgrade_service.ts";
 import { resolveAccounts, type UpdaterConfig } from "../config.ts";
+import { proxyPasswords } from "../host_logs/entry_lines.ts";
+import { HostLogService } from "../host_logs/host_log_service.ts";
+import type { SystemJournal } from "../host_logs/system_journal.ts";
 import { Mutex } from "../machine/mutex.ts";
 import { UNJOINED_ID } from "../repair/replace_records.ts";
 import { RepairService, serveRepairSocket } from "../repair/repair_service.ts";
@@ -51,6 +55,8 @@ export interface OperatingSystem {
   readonly boot: BootFacts | null;
   /** Null if it cannot be upgraded. */
   readonly steps: StepContext | null;
+  /** Null if it has no system journal. */
+  readonly logs: SystemJournal | null;
 }
 
 interface ServeCommand {
@@ -130,6 +136,7 @@ interface Updater {
   readonly services: ManagedService;
   readonly upgrades: UpgradeService;
   readonly systemUpgrades: SystemUpgrades;
+  readonly hostLogs: HostLogService;
   /** Starts the part of an agent upgrade's recovery that comes after READY. */
   readonly proceed: () => void;
   readonly admissionLock: Mutex;
@@ -203,6 +210,11 @@ async function recoverUpdater(
     services,
     upgrades,
     systemUpgrades,
+    hostLogs: new HostLogService({
+      journal: system.logs,
+      passwords: proxyPasswords(processEnvironment),
+      clock: systemClock,
+    }),
     proceed,
     admissionLock: admission.lock,
     socketGid,
@@ -221,6 +233,7 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
     mode: SOCKET_MODE,
     gid: updater.socketGid,
     handlers: upgrades,
+    hostLogs: updater.hostLogs,
     onRequest: () => requested.wake(),
     bounds: { readTimeoutMs: config.bounds?.socketReadTimeoutMs },
     log,

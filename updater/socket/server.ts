@@ -10,6 +10,7 @@ import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { type HostLogRequest, hostLogRequest } from "../../contracts/host_logs.ts";
 import {
   SHORT_TEXT_MAX_CHARS,
   SOCKET_HANDLERS_MAX,
@@ -20,6 +21,7 @@ import {
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import {
   encodeUpdaterResponse,
+  UPDATER_PROTOCOL,
   type UpdaterErrorCode,
   type UpdaterRequest,
   updaterRequest,
@@ -29,6 +31,7 @@ import {
 import { loweredBound } from "../../lib/config/bounds.ts";
 import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
+import type { HostLogAnswer, HostLogService } from "../host_logs/host_log_service.ts";
 import { refuse } from "../machine/refusal.ts";
 import { type RequestServer, serveRequests, type UnixSocketPlace } from "./request_server.ts";
 import { StateWatch } from "./state_watch.ts";
@@ -65,6 +68,7 @@ export interface SocketBounds {
 
 interface UpdaterSocketOptions extends UnixSocketPlace {
   readonly handlers: UpdaterHandlers;
+  readonly hostLogs?: Pick<HostLogService, "answer">;
   readonly onRequest?: () => void;
   readonly log: Logger;
   /** Stops the server. Waiting clients get `E_STOPPING`. */
@@ -113,14 +117,18 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
     }
   }
 
-  async function answer(bytes: Uint8Array): Promise<UpdaterResponse> {
+  async function answer(bytes: Uint8Array): Promise<UpdaterResponse | HostLogAnswer> {
     if (bytes.byteLength === 0) return refusal("E_REQUEST_INVALID", "the request is empty");
-    let request: UpdaterRequest;
+    let request: UpdaterRequest | HostLogRequest;
     try {
-      request = decodeBytes(updaterRequest, bytes, SOCKET_MESSAGE_MAX_BYTES);
+      request = decodeBytes(anyRequest, bytes, SOCKET_MESSAGE_MAX_BYTES);
     } catch (error) {
       if (!isFleetError(error)) throw error;
       return refusal("E_REQUEST_INVALID", errorText(error), shownField(error.field));
+    }
+    // Reading a log changes nothing, so it wakes neither the waiting clients nor the checks of the stores.
+    if (request.request === "logs") {
+      return await options.hostLogs?.answer(request, signal) ?? refusal("E_UNSUPPORTED_OPERATION", "it serves no logs");
     }
     options.onRequest?.();
     if (request.request !== "status") watch.wakeAll();
@@ -136,10 +144,15 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
   const { finished } = serveRequests({
     ...options,
     readTimeoutMs: bounds?.readTimeoutMs,
-    answer: async (bytes) => encodeUpdaterResponse(await answer(bytes)),
+    answer: async (bytes) => ({ protocol: UPDATER_PROTOCOL, ...await answer(bytes) }),
     refuse: (code, message) => encodeUpdaterResponse(refusal(code, message)),
   });
   return { finished, readState: () => watch.read() };
+}
+
+function anyRequest(value: unknown, path: string): UpdaterRequest | HostLogRequest {
+  const isForLogs = (value as { request?: unknown } | null)?.request === "logs";
+  return isForLogs ? hostLogRequest(value, path) : updaterRequest(value, path);
 }
 
 const LATE = {

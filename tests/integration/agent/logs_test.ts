@@ -32,15 +32,16 @@ async function startFleet(accounts?: string, link?: Link) {
   const auth = (user: string) => ({ kind: "password", user, password: { value: "x" } } as const);
   const admin = stack.adopt(await openTestBus(server, { auth: auth("admin") }), (bus) => bus.close());
   await admin.ensureBuckets(BUCKET_SPECS.filter(({ name }) => name === BUCKETS.deviceInfo), 1, 1);
-  const report = async (logs?: boolean) =>
-    await (await admin.bucket(BUCKETS.deviceInfo)).put("d", bytesOf({ ...INFO, logs }));
+  const report = async (logs?: boolean, hostLogs?: boolean) =>
+    await (await admin.bucket(BUCKETS.deviceInfo)).put("d", bytesOf({ ...INFO, logs, hostLogs }));
   await report(true);
   const { port } = link === undefined ? server : stack.use(await startSlowLink(server.port, link));
   const url = `nats://127.0.0.1:${port}`;
   const bus = stack.adopt(await openTestBus({ url }, { auth: auth("d"), deviceId: "d" }), (opened) => opened.close());
   const statuses: unknown[] = [];
   bus.onStatus((status) => statuses.push(status));
-  const settings = agentConfig({ deviceId: "d", nats: { servers: [server.url] } }, "");
+  const root = stack.adopt(await Deno.makeTempDir(), (path) => Deno.remove(path));
+  const settings = agentConfig({ deviceId: "d", root, nats: { servers: [server.url] } }, "");
   const { log, service } = deviceLogs(settings, null, {
     clock: systemClock,
     fileSystem: osFileSystem,
@@ -93,16 +94,35 @@ Deno.test("fleetctl logs", async (t) => {
     assert(await following.catch((error) => error === ending.signal.reason));
     assertEquals(terminal.stdout.match(/\w+$/gm), ["first", "second", "third"]);
   });
+  await t.step("asks for a log of the host only if the agent knows them", async () => {
+    await using _ = await fleet.serve();
+    await fails(`${logs} d --host kernel`, 1, "too old to send the host's logs");
+    await fleet.report(true, true);
+    await fails(`${logs} d --host kernel --previous`, 1, "its updater does not answer");
+  });
   await t.step("says why a device cannot answer", async () => {
     await fails(`${logs} d`, 5, "Cannot read the logs of d: it is offline\n");
     await fails(`${logs} other`, 3, "no agent has reported");
     await fleet.report(false);
     await fails(`${logs} d`, 6, "switched off");
+    await fails(`${logs} d --host kernel`, 6, "switched off");
     await fleet.report();
     await fails(`${logs} d`, 1, "too old");
   });
   await t.step("refuses a wrong command line", async () => {
-    for (const words of ["web", "web/a/b", "web/A", "--previous", "web/a -p -f", "--tail 2001", "--since today"]) {
+    for (
+      const words of [
+        "web",
+        "web/a/b",
+        "web/A",
+        "--previous",
+        "web/a -p -f",
+        "--tail 2001",
+        "--since today",
+        "--host ssh",
+        "web/a --host agent",
+      ]
+    ) {
       await fails(`${logs} d ${words}`, 2);
     }
   });

@@ -95,6 +95,9 @@ const PROPERTIES: Readonly<Record<(typeof UNIT_PROPERTIES)[number], number>> = {
 const OPTIONS: Readonly<Record<string, number>> = {
   "-i": 198,
   "-p": 183,
+  "--all": 183,
+  // With an id and an offset
+  "--boot": 206,
   "--collect": 236,
   "--description": 206,
   "--dump-configuration-items": 183,
@@ -104,9 +107,11 @@ const OPTIONS: Readonly<Record<string, number>> = {
   "--no-pager": 183,
   "--now": 220,
   "--output": 183,
+  "--output-fields": 236,
   "--pipe": 235,
   "--property": 211,
   "--quiet": 183,
+  "--reverse": 198,
   "--setenv": 211,
   "--signal": 183,
   "--since": 195,

@@ -1,0 +1,103 @@
+/**
+ * Answers requests for the host's logs. It shares no lock with upgrades and writes nothing, so it cannot hold one up.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { defined } from "../../contracts/defined.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { HOST_LOG_TIMEOUT_MS, type HostLog, type HostLogRequest } from "../../contracts/host_logs.ts";
+import { LOG_ANSWER_MAX_BYTES, type LogLine } from "../../contracts/logs.ts";
+import type { UpdaterRefusal } from "../../contracts/updater_protocol.ts";
+import { type Clock, withDeadline } from "../../lib/deadline.ts";
+import { refuse } from "../machine/refusal.ts";
+import { entryLines } from "./entry_lines.ts";
+import type { JournalEnd, JournalEntry, SystemJournal } from "./system_journal.ts";
+
+/** A follower asks every second, and usually misses fewer entries than this. */
+const FOLLOW_ENTRIES = 20;
+/** What the lines of a response may take as JSON, in bytes: more than an answer holds, since the agent shortens them. */
+const LINES_MAX_BYTES = 2 * LOG_ANSWER_MAX_BYTES;
+/** Time that is kept for ending a late journalctl and returning what it has printed, in ms. */
+const WRAP_UP_MS = 5_000;
+const BOOT_MARK = "-- the device booted --";
+
+export type HostLogAnswer =
+  | { readonly ok: true; readonly log: HostLog | null }
+  | { readonly ok: false; readonly error: UpdaterRefusal };
+
+interface HostLogOptions {
+  /** Null if the updater runs without systemd. */
+  readonly journal: SystemJournal | null;
+  /** Hidden wherever they occur. */
+  readonly passwords: readonly string[];
+  readonly clock: Clock;
+}
+
+export class HostLogService {
+  readonly #options: HostLogOptions;
+  #isReading = false;
+
+  constructor(options: HostLogOptions) {
+    this.#options = options;
+  }
+
+  async answer(request: HostLogRequest, signal: AbortSignal): Promise<HostLogAnswer> {
+    const { clock, journal, passwords } = this.#options;
+    if (journal === null) {
+      return { ok: false, error: refuse("E_UNSUPPORTED_OPERATION", "it runs without systemd, so it has no journal") };
+    }
+    // One read at a time leaves the disk, the processor and the socket's handlers to upgrades.
+    if (this.#isReading) {
+      return { ok: false, error: refuse("E_TOO_MANY_CLIENTS", "it is still reading another log", "environment") };
+    }
+    this.#isReading = true;
+    try {
+      const read = (limit: AbortSignal) => this.#read(journal, request, limit);
+      const end = await withDeadline(HOST_LOG_TIMEOUT_MS, "read the journal", read, { clock, signal });
+      return { ok: true, log: end && logOf(end, request, passwords) };
+    } catch (error) {
+      if (signal.aborted) return { ok: false, error: refuse("E_STOPPING", "it is stopping", "environment") };
+      if (!isFleetError(error)) throw error;
+      return { ok: false, error: refuse("E_INTERNAL", errorText(error), "environment") };
+    } finally {
+      this.#isReading = false;
+    }
+  }
+
+  async #read(journal: SystemJournal, request: HostLogRequest, signal: AbortSignal): Promise<JournalEnd | null> {
+    const { after, log, previous = false, tail } = request;
+    const { clock } = this.#options;
+    const endMs = clock.monotonicMs() + HOST_LOG_TIMEOUT_MS - WRAP_UP_MS;
+    const last = (count: number) =>
+      journal.read({ log, previous, count, timeoutMs: Math.max(1, Math.round(endMs - clock.monotonicMs())) }, signal);
+    if (after === undefined || tail <= FOLLOW_ENTRIES) return await last(tail);
+    const end = await last(FOLLOW_ENTRIES);
+    const mayMissSome = end?.entries.length === FOLLOW_ENTRIES && !end.entries.some(({ cursor }) => cursor === after);
+    return mayMissSome ? await last(tail) : end;
+  }
+}
+
+function logOf({ cutBy, entries }: JournalEnd, { after, tail }: HostLogRequest, passwords: readonly string[]): HostLog {
+  const newestFirst: LogLine[] = [];
+  const result = (limit?: HostLog["cutBy"]) =>
+    defined({ lines: newestFirst.toReversed(), cursor: entries[0]?.cursor, cutBy: limit });
+  let bytes = 0;
+  for (const [index, entry] of entries.entries()) {
+    // The position in the journal decides what is new, because the clock may have been set back.
+    if (entry.cursor === after) return result();
+    for (const text of textsOf(entry, entries[index + 1], passwords).toReversed()) {
+      if (newestFirst.length === tail) return result();
+      const line = { atUs: entry.atUs, text };
+      bytes += Buffer.byteLength(JSON.stringify(line));
+      if (bytes > LINES_MAX_BYTES) return result("size");
+      newestFirst.push(line);
+    }
+  }
+  return result(cutBy);
+}
+
+function textsOf(entry: JournalEntry, before: JournalEntry | undefined, passwords: readonly string[]): string[] {
+  const lines = entryLines(entry.message, passwords);
+  return before === undefined || before.bootId === entry.bootId ? lines : [BOOT_MARK, ...lines];
+}

@@ -1,0 +1,66 @@
+/**
+ * Reads the system's journal with `journalctl`. Of a request, only a number reaches the command line.
+ *
+ * @module
+ */
+import { FleetError } from "../../contracts/errors.ts";
+import type { HostLogName } from "../../contracts/logs.ts";
+import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, type SystemTool, type ToolRun } from "../services/systemd/system_tool.ts";
+import type { JournalEnd, JournalEntry, SystemJournal } from "./system_journal.ts";
+
+const FILTERS: Readonly<Record<HostLogName, readonly string[]>> = {
+  "agent": ["--unit=fleet-agent.service"],
+  "updater": ["--unit=fleet-updater.service", "--unit=fleet-updater-takeover.service"],
+  // journalctl fails if it gets only a pattern and no unit matches it, so the second unit is named in full.
+  "system-upgrade": ["--unit=fleet-system-upgrade-*", "--unit=fleet-system-upgrade-step.service"],
+  "kernel": ["_TRANSPORT=kernel"],
+};
+
+/** The newest entry comes first, so a read that runs out of time or space still has the lines that matter most. */
+const FORMAT = ["--quiet", "--no-pager", "--reverse", "--all", "--output=json", "--output-fields=MESSAGE"];
+
+/** @param bootId Of this boot. journalctl cannot tell it: inside a container, the sandbox may see the host's */
+export function journalctl(tool: SystemTool, bootId: string): SystemJournal {
+  const thisBoot = bootId.replaceAll("-", "");
+  return {
+    async read({ count, log, previous, timeoutMs }, signal) {
+      const run = (...args: string[]) => tool("journalctl", [...FORMAT, ...args], timeoutMs, signal);
+      const last = [`--lines=${count}`, ...FILTERS[log]];
+      if (!previous) return endOf(await run(...last, ...log === "kernel" ? [`_BOOT_ID=${thisBoot}`] : []));
+      const previousBoot = `--boot=${thisBoot}-1`;
+      const read = await run(previousBoot, ...last);
+      if (read.end !== "exit" || read.stdout.length > 0) return endOf(read);
+      // Without a previous boot, journalctl fails or succeeds depending on its version and on where the journal is kept.
+      if (read.exitCode !== 0) return /\bboot\b/i.test(read.message) ? null : endOf(read);
+      const { cutBy, entries } = endOf(await run(previousBoot, "--lines=1"));
+      return entries.length === 0 && cutBy === undefined ? null : { entries: [] };
+    },
+  };
+}
+
+function endOf({ end, exitCode, message, stdout }: ToolRun): JournalEnd {
+  const entries = new TextDecoder().decode(stdout).split("\n").flatMap((line) => entryOf(line) ?? []);
+  if (end === "exit" && exitCode === 0) return { entries };
+  if (end === "late") return { entries, cutBy: "time" };
+  // After a power cut, an old file of the journal may be damaged. The entries that are newer than it are still good.
+  if (entries.length > 0 || stdout.length >= SYSTEM_TOOL_OUTPUT_MAX_BYTES) return { entries, cutBy: "size" };
+  throw new FleetError(`journalctl failed: ${message}`, { code: "E_HOST_LOG" });
+}
+
+/** Undefined for a line that a limit has cut short. */
+function entryOf(line: string): JournalEntry | undefined {
+  try {
+    const { __CURSOR: cursor, __REALTIME_TIMESTAMP: time, _BOOT_ID: bootId, MESSAGE: message } = JSON.parse(line);
+    return { cursor, bootId, atUs: Number(time), message: textOf(message) };
+  } catch {
+    return undefined;
+  }
+}
+
+/** journalctl prints a message with control characters, such as dpkg's progress, as a list of bytes. */
+function textOf(message: unknown): string {
+  if (typeof message === "string") return message;
+  if (!Array.isArray(message)) return "";
+  if (typeof message[0] === "number") return new TextDecoder().decode(Uint8Array.from(message));
+  return message.map(textOf).join("\n");
+}

@@ -1,0 +1,38 @@
+/**
+ * The port through which the updater reads the system's journal.
+ *
+ * @module
+ */
+import type { HostLogName } from "../../contracts/logs.ts";
+
+export interface JournalEntry {
+  /** Names this entry and no other, in printable ASCII. */
+  readonly cursor: string;
+  readonly bootId: string;
+  readonly atUs: number;
+  readonly message: string;
+}
+
+export interface JournalQuery {
+  readonly log: HostLogName;
+  /** Only the boot before this one. Otherwise the kernel's log covers this boot, and the other logs cover every boot. */
+  readonly previous: boolean;
+  readonly count: number;
+  readonly timeoutMs: number;
+}
+
+export interface JournalEnd {
+  /** Newest first. */
+  readonly entries: readonly JournalEntry[];
+  /** The limit that ended the read before it had `count` entries. */
+  readonly cutBy?: "size" | "time";
+}
+
+export interface SystemJournal {
+  /**
+   * The last entries of a log. Null if the query asks for the previous boot and the journal has none.
+   *
+   * @throws {FleetError} `E_HOST_LOG` if the journal cannot be read
+   */
+  read(query: JournalQuery, signal: AbortSignal): Promise<JournalEnd | null>;
+}
