@@ -1,4 +1,4 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertStringIncludes } from "@std/assert";
 import { REPOSITORY_ROOT } from "../build/bundle.ts";
 import { parseBenchReport } from "./measure/bench_report.ts";
 
@@ -7,7 +7,9 @@ Deno.test("deno bench needs no permission and no file name, and measures each su
   const args = ["bench", "--no-check", "--json"];
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), { args, cwd: REPOSITORY_ROOT }).output();
   assertEquals(success, true, new TextDecoder().decode(stderr));
-  const groups = Map.groupBy(parseBenchReport(new TextDecoder().decode(stdout)), ({ group }) => group);
+  const report = new TextDecoder().decode(stdout);
+  assertStringIncludes(report, '"sha256-stream-16mib/ours"');
+  const groups = Map.groupBy(parseBenchReport(report), ({ group }) => group);
   assertEquals([...groups.keys()].sort(), [
     "canonical-digest-attempt",
     "canonical-digest-status",

@@ -44,9 +44,10 @@ export function parseBenchReport(text: string): BenchTime[] {
   return report.benches.map(benchTime);
 }
 
-function benchTime({ group, name, baseline, results }: RawBench): BenchTime {
-  if (typeof name !== "string") throw new Error("Cannot read the report of deno bench: a benchmark has no name");
-  if (typeof group !== "string") throw new Error(`Cannot compare the benchmark ${name}: it is in no group`);
+function benchTime({ group, name: fullName, baseline, results }: RawBench): BenchTime {
+  if (typeof fullName !== "string") throw new Error("Cannot read the report of deno bench: a benchmark has no name");
+  if (typeof group !== "string") throw new Error(`Cannot compare the benchmark ${fullName}: it is in no group`);
+  const name = fullName.replace(`${group}/`, "");
   const [result] = results ?? [];
   if (result?.failed !== undefined) {
     throw new Error(`The benchmark ${group}/${name} failed: ${firstText(result.failed)}`);

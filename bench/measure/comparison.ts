@@ -53,8 +53,10 @@ function isReversed(): boolean {
 }
 
 function register(group: string, name: string, way: Way, baseline: boolean, runs: number | undefined): void {
+  // `deno bench --filter` sees only the name, so the name includes the group.
+  const fullName = `${group}/${name}`;
   // One run warms up; the runtime's default of twenty would take most of the time where a run takes long.
-  const options = { group, name, baseline, ...(runs === undefined ? {} : { n: runs, warmup: 1 }) };
+  const options = { group, name: fullName, baseline, ...(runs === undefined ? {} : { n: runs, warmup: 1 }) };
   if ("runSync" in way) {
     Deno.bench({ ...options, fn: way.runSync });
     return;
