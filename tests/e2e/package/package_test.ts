@@ -73,8 +73,8 @@ async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void
   const fleetctl = join(project, "node_modules", config.name, "dist/package/bin/fleetctl.js");
   await t.step("the package's types have their fields", async () => {
     await Deno.writeTextFile(join(project, "typed.ts"), TYPED_PROGRAM);
-    // The contracts need neither Deno's declarations nor Node's, which would take most of the time.
-    await Deno.writeTextFile(join(project, "deno.json"), '{"compilerOptions":{"lib":["esnext"],"types":[]}}');
+    // The types need only `AbortSignal` of a runtime. Deno's or Node's declarations would take most of the time.
+    await Deno.writeTextFile(join(project, "deno.json"), '{"compilerOptions":{"lib":["esnext","dom"],"types":[]}}');
     await space.run(project, DENO, "check", "--all", "typed.ts");
   });
 
