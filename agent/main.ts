@@ -4,7 +4,8 @@
  * @module
  */
 import { defined } from "../contracts/defined.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/limits.ts";
+import type { Inventory } from "../contracts/inventory.ts";
+import { SOCKET_MESSAGE_MAX_BYTES, SOCKET_STATUS_TIMEOUT_MS } from "../contracts/limits.ts";
 import { formatReadinessStatus } from "../contracts/readiness.ts";
 import { askCallout } from "../lib/bus/ask_callout.ts";
 import { connectBus, connectBusWithin } from "../lib/bus/connect.ts";
@@ -40,6 +41,7 @@ import { PodmanEngine } from "./podman/podman_engine.ts";
 import { podmanUserFiles } from "./podman/podman_user_files.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
+import { readHostSettings } from "./reporting/host_settings.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
 import { FormerIds } from "./workloads/former_ids.ts";
 
@@ -85,14 +87,26 @@ function configuredAuth({ nats }: AgentConfig, tokens: TokenKeeper | null): BusA
   return tokens === null ? natsAuth(nats) : { kind: "token-source", source: tokens };
 }
 
-function joiningOf(config: Settings, { bootId }: DeviceFacts, notifier: Notifier, log: Logger): Joining | null {
+/** A device must be able to join while its updater is down. */
+async function inventoryOf(config: Settings, { hostName }: DeviceFacts, signal: AbortSignal): Promise<Inventory> {
+  const state = await updaterOf(config).status(SOCKET_STATUS_TIMEOUT_MS, signal).catch(() => null);
+  return { ...state?.inventory, ...readHostSettings(config.root, hostName) };
+}
+
+function joiningOf(config: Settings, facts: DeviceFacts, notifier: Notifier, log: Logger): Joining | null {
   if (config.join === undefined) return null;
   return new Joining({
     fleetId: config.join.fleetId,
     files: new JoiningFiles(osFileSystem, config.paths),
-    ask: (auth, signal) => askCallout({ ...busOptions(config, "fleet-agent joining", auth), auth }, signal),
+    ask: async (login, signal) => {
+      const auth = {
+        ...login,
+        credential: { ...login.credential, inventory: await inventoryOf(config, facts, signal) },
+      };
+      return await askCallout({ ...busOptions(config, "fleet-agent joining", auth), auth }, signal);
+    },
     onKeptOut: (problem) => void notifier.notify({ status: formatReadinessStatus("nats", problem) }),
-    bootId,
+    bootId: facts.bootId,
     bounds: config.bounds,
     clock: systemClock,
     log,

@@ -22,6 +22,7 @@ import {
   version,
 } from "./formats.ts";
 import { type Inventory, inventory } from "./inventory.ts";
+import { tokenId } from "./joining.ts";
 import {
   CAPABILITIES_MAX,
   EARLIER_FAILURES_MAX,
@@ -159,6 +160,13 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     })),
   ),
   inventory: described("What the device says about its machine. Nothing verifies it.", optional(inventory)),
+  joined: described(
+    "How the device got its key. Absent unless it joined with a token.",
+    optional(object({
+      tokenId: described("The id of the join token.", tokenId),
+      at: described("When it asked to join.", instant),
+    })),
+  ),
   systemUpgradedAt: described("When a system upgrade last succeeded on it.", optional(instant)),
   updaterVersion: described("The version of the updater.", optional(version)),
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
@@ -223,6 +231,7 @@ export type DeviceStatus = {
   readonly arch?: Architecture;
   readonly os?: { readonly name: string; readonly version: string; readonly kernel: string };
   readonly inventory?: Inventory;
+  readonly joined?: { readonly tokenId: string; readonly at: string };
   readonly systemUpgradedAt?: string;
   readonly updaterVersion?: string;
   readonly packageProblem?: string;

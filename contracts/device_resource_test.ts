@@ -39,6 +39,7 @@ pure("a device's spec and status validate every field", () => {
   assertStrictDecoder(deviceStatus, {
     ...status,
     inventory: TILL_INVENTORY,
+    joined: { tokenId: "3fa85f64", at: time },
     workloads,
     tiedReleases: ["a", "b"],
     metered: true,

@@ -7,8 +7,9 @@
  *
  * @module
  */
-import { accepts, type Decoded, list, object, oneOf, optional, text } from "./codec.ts";
+import { accepts, decodeBytes, type Decoded, list, object, oneOf, optional, text } from "./codec.ts";
 import { deviceId } from "./formats.ts";
+import { type Inventory, inventory } from "./inventory.ts";
 import { inboxPrefix, type SubjectPermissions, USER_INFO_SUBJECT } from "./subjects.ts";
 
 /** Maximum size of a join file, in bytes: room for a bundle of CAs. */
@@ -40,12 +41,33 @@ export type JoinFile = Decoded<typeof joinFile>;
 
 /** `join` and `ask` lead to an answer, and `device` to the device's own data. */
 export type Credential =
-  | { readonly purpose: "join"; readonly token: string }
-  | { readonly purpose: "ask" | "device"; readonly receipt: string };
+  & (
+    | { readonly purpose: "join"; readonly token: string }
+    | { readonly purpose: "ask" | "device"; readonly receipt: string }
+  )
+  & { readonly inventory?: Inventory };
 
-/** The `auth_token` of a login. */
+/** Maximum size of the inventory in a login, in bytes: every value at its limit, with room for more. */
+const LOGIN_INVENTORY_MAX_BYTES = 4 * 1_024;
+
+/** The `auth_token` of a login. Earlier callouts ignore its third part. */
 export function credentialText(credential: Credential): string {
-  return `${credential.purpose}:${credential.purpose === "join" ? credential.token : credential.receipt}`;
+  const login = `${credential.purpose}:${credential.purpose === "join" ? credential.token : credential.receipt}`;
+  if (credential.inventory === undefined) return login;
+  const bytes = new TextEncoder().encode(JSON.stringify(credential.inventory));
+  return `${login}:${btoa(String.fromCharCode(...bytes))}`;
+}
+
+/** Undefined if the login has none that can be read. It only informs whoever approves, so it never fails a login. */
+export function claimedInventory(authToken: string): Inventory | undefined {
+  const [, , base64] = authToken.split(":");
+  if (base64 === undefined) return undefined;
+  try {
+    const bytes = Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
+    return decodeBytes(inventory, bytes, LOGIN_INVENTORY_MAX_BYTES);
+  } catch {
+    return undefined;
+  }
 }
 
 export function parseCredential(authToken: string): Credential | null {

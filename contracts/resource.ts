@@ -7,7 +7,7 @@
 import { accepts, type Decoder, integer, list, object, oneOf, optional, type OptionalDecoder, text } from "./codec.ts";
 import { detail, instant, labels, reason, resourceName, shortText, uuid } from "./formats.ts";
 import { CONDITIONS_MAX, RESOURCE_NAME_MAX_CHARS } from "./limits.ts";
-import { described, keyedBy } from "./schema.ts";
+import { described, keyedBy, setSchema } from "./schema.ts";
 
 /** The API group and version. */
 export const API_VERSION = "fleet.nationtech.io/v1alpha1";
@@ -20,26 +20,36 @@ export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 /** The annotation in which a resource keeps its identity when it moves to another store. */
 export const IDENTITY_ANNOTATION = "fleet.nationtech.io/identity";
 
-/** Decodes the annotations that the fleet reads, and drops all others. */
-export const annotations: Decoder<Annotations> = object({
-  [IDENTITY_ANNOTATION]: described(
-    "Written by 'fleetctl export': the name, the original UID, and what to add to the generation.",
-    optional(text({
-      what: "NAME/UID/NUMBER, as 'fleetctl export' writes it",
-      maxChars: 2 * RESOURCE_NAME_MAX_CHARS,
-      pattern: /^[^/]+\/[^/]+\/-?[0-9]{1,15}$/,
-      check: (value) => accepts(uuid, value.split("/")[1]) ? undefined : "must have a lower-case UUID as its UID",
-    })),
-  ),
+/** kubectl's copy of the whole manifest. It would double the size of a resource, and be stale after the next write. */
+const LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration";
+
+const ownAnnotations = object({
+  [IDENTITY_ANNOTATION]: optional(text({
+    what: "NAME/UID/NUMBER, as 'fleetctl export' writes it",
+    maxChars: 2 * RESOURCE_NAME_MAX_CHARS,
+    pattern: /^[^/]+\/[^/]+\/-?[0-9]{1,15}$/,
+    check: (value) => accepts(uuid, value.split("/")[1]) ? undefined : "must have a lower-case UUID as its UID",
+  })),
 });
-/** The annotations that the fleet reads. */
-export type Annotations = { readonly "fleet.nationtech.io/identity"?: string };
+
+/** Decodes stored annotations. It checks only the one that the fleet reads, so no other makes a resource unreadable. */
+export const annotations: Decoder<Annotations> = (value: unknown, path: string): Annotations => {
+  ownAnnotations(value, path);
+  const entries = Object.entries(value as object);
+  return Object.fromEntries(entries.filter(([key, one]) => typeof one === "string" && key !== LAST_APPLIED_ANNOTATION));
+};
+setSchema(annotations, { type: "object", additionalProperties: { type: "string" } });
+/** Notes on a resource, for people and tools. */
+export type Annotations = {
+  readonly "fleet.nationtech.io/identity"?: string;
+  readonly [key: string]: string | undefined;
+};
 
 /** Decodes the metadata of a stored resource. */
 export const storedMetadata: Decoder<StoredMetadata> = object({
   name: described("Unique among the resources of its kind.", resourceName),
   labels: described("Keys and values that selectors match.", optional(labels)),
-  annotations: described("Annotations of other tools are accepted, and ignored.", optional(annotations)),
+  annotations: described("Notes for people and tools. No selector matches them.", optional(annotations)),
   uid: described("Assigned by the store, never reused.", uuid),
   resourceVersion: described("Opaque: compare for equality only.", shortText),
   generation: described("Increases with every change of the spec.", integer(1)),

@@ -19,6 +19,7 @@ import { defined } from "./defined.ts";
 import { type DeviceHold, deviceHold } from "./device.ts";
 import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import { absolutePath, detail, instant, reason, sha256Hex, shortText, uuid, version } from "./formats.ts";
+import { type Inventory, inventory } from "./inventory.ts";
 import { CAPABILITIES_MAX } from "./limits.ts";
 import {
   SYSTEM_UPGRADE_SCHEMA,
@@ -186,6 +187,7 @@ export const updaterState: Decoder<UpdaterState> = object({
   journalProblem: optional(detail),
   packageProblem: optional(detail),
   hold: optional(deviceHold),
+  inventory: optional(inventory),
 });
 /** The updater's state. */
 export type UpdaterState = {
@@ -214,6 +216,8 @@ export type UpdaterState = {
   readonly packageProblem?: string;
   /** Set by `fleet-updater hold`. No attempt of either kind begins while it is in force. */
   readonly hold?: DeviceHold;
+  /** The part of the inventory that only root can read; absent for older updaters. */
+  readonly inventory?: Inventory;
 };
 
 /** Decodes a refusal. */

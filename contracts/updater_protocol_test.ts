@@ -1,5 +1,6 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { TILL_INVENTORY } from "../testing/samples/inventory.ts";
 import { systemAttempt, systemFailed, systemSucceeded } from "../testing/samples/task_documents.ts";
 import { attempt, newerAttempt, statusRolledBack } from "../testing/samples/upgrade_documents.ts";
 import { AGENT_UPGRADE_SCHEMA, agentUpgradeAttempt } from "./agent_upgrade.ts";
@@ -108,6 +109,7 @@ pure("the parts of a response validate every field", () => {
     },
     ledgerProblem: "its checksum is wrong",
     linkProblem: "it selects nothing",
+    inventory: TILL_INVENTORY,
     packageProblem: "it did not start",
     journalProblem: "the file system is read-only",
     hold: { reason: "disk", until: "2030-01-01T00:00:00.000Z" },

@@ -141,6 +141,12 @@ export interface PastTicks {
   restoredAt(): Promise<string | undefined>;
 }
 
+/** `found` has the ids of the devices that report a container of some image. */
+export interface ImageUsers extends Listing<ReadonlySet<string>> {
+  /** The devices with a container whose image they do not report, as older agents do not. */
+  readonly unknown: ReadonlySet<string>;
+}
+
 export type DeploymentScope = { readonly deploymentId: string } | { readonly deviceId: string };
 
 /** An unavailable bucket never makes these reads throw, so a resource can still be shown without it. */
@@ -172,6 +178,8 @@ export interface FleetAccess {
   revokedAt(deviceId: string): Promise<Listing<string | undefined>>;
   /** By device id, for every device with a readable info. */
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
+  /** @param image As `fleetctl get devices --image` takes it */
+  imageUsers(image: string): Promise<ImageUsers>;
   /** Sorted by device, then by deployment UID. */
   deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
   /** By device id: the readable statuses of these devices, and possibly of others, sorted by deployment name. */

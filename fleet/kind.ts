@@ -5,9 +5,11 @@
  */
 import type { AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
 import type { Decoder } from "../contracts/codec.ts";
+import { bounded } from "../contracts/formats.ts";
 import type { RolloutHistoryRecord } from "../contracts/history.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
 import type { PlacementRule } from "../contracts/placement.ts";
-import type { Condition, StoredMetadata } from "../contracts/resource.ts";
+import { type Condition, IDENTITY_ANNOTATION, type StoredMetadata } from "../contracts/resource.ts";
 import type { SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import type { KindRules } from "../lib/manifest/kind_rules.ts";
 import { shell, type ShellCommand } from "../lib/shell_command.ts";
@@ -117,11 +119,14 @@ export function ageColumn(nowMs: number): Column<Resource> {
   return { title: "AGE", cell: ({ metadata }) => ageOf(metadata.creationTimestamp, nowMs) };
 }
 
-export function metadataFields({ name, labels, creationTimestamp }: StoredMetadata, nowMs: number): Field[] {
-  return [["Name", name], ["Labels", joined(labelPairs(labels))], [
-    "Created",
-    instantWithAge(creationTimestamp, nowMs),
-  ]];
+export function metadataFields(metadata: StoredMetadata, nowMs: number): Field[] {
+  const notes = Object.entries(metadata.annotations ?? {}).filter(([key]) => key !== IDENTITY_ANNOTATION);
+  return [
+    ["Name", metadata.name],
+    ["Labels", joined(labelPairs(metadata.labels))],
+    ["Annotations", joined(notes.map(([key, text = ""]) => `${key}=${bounded(text, SHORT_TEXT_MAX_CHARS)}`))],
+    ["Created", instantWithAge(metadata.creationTimestamp, nowMs)],
+  ];
 }
 
 export function placementFields({ allowedGroups, targetSelector }: PlacementRule): Field[] {

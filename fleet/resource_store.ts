@@ -7,9 +7,10 @@
  * @module
  */
 import type { AgentRelease } from "../contracts/agent_release.ts";
+import type { AnnotationEdits } from "../contracts/annotation_edits.ts";
 import type { Device } from "../contracts/device_resource.ts";
 import type { FleetDeployment } from "../contracts/fleet_deployment.ts";
-import type { Annotations, ResourceKind, StoredResource } from "../contracts/resource.ts";
+import type { ResourceKind, StoredResource } from "../contracts/resource.ts";
 import type { TaskRun } from "../contracts/task_run.ts";
 import type { TaskSchedule } from "../contracts/task_schedule.ts";
 import type { WatchProgress } from "../lib/bus/watch_progress.ts";
@@ -40,8 +41,8 @@ export interface UnreadableResource<K extends ResourceKind = ResourceKind>
 export interface ResourceInput<K extends ResourceKind> {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Added to the stored ones. */
-  readonly annotations?: Annotations;
+  /** Added to the stored ones. Null removes one. */
+  readonly annotations?: AnnotationEdits;
   readonly spec: ResourceOf[K]["spec"];
 }
 

@@ -165,10 +165,19 @@ export function findKind(word: string): ResourceKind | undefined {
   return RESOURCE_KINDS.find((kind) => namesOfKind(kind).includes(withoutApiGroup(word.toLowerCase())));
 }
 
+/** What kubectl's users ask `get` for, and the command that lists it here. */
+const OTHER_LISTS: readonly (readonly [words: RegExp, command: string])[] = [
+  [/^secrets?$/i, "fleetctl secret list"],
+  [/^tokens?$/i, "fleetctl token list"],
+  [/^(?:nodes?|pods?)$/i, "fleetctl get devices"],
+];
+
 export function kindOf(command: Command, text: string): ResourceKind {
   const [word = ""] = text.split("/");
   const kind = findKind(word);
   if (kind !== undefined) return kind;
+  const [, other] = OTHER_LISTS.find(([words]) => words.test(word)) ?? [];
+  if (other !== undefined) command.error(`unknown kind ${JSON.stringify(word)}: use '${other}'`);
   const hint = suggestion(word, RESOURCE_KINDS.flatMap(namesOfKind));
   command.error(`unknown kind ${JSON.stringify(word)}: use ${kindsText("plural")}${hint}`);
 }

@@ -36,6 +36,7 @@ import { addWait } from "./commands/wait.ts";
 import { addWatch } from "./commands/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
 import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
+import { addKubectlHabits, refuseMisplacedVersion } from "./kubectl_habits.ts";
 import { indentedLines } from "./render/description.ts";
 import { CommandRunner, type FleetctlWorld } from "./runner.ts";
 import { withoutDestructiveSuggestions } from "./suggestions.ts";
@@ -120,7 +121,9 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
     getOutHasColors: () => false,
     getErrHasColors: () => false,
   });
+  refuseMisplacedVersion(root, argv);
   addCommands(root, runner);
+  addKubectlHabits(root);
   // Commander's own `help` ignores a subcommand.
   const words = argv[0] === "help" && argv.length > 2 ? [...argv.slice(1), "--help"] : argv;
   try {

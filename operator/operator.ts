@@ -137,7 +137,10 @@ export class Operator {
       deployments,
     );
     // The device got no secrets while it was revoked.
-    if (options.joins) options.joins.onUnrevoked = (id) => this.#deployments.enqueueDevice(id);
+    if (options.joins) {
+      options.joins.onUnrevoked = (id) => this.#deployments.enqueueDevice(id);
+      options.joins.onJoin = (id) => this.#devices.onJoin(id);
+    }
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs, upgradeTimes });
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;

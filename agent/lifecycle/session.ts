@@ -22,6 +22,7 @@ import type { ContainerEngine } from "../podman/port.ts";
 import { ClockSkew } from "../reporting/clock_skew.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
+import { readHostSettings } from "../reporting/host_settings.ts";
 import { Metering } from "../reporting/metering.ts";
 import { OutageReporter } from "../reporting/outage_reporter.ts";
 import { Rereads } from "../reporting/rereads.ts";
@@ -221,6 +222,8 @@ export class Session {
       binarySha256: this.#binarySha256,
       updater: this.updater.summary,
       hold: this.updater.hold,
+      inventory: readHostSettings(this.#options.config.root, this.#options.facts.hostName),
+      machine: this.updater.inventory,
       serverMove: this.#options.ports.moves?.book.adopted.generation,
       serverTrust: this.#options.ports.moves?.book.trust,
     });

@@ -9,11 +9,13 @@ import { BUILD_FORM, BUILD_VERSION } from "../../contracts/build_info.ts";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { defined } from "../../contracts/defined.ts";
 import { DEVICE_SCHEMA, type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
-import { type Architecture, architecture, bounded } from "../../contracts/formats.ts";
-import { DEVICE_DOCUMENT_MAX_BYTES, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { type Architecture, architecture } from "../../contracts/formats.ts";
+import type { Inventory } from "../../contracts/inventory.ts";
+import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/limits.ts";
 import type { ReadinessStep } from "../../contracts/readiness.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
+import { shortLine, systemFile } from "../../lib/system_files.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import type { Metering } from "./metering.ts";
 import { OwnDocument } from "./own_document.ts";
@@ -24,12 +26,9 @@ export interface DeviceFacts {
   readonly form: DeviceInfo["form"];
   readonly arch: Architecture;
   readonly os: DeviceInfo["os"];
+  /** The kernel's, when the agent started. */
+  readonly hostName?: string;
   readonly bootId: string;
-}
-
-function short(text: string): string {
-  // deno-lint-ignore no-control-regex -- control characters are what it removes
-  return bounded(text.replaceAll(/[\u0000-\u001f\u007f]+/g, " ").trim(), SHORT_TEXT_MAX_CHARS);
 }
 
 export function parseOsRelease(text: string): { readonly name: string; readonly version: string } {
@@ -37,25 +36,16 @@ export function parseOsRelease(text: string): { readonly name: string; readonly 
     const line = new RegExp(`^${key}=(?:"([^"\\n]*)"|'([^'\\n]*)'|([^\\s"']*))[ \\t]*$`, "m").exec(text);
     return line?.[1] ?? line?.[2] ?? line?.[3];
   };
-  return { name: short(value("ID") ?? value("NAME") ?? "linux"), version: short(value("VERSION_ID") ?? "") };
+  return { name: shortLine(value("ID") ?? value("NAME") ?? "linux"), version: shortLine(value("VERSION_ID") ?? "") };
 }
 
-async function readText(path: string): Promise<string> {
+/** The host name and the release. The runtime reads the release from `/proc/sys`, which the unit hides. */
+async function kernelNames(): Promise<string[]> {
   try {
-    return await Deno.readTextFile(path);
+    const { stdout } = await new Deno.Command("/bin/uname", { args: ["-nr"], clearEnv: true, stderr: "null" }).output();
+    return new TextDecoder().decode(stdout).split(/ (?=\S+\s*$)/).map(shortLine);
   } catch {
-    // These files are informational; a device works without them.
-    return "";
-  }
-}
-
-/** The runtime reads the release from `/proc/sys`, which the unit's `ProcSubset=pid` hides. uname asks the kernel. */
-async function kernelRelease(): Promise<string> {
-  try {
-    const { stdout } = await new Deno.Command("/bin/uname", { args: ["-r"], clearEnv: true, stderr: "null" }).output();
-    return short(new TextDecoder().decode(stdout));
-  } catch {
-    return "";
+    return [];
   }
 }
 
@@ -65,7 +55,7 @@ function form(): DeviceInfo["form"] {
 
 /** The boot ID in the kernel's format (systemd's `%b` omits the dashes), or `unknown` if it is empty. */
 export function normalBootId(text: string): string {
-  const id = short(kernelBootId(text));
+  const id = shortLine(kernelBootId(text));
   return id === "" ? "unknown" : id;
 }
 
@@ -75,12 +65,14 @@ export function normalBootId(text: string): string {
  * @throws {FleetError} `E_DECODE` on an unsupported architecture
  */
 export async function readDeviceFacts(bootId?: string): Promise<DeviceFacts> {
+  const [hostName = "", kernel = ""] = await kernelNames();
   return {
     version: BUILD_VERSION,
     form: form(),
     arch: architecture(Deno.build.arch, "arch"),
-    os: { ...parseOsRelease(await readText("/etc/os-release")), kernel: await kernelRelease() },
-    bootId: normalBootId(bootId ?? await readText("/proc/sys/kernel/random/boot_id")),
+    os: { ...parseOsRelease(systemFile("/etc/os-release")), kernel },
+    hostName,
+    bootId: normalBootId(bootId ?? systemFile("/proc/sys/kernel/random/boot_id")),
   };
 }
 
@@ -90,6 +82,10 @@ interface DeviceInfoState {
   readonly blocked?: string | undefined;
   readonly updater?: DeviceInfo["updater"];
   readonly workloads?: DeviceInfo["workloads"];
+  /** What the agent has read itself. */
+  readonly inventory?: Inventory;
+  /** What the updater has read. */
+  readonly machine?: Inventory | undefined;
   readonly hold?: DeviceInfo["hold"];
   readonly serverMove?: number | undefined;
   readonly serverTrust?: DeviceInfo["serverTrust"];
@@ -137,12 +133,15 @@ export class DeviceInfoPublisher {
    *
    * @throws {FleetError} `E_BUS_*`
    */
-  async publish(state: DeviceInfoState): Promise<void> {
+  async publish({ machine, ...state }: DeviceInfoState): Promise<void> {
     const present = await this.#document.read();
     this.#options.metering?.resume(present?.metered);
     // An agent that has not heard from its updater must not end the hold that its predecessor reported.
     const hold = state.hold ?? (state.updater === undefined ? present?.hold : undefined);
-    const info = this.#info({ ...state, hold }, present?.updatedAt ?? "");
+    // Nor must it forget the machine, or each start would rewrite the Device's status twice.
+    const { hostName: _hostName, timeZone: _timeZone, ...earlier } = present?.inventory ?? {};
+    const inventory = { ...state.updater === undefined && earlier, ...machine, ...state.inventory };
+    const info = this.#info({ ...state, hold, inventory }, present?.updatedAt ?? "");
     if (present !== null && canonicalJson(present) === canonicalJson(info)) return;
     await this.#document.write({ ...info, updatedAt: new Date(this.#options.clock.nowMs()).toISOString() });
   }

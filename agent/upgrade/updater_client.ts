@@ -9,6 +9,7 @@ import type { DeviceHold, DeviceInfo } from "../../contracts/device.ts";
 import type { DeferReason } from "../../contracts/device_blockers.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import type { Inventory } from "../../contracts/inventory.ts";
 import {
   CLOCK_EARLIEST_MS,
   CLOCK_SKEW_MAX_MS,
@@ -124,6 +125,7 @@ export class UpdaterMonitor {
   readonly #options: UpdaterMonitorOptions;
   #summary: UpdaterSummary | undefined;
   #hold: DeviceHold | undefined;
+  #inventory: Inventory | undefined;
   #answeredMs: number;
 
   constructor(options: UpdaterMonitorOptions) {
@@ -141,6 +143,10 @@ export class UpdaterMonitor {
     return this.#hold;
   }
 
+  get inventory(): Inventory | undefined {
+    return this.#inventory;
+  }
+
   /** @throws {FleetError} like {@link UpdaterClient.status} */
   async ask(signal: AbortSignal): Promise<UpdaterState> {
     const { blockers, client, clock, log } = this.#options;
@@ -149,6 +155,7 @@ export class UpdaterMonitor {
     const { updaterVersion: version, capabilities, packageProblem } = state;
     this.#summary = defined({ version, capabilities, packageProblem });
     this.#hold = state.hold;
+    this.#inventory = state.inventory;
     blockers.set("updater", state.quarantined ? "refuses every attempt until root repairs the device" : null);
     blockers.set("ledger", state.ledgerProblem ?? null);
     blockers.set("link", state.linkProblem ?? null);

@@ -100,6 +100,14 @@ export class Visit {
     return loaded?.rows ?? devices;
   }
 
+  /** The ids of the devices that have an image. Empty until they have been read. */
+  async imageUsers(image: string): Promise<ReadonlySet<string>> {
+    const users = await this.read(`image ${image}`, (fleet) => fleet.imageUsers(image));
+    if (users === undefined) this.notes.add("Still reading which devices have this image");
+    else if (users.unknown.size > 0) this.notes.add("Devices whose agent is too old to report images are left out");
+    return users?.found ?? new Set();
+  }
+
   /** Puts the tally of a run or deployment into the view. Returns whether it is there. */
   async tally(resource: TaskRun | FleetDeployment): Promise<boolean> {
     const { view } = this.live;

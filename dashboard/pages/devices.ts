@@ -1,10 +1,11 @@
 /**
- * The devices, filtered by name, label and state, and the sites. The filter is in the address, so a list can be shared.
+ * The devices, searched and filtered, and the sites. The filter is in the address, so a list can be shared.
  *
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
+import { deviceSearch } from "../../fleet/devices/search.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
 import { age, joined, withDetail } from "../../fleet/display/format.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
@@ -61,6 +62,9 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
   const columns = KINDS.Device.columns(nowMs).map((column) =>
     column.title === "SEEN" ? { ...column, cell: seen } : column
   );
+  // People know a device by its host name, so that stands beside its id.
+  const [host] = columns.splice(columns.findIndex(({ title }) => title === "HOST"), 1);
+  if (host !== undefined) columns.splice(1, 0, { ...host, cuttable: false });
   const problems = (device: Device) => [
     ...failed.get(device.metadata.name) ?? [],
     ...deviceProblems(device).map(({ code }) => code).filter((code) => !SHOWN_ALREADY.has(code)),
@@ -78,17 +82,6 @@ function contactOf({ spec, status }: Device): (typeof CONTACTS)[number] | undefi
   return status?.liveness === "Online" ? "Online" : status && isSilent(status) ? "Silent" : "Never seen";
 }
 
-/** Every word must match: `label=value`, a part of the name, a group, or the agent's version. */
-function searchFor(text = ""): (device: Device) => boolean {
-  const words = text.split(/[\s,]+/).filter(Boolean).map((word) => word.split("="));
-  return ({ metadata: { labels, name }, spec, status }) =>
-    words.every(([word = "", value]) =>
-      value === undefined
-        ? name.includes(word.toLowerCase()) || spec.groups.includes(word) || status?.agentVersion === word
-        : labels?.[word] === value
-    );
-}
-
 export async function devicesPage(visit: Visit): Promise<Page> {
   if (visit.query("by") === "site") return sitesPage(visit);
   const [search, state, liveness, containers, unpatched, finding] = FILTERS.map((name) => visit.query(name));
@@ -98,8 +91,11 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const code = DEVICE_PROBLEMS.find((code) => code === finding);
   const codes = DEVICE_PROBLEMS.filter((other) => other === code || view.affectedBy(other).size > 0);
   const all = visit.live.devices();
-  const matches = searchFor(search);
+  const matches = deviceSearch(search);
+  const image = visit.query("image");
+  const withImage = image === undefined ? undefined : await visit.imageUsers(image);
   const found = all.filter((device) =>
+    (withImage?.has(device.metadata.name) ?? true) &&
     (!state || agentState(device) === state) && (!liveness || contactOf(device) === liveness) && matches(device) &&
     (!containers || containersOf(device, failed) === containers) &&
     (Number.isNaN(unpatchedSinceMs) || isUnpatchedSince(device, unpatchedSinceMs)) &&
@@ -120,8 +116,10 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   ];
   const body = h`${heading("Devices", lead)}
     <form id="filter" class="filter" role="search" action="/devices">
-      <label>Name, group, version or label
-        <input type="search" name="q" value="${search}" placeholder="${SITE_LABEL}=lab" autocapitalize="none"></label>
+      <label>Host, address or label
+        <input type="search" name="q" value="${search}" placeholder="till-7 ${SITE_LABEL}=lab" autocapitalize="none"></label>
+      <label>Image
+        <input type="text" name="image" value="${image}" placeholder="till:1.4" size="12" autocapitalize="none"></label>
       <label>State <select name="state">${options(AGENT_STATES, state)}</select></label>
       <label>Liveness <select name="liveness">${
     options(CONTACTS.map((one) => [one, one.toLowerCase()]), liveness)

@@ -58,8 +58,9 @@ export class SimulatedMachines implements AsyncDisposable {
     return { updater: [this.#updater], podmanSocket: this.#socketOf(id) };
   }
 
-  /** From now on, reboots these devices whenever their updaters ask for it. */
+  /** Gives these devices their host names, and from now on reboots them whenever their updaters ask for it. */
   attach(devices: readonly FleetDevice[]): void {
+    for (const { id, root } of devices) Deno.writeTextFileSync(`${root}/etc/hostname`, id.replace("device", "till"));
     this.#reboots = devices.map(async (device) => {
       const { signal } = this.#closing;
       while (!signal.aborted) {

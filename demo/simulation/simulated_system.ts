@@ -4,6 +4,7 @@
  *
  * @module
  */
+import type { Inventory } from "../../contracts/inventory.ts";
 import { pause } from "../../lib/async.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import type { OperatingSystem } from "../../updater/commands/serve.ts";
@@ -35,6 +36,7 @@ export async function simulatedSystem(root: string): Promise<OperatingSystem> {
   const logs = await SimulatedJournal.open(root, bootId, kernelOf(count));
   return {
     logs,
+    readInventory: () => simulatedInventory(root),
     boot: { bootId, kernel: kernelOf(count) },
     steps: {
       packages: simulatedApt(count, logs),
@@ -49,6 +51,18 @@ export async function simulatedSystem(root: string): Promise<OperatingSystem> {
         },
       },
     },
+  };
+}
+
+/** Numbered like the device, whose folder ends in its number. The addresses are those reserved for examples. */
+function simulatedInventory(root: string): Inventory {
+  const number = /\d$/.exec(root)?.[0] ?? "0";
+  return {
+    addresses: [`192.0.2.1${number}`],
+    macAddresses: [`00:00:5e:00:53:0${number}`],
+    model: "Simulated Till",
+    serialNumber: `SIM-100${number}`,
+    memoryBytes: 2 ** 31,
   };
 }
 

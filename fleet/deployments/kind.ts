@@ -134,7 +134,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
     ...metadataFields(metadata, nowMs),
     ["UID", metadata.uid],
     ["Generation", String(metadata.generation)],
-    ["On devices", metadata.annotations && identityText(metadata)],
+    ["On devices", resourceIdentity(metadata).uid === metadata.uid ? undefined : identityText(metadata)],
     ["Workload", workloadVersion(spec.podmanV0)],
     ["Revision", String(spec.revision ?? 1)],
     ...placementFields(spec),

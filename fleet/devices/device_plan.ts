@@ -68,6 +68,8 @@ export interface DeviceFacts {
   readonly entryAtMs?: number | undefined;
   /** When a system upgrade succeeded on it, if this operator has seen that. */
   readonly systemUpgradedAtMs?: number | undefined;
+  /** From the record of its key, if that has been read. */
+  readonly joined?: DeviceStatus["joined"];
   /** Whether its newest heartbeats come from several machines. */
   readonly idIsShared: boolean;
   /** See {@link nextVitals}. */
@@ -157,6 +159,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     info: facts.info,
     blocked: facts.heartbeat?.blocked,
     vitals,
+    joined: facts.joined,
     systemUpgradedAtMs: facts.systemUpgradedAtMs,
     liveness,
     upgrade,

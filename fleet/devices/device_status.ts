@@ -54,6 +54,7 @@ export interface DeviceStatusFacts {
   /** From the heartbeat. */
   readonly blocked?: string | undefined;
   readonly vitals?: VitalsStatus;
+  readonly joined?: DeviceStatus["joined"];
   readonly systemUpgradedAtMs?: number | undefined;
   readonly liveness: LivenessJudgement;
   readonly upgrade: UpgradeReport | null;
@@ -76,6 +77,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     arch: installed?.arch,
     os: installed?.os,
     inventory: installed?.inventory,
+    joined: facts.joined ?? previous?.joined,
     systemUpgradedAt: latest(previous?.systemUpgradedAt, facts.systemUpgradedAtMs),
     updaterVersion: reported?.updaterVersion,
     packageProblem: reported?.packageProblem,

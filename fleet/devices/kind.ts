@@ -30,6 +30,7 @@ import { deviceProblems } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
 import { type Heard, overdueLiveness } from "../liveness.ts";
 import { isPlacedOn } from "../placement.ts";
+import { hostColumn, machineColumns, machineSection } from "./inventory.ts";
 import { meteringCell } from "./metering.ts";
 import { patchedColumn } from "./patching.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
@@ -64,6 +65,7 @@ spec: {groups: [production]}`,
     { title: "GROUPS", cuttable: true, cell: ({ spec }) => joined(spec.groups, ",") },
     patchedColumn(nowMs),
     ageColumn(nowMs),
+    hostColumn(({ status }: Device) => status?.inventory),
   ],
   wideColumns: [
     { title: "UPDATER", cell: ({ status }) => status?.updaterVersion },
@@ -73,6 +75,7 @@ spec: {groups: [production]}`,
     { title: "OS", cell: ({ status }) => joined([status?.os?.name, status?.os?.version], " ") },
     { title: "PACKAGE", cell: ({ status }) => toned(status?.packageProblem, "bad") },
     { title: "FINDINGS", cell: (device) => toned(joined(deviceProblems(device).map(({ code }) => code), ","), "bad") },
+    ...machineColumns(({ status }: Device) => status?.inventory),
   ],
   loadRows,
   listWarnings: clearLoginWarnings,
@@ -164,6 +167,7 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
     data: { device: stored, ...reportsData(details) },
     blocks: [
       { fields: [...identityFields(details), ...heartbeatFields(details), ...releaseFields(details)] },
+      machineSection(device),
       ...deviceSections(details),
       conditionsSection(device.status?.conditions, nowMs),
     ],
@@ -194,6 +198,7 @@ function identityFields({ device, nowMs }: DeviceDetails): Field[] {
   const { text: liveness, tone } = livenessCell(device);
   return [
     ...metadataFields(metadata, nowMs),
+    ["Joined", status?.joined && `${instantWithAge(status.joined.at, nowMs)} with token ${status.joined.tokenId}`],
     ["Groups", joined(spec.groups) ?? toned("none", "busy")],
     ...activeHolds(device, nowMs).map((hold): Field => ["On hold", toned(holdText(hold), "busy")]),
     ["Metered", meteringCell(device)],

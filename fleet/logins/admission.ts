@@ -7,7 +7,16 @@ import { FleetError } from "../../contracts/errors.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ResourceStore } from "../resource_store.ts";
-import { type KeyRecord, KEYS, needsApproval, REVOCATIONS, type Stored, type TokenRecord, TOKENS } from "./records.ts";
+import {
+  admittedAs,
+  type KeyRecord,
+  KEYS,
+  needsApproval,
+  REVOCATIONS,
+  type Stored,
+  type TokenRecord,
+  TOKENS,
+} from "./records.ts";
 
 type Placement = Pick<TokenRecord, "groups" | "labels">;
 
@@ -68,7 +77,7 @@ export async function approve(
   const written = await KEYS.change(
     bucket,
     key,
-    (stored) => isUnchanged(stored) ? { ...stored, deviceId, state: "admitted" } : stored,
+    (stored) => isUnchanged(stored) ? admittedAs(deviceId, stored) : stored,
   );
   if (written?.state !== "admitted" || written.deviceId !== deviceId) throw refusal("it no longer waits");
   return deviceId;

@@ -7,7 +7,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { type KeyRecord, KEYS, needsApproval, type RevocationRecord, type Stored } from "./records.ts";
+import { admittedAs, type KeyRecord, KEYS, needsApproval, type RevocationRecord, type Stored } from "./records.ts";
 import { revokedSince } from "./revocations.ts";
 
 /** What is stored under one device id. */
@@ -90,7 +90,7 @@ export async function giveName(bucket: KvBucket, { successor }: Handover, device
   const written = await KEYS.change(
     bucket,
     successor.name,
-    (key) => isUnchanged(key) ? { ...key, ...former, deviceId, state: "admitted" } : key,
+    (key) => isUnchanged(key) ? admittedAs(deviceId, { ...key, ...former }) : key,
   );
   if (written?.deviceId === deviceId && written.state === "admitted") return;
   const problem = `${before.deviceId} has changed meanwhile; repeat the command`;

@@ -20,6 +20,7 @@ import {
   refined,
 } from "../../contracts/codec.ts";
 import { deviceId, groups, instant, labels, sha256Hex, shortText } from "../../contracts/formats.ts";
+import { inventory } from "../../contracts/inventory.ts";
 import { fleetId, publicKey, tokenId } from "../../contracts/joining.ts";
 import { DEVICE_ID_MAX_CHARS, FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
@@ -65,6 +66,8 @@ const keyRecord = object({
   since: instant,
   /** Where it first connected from, which may be a proxy. Absent for a WebSocket, whose client can claim any address. */
   address: optional(shortText),
+  /** What the device says about itself. It is kept only until the approval, because callouts cache every record. */
+  inventory: optional(inventory),
   /** The id that it had before it took over the name of another key. Its device may still have that id's receipt. */
   formerId: optional(deviceId),
   /** When another key took over its name. Its state is then `revoked` for good, while the name is not. */
@@ -182,6 +185,10 @@ export const CALLOUT_HEARTBEAT_MS = 15_000;
 /** A token is 256 random bits, so a fast hash is enough. */
 export function tokenDigest(token: string): string {
   return createHash("sha256").update(token).digest("hex");
+}
+
+export function admittedAs(deviceId: string, { inventory: _, ...record }: KeyRecord): KeyRecord {
+  return { ...record, deviceId, state: "admitted" };
 }
 
 export function needsApproval({ state }: KeyRecord): boolean {

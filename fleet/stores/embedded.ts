@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { withEdits } from "../../contracts/annotation_edits.ts";
 import { defined } from "../../contracts/defined.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
@@ -126,7 +127,7 @@ export class EmbeddedStore implements ResourceStore {
       kind,
       metadata: {
         name: input.name,
-        ...defined({ labels, annotations }),
+        ...defined({ labels, annotations: annotations && withEdits({}, annotations) }),
         uid: this.#newUid(),
         generation: 1,
         creationTimestamp: new Date(this.#nowMs()).toISOString(),

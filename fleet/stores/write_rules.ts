@@ -3,15 +3,11 @@
  *
  * @module
  */
+import { type AnnotationEdits, annotationEdits, withEdits } from "../../contracts/annotation_edits.ts";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { labels as labelsFormat } from "../../contracts/formats.ts";
-import {
-  type Annotations,
-  annotations as annotationsFormat,
-  IDENTITY_ANNOTATION,
-  type ResourceKind,
-} from "../../contracts/resource.ts";
+import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resource.ts";
 import type { Labels } from "../kind.ts";
 import { KINDS } from "../kinds/registry.ts";
 import type { ResourceInput, ResourceOf, SpecMembers } from "../resource_store.ts";
@@ -20,8 +16,7 @@ import { isUnreadable, type MaybeReadable, readable } from "./unreadable.ts";
 /** The validated content of a write. */
 export interface Rewrite<K extends ResourceKind> {
   readonly labels: Labels;
-  /** Added to the stored ones. */
-  readonly annotations?: Annotations | undefined;
+  readonly annotations?: AnnotationEdits | undefined;
   readonly spec: ResourceOf[K]["spec"];
   /** The spec to store, including members that this version does not know. */
   readonly document: unknown;
@@ -33,7 +28,7 @@ export function checkInput<K extends ResourceKind>(kind: K, input: ResourceInput
   const name = rules.name(input.name, "metadata.name");
   // Added before validation, so that they count towards the limit on labels.
   const labels = labelsFormat({ ...input.labels, ...rules.forcedLabels?.(name) }, "metadata.labels");
-  const annotations = input.annotations && annotationsFormat(input.annotations, "metadata.annotations");
+  const annotations = input.annotations && annotationEdits(input.annotations, "metadata.annotations");
   const spec = rules.spec(input.spec, "spec");
   return { labels, annotations, spec, document: spec };
 }
@@ -66,8 +61,9 @@ export function rewriteEffect<K extends ResourceKind>(
   next: Rewrite<K>,
 ): "none" | "metadata" | "spec" {
   const { metadata: { annotations = {}, labels }, spec } = stored;
+  const edited = withEdits(annotations, next.annotations);
   if (canonicalJson(spec) === canonicalJson(next.spec)) {
-    const after = canonicalJson([next.labels, { ...annotations, ...next.annotations }]);
+    const after = canonicalJson([next.labels, edited]);
     return canonicalJson([labels, annotations]) === after && !isUnreadable(stored) ? "none" : "metadata";
   }
   const { immutable } = KINDS[kind];
@@ -81,6 +77,7 @@ export function rewrittenAnnotations<K extends ResourceKind>(
   stored: MaybeReadable<K>,
   next: Rewrite<K>,
 ): object | undefined {
-  if (all === undefined) return next.annotations;
-  return { ...all, [IDENTITY_ANNOTATION]: undefined, ...stored.metadata.annotations, ...next.annotations };
+  if (all === undefined && next.annotations === undefined) return undefined;
+  const edited = { ...all, [IDENTITY_ANNOTATION]: null, ...stored.metadata.annotations, ...next.annotations };
+  return Object.fromEntries(Object.entries(edited).filter(([, text]) => text !== null));
 }

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { withEdits } from "../../contracts/annotation_edits.ts";
 import { accepts } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { RESOURCE_KINDS, type ResourceKind, type StoredMetadata } from "../../contracts/resource.ts";
@@ -48,7 +49,7 @@ export function planApply<K extends ResourceKind>(
   const annotated = stored?.metadata.annotations ?? {};
   const changes = [
     ...fieldChanges(stored?.metadata.labels ?? {}, labels, "metadata.labels"),
-    ...fieldChanges(annotated, { ...annotated, ...annotations }, "metadata.annotations"),
+    ...fieldChanges(annotated, withEdits(annotated, annotations), "metadata.annotations"),
     ...specChanges,
   ];
   const action = stored === null ? "created" : changes.length === 0 && !isMending ? "unchanged" : "configured";

@@ -6,6 +6,7 @@
 import type { Command } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import { hostColumn, machineColumns } from "../../fleet/devices/inventory.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
@@ -31,7 +32,7 @@ A new device gets the groups and labels of its token; --group replaces those gro
 joined before NATS lost its key. It keeps its id, and its Device if that still exists. To give a
 reflashed device its old name, use 'fleetctl device replace OLD NEW --keep-name'.`;
 
-const HOW_TO_TELL = "an address proves nothing, and may be a proxy's; " +
+const HOW_TO_TELL = "an address proves nothing, and a device can claim any host name, model or serial number; " +
   "compare NAME with the id that the device shows in 'systemctl status fleet-agent'";
 
 interface ApproveOptions extends OutputOptions {
@@ -101,18 +102,21 @@ async function printWaiting(
   { output }: OutputOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const items = waiting.map(({ name: key, record: { address, deviceId, since, state, tokenId } }) => (
-    { name: deviceId, isReturning: state === "returning", token: tokenId, address, since, key }
+  const items = waiting.map(({ name: key, record: { address, deviceId, inventory, since, state, tokenId } }) => (
+    { name: deviceId, isReturning: state === "returning", token: tokenId, address, inventory, since, key }
   )).sort((a, b) => a.since.localeCompare(b.since));
   if (output === "json") return await terminal.out(printableJson({ items }));
   if (items.length === 0) return await note(terminal, "no device waits for approval");
   const nowMs = Date.now();
-  const columns: Column<(typeof items)[number]>[] = [
+  type Item = (typeof items)[number];
+  const columns: Column<Item>[] = [
     { title: "NAME", cell: ({ name }) => name },
     { title: "STATE", cell: ({ isReturning }) => isReturning ? "Returning" : "New" },
     { title: "TOKEN", cell: ({ token }) => token },
     { title: "UNVERIFIED ADDRESS", cell: ({ address }) => address },
     { title: "AGE", cell: ({ since }) => ageOf(since, nowMs) },
+    hostColumn(({ inventory }: Item) => inventory),
+    ...machineColumns(({ inventory }: Item) => inventory),
   ];
   await terminal.out(renderTable(columns, items, terminal));
   await note(terminal, HOW_TO_TELL);

@@ -117,7 +117,12 @@ function successor({ metadata, spec: { groups, metered, retired } }: Device, nam
   const own = stored?.spec.groups.find((group) => !groups.includes(group));
   if (own !== undefined) throw refusal(`${name} is in use in group ${own}; remove it from that group first`);
   const labels = { ...stored?.metadata.labels, ...metadata.labels, [DEVICE_ID_LABEL]: name };
-  return { name, labels, spec: { ...defined({ metered }), ...stored?.spec, groups } };
+  return {
+    name,
+    labels,
+    ...defined({ annotations: metadata.annotations }),
+    spec: { ...defined({ metered }), ...stored?.spec, groups },
+  };
 }
 
 /** The resources that select a device by its id, which a successor cannot inherit. */

@@ -6,7 +6,7 @@
 import { type Command, Option } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
+import { API_VERSION, IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resource.ts";
 import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
@@ -292,8 +292,8 @@ async function importOne<K extends ResourceKind>(store: ResourceStore, item: Mov
 
 /** Restates the identity for the generation that the stored resource is about to have. */
 function inputOver<K extends ResourceKind>(stored: MaybeReadable<K>, item: MovedResource<K>): ResourceInput<K> {
-  if (item.annotations === undefined) return item;
+  if (item.annotations?.[IDENTITY_ANNOTATION] === undefined) return item;
   const identity = resourceIdentity({ ...stored.metadata, annotations: item.annotations, generation: 1 });
   const generation = stored.metadata.generation + (sameJson(stored.spec, item.spec) ? 0 : 1);
-  return { ...item, annotations: identityAnnotations(item.name, identity, generation) };
+  return { ...item, annotations: { ...item.annotations, ...identityAnnotations(item.name, identity, generation) } };
 }

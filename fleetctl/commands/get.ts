@@ -3,28 +3,27 @@
  *
  * @module
  */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import type { Command } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { isUnpatchedSince } from "../../fleet/devices/patching.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
 import { KINDS, kindsText, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { MalformedChange, ResourceOf, UnreadableResource } from "../../fleet/resource_store.ts";
 import { isUnreadable, storedDocument } from "../../fleet/stores/unreadable.ts";
+import { ofKind } from "../changes/plan.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { jsonPrinter, listEnvelope, nameLines, yamlStream } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
+import { kindArgument, outputOption, selectorOption, type TableOptions, type Target, targetOf } from "../arguments.ts";
 import {
-  kindArgument,
-  outputOption,
-  parseSpanSeconds,
-  selectorOption,
-  type TableOptions,
-  type Target,
-  targetOf,
-} from "../arguments.ts";
+  addDeviceFilters,
+  type DeviceFilters,
+  deviceMatcher,
+  filterDevices,
+  firstDeviceFilter,
+} from "./device_filters.ts";
 import { findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { watchCommand } from "./watch.ts";
@@ -33,62 +32,49 @@ const HELP = `
 Examples:
   fleetctl get devices
   fleetctl get devices -l site=lab -l rack=7 -o wide
+  fleetctl get devices --search till-7
+  fleetctl get devices --group shops --agent-version 2.1.0 --image till:1.4
   fleetctl get devices --unpatched-for 30d
   fleetctl get releases -w
   fleetctl get release agent-1-5 -o yaml
   fleetctl get devices -o jsonpath='{.items[?(@.status.liveness=="Stale")].metadata.name}'
   fleetctl get devices -l site=lab -o name | xargs fleetctl describe`;
 
-interface GetOptions extends TableOptions {
-  /** In ms. */
-  readonly unpatchedFor?: number;
-}
-
-function parseSpanMs(text: string): number {
-  // Whoever types 30 here means days, and would get seconds.
-  const seconds = /^\d+$/.test(text) ? null : parseSpanSeconds(text);
-  if (seconds === null) throw new InvalidArgumentError("Expected a duration such as 30d or 12h.");
-  return seconds * 1_000;
-}
+type GetOptions = TableOptions & DeviceFilters;
 
 export function addGet(root: Command, runner: CommandRunner): void {
-  root.command("get").description(`list ${kindsText("plural")}`)
+  const get = root.command("get").description(`list ${kindsText("plural")}`)
     .addArgument(kindArgument()).argument("[names...]", "resource names (default: all)")
     .addOption(selectorOption()).addOption(outputOption())
-    .option("-w, --watch", "then print each resource again when it changes, until Ctrl-C")
-    .addOption(
-      new Option("--unpatched-for <duration>", "only devices without a system upgrade in this time, such as 30d")
-        .argParser(parseSpanMs).conflicts("watch"),
-    )
+    .option("-w, --watch", "then print each resource again when it changes, until Ctrl-C");
+  addDeviceFilters(get)
     .option("--show-labels", "add a column of labels")
     .option("--no-headers", "leave out the table's header")
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: GetOptions & { watch?: boolean }) => {
       const query = { ...options, ...targetOf(root, kind, names) };
-      if (query.unpatchedFor !== undefined && query.kind !== "Device") {
-        root.error("--unpatched-for is only for devices");
-      }
+      const filter = firstDeviceFilter(options);
+      if (filter !== undefined && query.kind !== "Device") root.error(`${filter} is only for devices`);
       return options.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
     });
 }
 
 /** Unlike `fleetctl watch`, it does not wait for a name to appear. */
-async function getAndWatch(options: Target & TableOptions, context: CommandContext, signal: AbortSignal) {
+async function getAndWatch(options: Target & GetOptions, context: CommandContext, signal: AbortSignal) {
   const [missing] = options.names.length === 0 ? [] : (await findResources(options, context)).missing;
   if (missing !== undefined) return await notFound(options.kind, missing, context);
-  return await watchCommand({ ...options, asGet: true }, context, signal);
+  return await watchCommand({ ...options, asGet: true, isWanted: deviceMatcher(options) }, context, signal);
 }
 
 export async function getCommand(options: Target & GetOptions, context: CommandContext): Promise<ExitCode> {
   const { terminal } = context;
-  const { kind, names, selector, output, unpatchedFor } = options;
+  const { kind, names, selector, output } = options;
   const { plural, emptyHint } = KINDS[kind];
   const skipped: MalformedChange[] = [];
   const { found, missing } = await findResources(options, context, (change) => skipped.push(change));
-  const readable = found.filter((resource) => isSelected(resource, selector)).filter((resource) =>
-    unpatchedFor === undefined ||
-    (resource.kind === "Device" && isUnpatchedSince(resource, context.fleet.nowMs() - unpatchedFor))
-  );
+  const selected = found.filter((resource) => isSelected(resource, selector));
+  const isFiltered = firstDeviceFilter(options) !== undefined;
+  const readable = isFiltered ? await filterDevices(ofKind(selected, "Device"), options, context) : selected;
   const unreadable = skipped.flatMap(({ remains }) => remains && isSelected(remains, selector) ? [remains] : []);
   // Scripts rely on the shape of what a list holds, so they get an unreadable resource only by its name.
   const resources = [...readable, ...names.length === 0 ? [] : unreadable.map(storedDocument)];
@@ -99,10 +85,10 @@ export async function getCommand(options: Target & GetOptions, context: CommandC
   } else if (output === "yaml") await terminal.out(yamlStream(resources));
   else if (output === "name") await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
   else if (readable.length + unreadable.length > 0) await printTable(kind, readable, unreadable, options, context);
-  else if (unpatchedFor !== undefined && found.length > 0) await note(terminal, "no device matches");
+  else if (isFiltered && found.length > 0) await note(terminal, "no device matches");
   else if (missing.length + skipped.length === 0) {
-    const isFiltered = Object.keys(selector).length > 0;
-    await note(terminal, isFiltered ? `no ${plural} have these labels` : `there are no ${plural} yet; ${emptyHint}`);
+    const hasSelector = Object.keys(selector).length > 0;
+    await note(terminal, hasSelector ? `no ${plural} have these labels` : `there are no ${plural} yet; ${emptyHint}`);
   }
   for (const { name, problem, remains } of skipped.slice(0, FLEETCTL_PROBLEMS_MAX)) {
     const isShown = remains !== undefined && (names.length > 0 || output === "table" || output === "wide");

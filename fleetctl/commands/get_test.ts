@@ -13,7 +13,7 @@ Deno.test("lists take kubectl's output options", async () => {
   await fleet.release("r", { targetSelector: { matchLabels: { site: "lab" } } });
   await fleet.deployment("web");
   const cases = {
-    "get devices -o wide": /AGE +UPDATER +ARCH .*\nd1 .* x86_64/,
+    "get devices -o wide": /AGE +HOST +UPDATER +ARCH .*\nd1 .* x86_64/,
     "release devices r -owide": /UPDATER +ARCH .*\nd1 .* x86_64/,
     "get frel -o=wide": /GROUPS +SELECTOR\nr .* edge +site=lab\n$/,
     "get deployments -o wide": /IMAGES/,

@@ -41,7 +41,7 @@ interface UndoOptions extends ChangeOptions {
   readonly to?: number;
 }
 
-/** The labels that these tools put on what they apply. Argo CD 3 uses an annotation instead, which no store passes on. */
+/** The labels that these tools put on what they apply. Argo CD 3 uses an annotation instead. */
 const MANAGER_LABELS = {
   "kustomize.toolkit.fluxcd.io/name": "Flux",
   "helm.toolkit.fluxcd.io/name": "Flux",

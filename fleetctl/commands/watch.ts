@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
@@ -52,6 +53,7 @@ type Change<K extends ResourceKind = ResourceKind> =
 interface WatchOptions extends Target, TableOptions {
   /** Prints as `get` does: tables without the time, and JSON resources instead of events. */
   readonly asGet?: boolean;
+  readonly isWanted?: (device: Device) => boolean;
 }
 
 export async function watchCommand(
@@ -90,10 +92,12 @@ export async function watchCommand(
 /** Yields each change to the selected resources once, although the store lists everything again after a reconnect. */
 async function* changes(
   store: ResourceStore,
-  { kind, names, selector }: Target & ListOptions,
+  { kind, names, selector, isWanted = () => true }: WatchOptions,
   signal: AbortSignal,
 ): AsyncIterable<Change> {
   const shownVersions = new Map<string, string>();
+  const isShown = (resource: ResourceOf[ResourceKind]) =>
+    isSelected(resource, selector) && (resource.kind !== "Device" || isWanted(resource));
   let hasListed = false;
   for await (const event of watchResources(store, kind, signal)) {
     if (event.kind === "current") {
@@ -104,7 +108,7 @@ async function* changes(
     const name = event.kind === "put" ? event.resource.metadata.name : event.name;
     if (names.length > 0 && !names.includes(name)) continue;
     if (event.kind === "malformed") yield { event: "malformed", kind, name, problem: event.problem };
-    else if (event.kind === "delete" || !isSelected(event.resource, selector)) {
+    else if (event.kind === "delete" || !isShown(event.resource)) {
       if (shownVersions.delete(name)) yield { event: "delete", kind, name };
     } else if (shownVersions.get(name) !== event.resource.metadata.resourceVersion) {
       shownVersions.set(name, event.resource.metadata.resourceVersion);

@@ -4,7 +4,8 @@
  * @module
  */
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import type { Annotations, ResourceKind } from "../../contracts/resource.ts";
+import type { AnnotationEdits } from "../../contracts/annotation_edits.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
 import type { Labels } from "../../fleet/kind.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { checkManifest, type Manifest, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
@@ -16,7 +17,7 @@ export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   readonly spec: Spec;
   /** If absent, the stored labels are kept. */
   readonly labels?: Labels;
-  readonly annotations?: Annotations;
+  readonly annotations?: AnnotationEdits;
   /** Must match on Kubernetes. The embedded store ignores it. */
   readonly namespace?: string;
   /** An exported document applies only to the resource that it came from. */

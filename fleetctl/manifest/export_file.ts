@@ -6,7 +6,13 @@
 import { accepts, decodeError, list, object, oneOf, optional } from "../../contracts/codec.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { detail, labels, resourceName } from "../../contracts/formats.ts";
-import { annotations, API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import {
+  type Annotations,
+  annotations,
+  API_VERSION,
+  RESOURCE_KINDS,
+  type ResourceKind,
+} from "../../contracts/resource.ts";
 import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
@@ -27,6 +33,7 @@ const DISPENSABLE_KINDS: readonly ResourceKind[] = ["FleetDeployment", "TaskSche
 
 export interface MovedResource<K extends ResourceKind = ResourceKind> extends ResourceInput<K> {
   readonly kind: K;
+  readonly annotations?: Annotations;
   /** Holds what the operator cannot work out again, such as the releases that have failed on a device. */
   readonly status?: ResourceOf[K]["status"];
 }
@@ -36,8 +43,8 @@ export function exportedItem(resource: MaybeReadable<ResourceKind>): object {
   const { apiVersion, kind, metadata, spec, status } = resource;
   const { generation, labels, name } = metadata;
   const annotations = IDENTIFIED_KINDS.includes(kind)
-    ? identityAnnotations(name, resourceIdentity(metadata), 1)
-    : undefined;
+    ? { ...metadata.annotations, ...identityAnnotations(name, resourceIdentity(metadata), 1) }
+    : metadata.annotations;
   return {
     apiVersion,
     kind,

@@ -5,6 +5,7 @@
  * @module
  */
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
+import { annotationEdits } from "../../contracts/annotation_edits.ts";
 import { accepts, type Decoder, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
 import { knownProblems, unknownMembers } from "../../contracts/decode_problems.ts";
 import type { DeviceSpec } from "../../contracts/device_resource.ts";
@@ -12,13 +13,7 @@ import { isFleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { labels, namespaceName, shortText, uuid } from "../../contracts/formats.ts";
 import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/limits.ts";
-import {
-  type Annotations,
-  annotations,
-  API_VERSION,
-  RESOURCE_KINDS,
-  type ResourceKind,
-} from "../../contracts/resource.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import type { TaskRunSpec } from "../../contracts/task_run.ts";
 import type { TaskScheduleSpec } from "../../contracts/task_schedule.ts";
 import { KIND_RULES } from "./kind_rules.ts";
@@ -28,7 +23,7 @@ import { nearestName } from "./nearest_name.ts";
  * A valid resource as a person writes it. Compare `kind` to narrow the type of `spec`.
  *
  * The spec has its defaults, except in fields that commands set, such as `paused`: a manifest that omits such a field
- * keeps its stored value. `status` and the annotations of other tools are left out.
+ * keeps its stored value. `status` is left out. An annotation that is null is to be removed.
  */
 export type Manifest =
   & {
@@ -36,7 +31,7 @@ export type Manifest =
     readonly metadata: {
       readonly name: string;
       readonly labels?: Record<string, string>;
-      readonly annotations?: Annotations;
+      readonly annotations?: Readonly<Record<string, string | null | undefined>>;
       readonly namespace?: string;
       readonly uid?: string;
       readonly generation?: number;
@@ -79,8 +74,7 @@ const metadataDecoder = {
   generation: optional(integer(1)),
   creationTimestamp: optional(shortText),
   namespace: optional(namespaceName),
-  // Wrapped, so that other tools' annotations are not reported as unknown fields.
-  annotations: optional((value, path) => annotations(value, path)),
+  annotations: optional(annotationEdits),
 };
 
 export function documentDecoder(kind: ResourceKind) {

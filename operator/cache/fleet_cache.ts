@@ -7,7 +7,7 @@
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resource.ts";
 import { type Beat, type BeatHistory, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
 import { nextRestarts } from "../../fleet/devices/vitals.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
@@ -278,7 +278,7 @@ export class FleetCache {
   }
 }
 
-/** Labels and annotations count as spec. Versions are opaque: they can be compared for equality, but not ordered. */
+/** Labels and the identity annotation count as spec. Versions are opaque: they can be compared for equality, but not ordered. */
 export function resourceChange(
   before: ResourceOf[ResourceKind] | null,
   after: ResourceOf[ResourceKind],
@@ -286,7 +286,9 @@ export function resourceChange(
   if (before === null || before.metadata.uid !== after.metadata.uid) return "spec";
   if (before.metadata.resourceVersion === after.metadata.resourceVersion) return "none";
   if (before.metadata.generation !== after.metadata.generation) return "spec";
-  if (!sameJson(before.metadata.annotations, after.metadata.annotations)) return "spec";
+  if (before.metadata.annotations?.[IDENTITY_ANNOTATION] !== after.metadata.annotations?.[IDENTITY_ANNOTATION]) {
+    return "spec";
+  }
   return sameJson(before.metadata.labels ?? {}, after.metadata.labels ?? {}) ? "status" : "spec";
 }
 

@@ -6,7 +6,14 @@
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
-import { type JoinAnswer, type JoinRefusal, parseCredential, publicKey, signedText } from "../../contracts/joining.ts";
+import {
+  claimedInventory,
+  type JoinAnswer,
+  type JoinRefusal,
+  parseCredential,
+  publicKey,
+  signedText,
+} from "../../contracts/joining.ts";
 import {
   type KeyRecord,
   KEYS,
@@ -17,6 +24,7 @@ import {
   TOKENS,
 } from "../../fleet/logins/records.ts";
 import { recordRefusal } from "../../fleet/logins/refusals.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import { isSignedBy } from "../../lib/bus/device_key.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -77,6 +85,7 @@ export class KeyLogins {
     if (token !== null && (record === "TokenExpired" || record === "TokenUsedUp")) {
       await this.#countRefusal(token.tokenId, key);
     }
+    if (typeof record !== "string" && needsApproval(record)) await this.#keepInventory(request, record);
     // A new receipt must name the fleet id that the device signs with. After the loss of the bucket, a new token has
     // another id than the key's record.
     const answer = this.#answer(key, typeof record === "string" ? record : { ...record, ...defined({ fleetId }) });
@@ -112,6 +121,17 @@ export class KeyLogins {
       await this.#inTurn(() => recordRefusal(this.#registry.bucket, tokenId, key, this.#clock.nowMs()));
     } catch (error) {
       this.#log.state("refusals", "cannot count a refused device", { error: errorText(error) }, "warn");
+    }
+  }
+
+  /** Stores what a waiting device says about itself, for whoever approves it. It gets its answer even if this fails. */
+  async #keepInventory({ key, token }: KeyRequest, record: KeyRecord): Promise<void> {
+    const inventory = claimedInventory(token);
+    if (inventory === undefined || sameJson(inventory, record.inventory)) return;
+    try {
+      await KEYS.change(this.#registry.bucket, key, (now) => needsApproval(now) ? { ...now, inventory } : now);
+    } catch (error) {
+      this.#log.state("inventory", "cannot store a waiting device's inventory", { error: errorText(error) }, "warn");
     }
   }
 

@@ -41,8 +41,12 @@ async function openWorld(disturb = (bucket: KvBucket) => bucket) {
     };
     return {
       registry,
-      async join(key: DeviceKey, { fleetId, token }: { fleetId: string; token: string }): Promise<JoinAnswer> {
-        const result = await decide(key, fleetId, { purpose: "join", token });
+      async join(
+        key: DeviceKey,
+        { fleetId, token }: { fleetId: string; token: string },
+        inventory = {},
+      ): Promise<JoinAnswer> {
+        const result = await decide(key, fleetId, { purpose: "join", token, inventory });
         assert("answer" in result, JSON.stringify(result));
         return result.answer;
       },
@@ -292,4 +296,19 @@ Deno.test("a callout that sees no revocation still learns which ids a handover h
   await KEYS.change(world.bucket, B.publicKey, (key) => ({ ...key, deviceId: old.deviceId, formerId: key.deviceId }));
   await waitUntil("the cache", () => registry.cachedKey(B.publicKey)?.formerId);
   assertEquals(taken, [old.deviceId, fresh.deviceId]);
+});
+
+Deno.test("the record of a waiting device has its latest inventory, until it is approved", async () => {
+  await using world = await openWorld();
+  const { join } = await world.callout();
+  const token = await world.token({ requiresApproval: true });
+  const stored = () => KEYS.get(world.bucket, A.publicKey);
+  for (const hostName of ["raspberrypi", "caisse-\u00e9", "not\none line"]) {
+    assertEquals((await join(A, token, { hostName })).state, "waiting");
+  }
+  const waiting = await stored();
+  assert(waiting !== null);
+  assertEquals(waiting.record.inventory, { hostName: "caisse-\u00e9" });
+  await approve(world, waiting, {}, new Set());
+  assertEquals((await stored())?.record.inventory, undefined);
 });

@@ -61,7 +61,7 @@ export interface DevicesContext extends OperatorContext {
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
   /** Knows who is about to get a resource from a join, and who is revoked. */
-  readonly joins?: Pick<Joins, "isJoining" | "retirementOf"> | undefined;
+  readonly joins?: Pick<Joins, "isJoining" | "joinOf" | "retirementOf"> | undefined;
 }
 
 /** The group source's answer: names, or an error. */
@@ -107,6 +107,13 @@ export class Devices implements DeviceAccess {
 
   enqueue(id: string, priority?: Priority): void {
     this.#queue.add(id, priority);
+  }
+
+  /** The operator has read the record of a device's key. At a start, nearly every status shows it already. */
+  onJoin(id: string): void {
+    const { fleet, joins } = this.#context;
+    const device = fleet.device(id)?.device;
+    if (device && !sameJson(device.status?.joined, joins?.joinOf(id))) this.enqueue(id);
   }
 
   /** Enqueues every device: after an outage, silence is counted from the reconnect. */
@@ -286,6 +293,7 @@ export class Devices implements DeviceAccess {
         ? null
         : { revision: intent.revision, attempt: intent.value, receivedAtMs: intent.receivedAtMs },
       upgrade: documents[BUCKETS.upgradeStatus]?.value ?? null,
+      joined: this.#context.joins?.joinOf(device.metadata.name),
       idIsShared: isShared(fleet.device(device.metadata.name)?.beats),
       restarts: fleet.device(device.metadata.name)?.restarts,
       malformed: DEVICE_BUCKETS.flatMap((bucket) => {

@@ -5,7 +5,7 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import type { DeviceSpec } from "../../contracts/device_resource.ts";
+import type { DeviceSpec, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { ALARM_NAMES_MAX, type AlarmOf, type RefusingToken } from "../../fleet/alarms.ts";
 import {
@@ -48,6 +48,8 @@ export class Joins {
   readonly #refusalInformer: Informer<BusEntry>;
   /** The public keys of devices that have no Device yet, by id. */
   readonly #joined = new Map<string, string>();
+  /** How each device got the key that has its id now. */
+  readonly #joins = new Map<string, DeviceStatus["joined"]>();
   /** All by their key in the bucket. */
   readonly #waiting = new Map<string, KeyRecord>();
   readonly #tokens = new Map<string, TokenRecord>();
@@ -57,6 +59,8 @@ export class Joins {
   #revision = 0;
   /** Called when a revocation ends. */
   onUnrevoked: (id: string) => void = () => {};
+  /** Called when {@link joinOf} may have a new answer. */
+  onJoin: (id: string) => void = () => {};
 
   constructor(options: JoinsOptions) {
     const { bucket, clock, log } = this.#options = options;
@@ -95,6 +99,10 @@ export class Joins {
     this.#tokenInformer = collect("join tokens", TOKENS, this.#tokens);
     this.#revocationInformer = collect("revocations", REVOCATIONS, this.#revocations, (id) => this.onUnrevoked(id));
     this.#refusalInformer = collect("refused joins", REFUSALS, this.#refusals);
+  }
+
+  joinOf(id: string): DeviceStatus["joined"] {
+    return this.#joins.get(id);
   }
 
   /** The retirement that `fleetctl device revoke` has given the device, if it is revoked. */
@@ -175,6 +183,10 @@ export class Joins {
     const record = KEYS.decode(entry)?.record;
     if (record !== undefined && needsApproval(record)) this.#waiting.set(entry.key, record);
     else this.#waiting.delete(entry.key);
+    if (record !== undefined && !needsApproval(record) && record.replacedAt === undefined) {
+      this.#joins.set(record.deviceId, { tokenId: record.tokenId, at: record.since });
+      this.onJoin(record.deviceId);
+    }
     if (record?.state !== "joined") return;
     this.#joined.set(record.deviceId, KEYS.nameOf(entry.key));
     this.#queue.add(record.deviceId);

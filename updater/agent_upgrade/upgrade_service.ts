@@ -10,6 +10,7 @@ import type { DeviceHold } from "../../contracts/device.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { isActive, isQuarantined, type UpdaterRecord, viewOf } from "../../contracts/journal.ts";
+import type { Inventory } from "../../contracts/inventory.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater_protocol.ts";
@@ -49,6 +50,7 @@ interface UpgradeServiceOptions {
   readonly lock: Mutex;
   readonly systemUpgrades: SystemUpgrades;
   readonly readPackageProblem?: () => Promise<string | undefined>;
+  readonly readInventory?: (() => Inventory) | undefined;
   readonly readHold?: () => Promise<DeviceHold | undefined>;
 }
 
@@ -76,6 +78,7 @@ export class UpgradeService implements UpdaterHandlers {
       journalProblem: journal.problem,
       packageProblem,
       hold,
+      inventory: this.#options.readInventory?.(),
     });
   }
 

@@ -11,6 +11,7 @@ import type { Logger } from "../../lib/log.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import type { UpdaterBounds, UpdaterConfig } from "../config.ts";
 import { journalctl } from "../host_logs/journalctl.ts";
+import { machineInventory } from "../inventory/machine_inventory.ts";
 import { currentBootId } from "../services/processes.ts";
 import { systemTool } from "../services/systemd/system_tool.ts";
 import { AptPackageManager } from "../system_upgrade/apt/apt_package_manager.ts";
@@ -23,6 +24,7 @@ import type { OperatingSystem } from "./serve.ts";
 export async function linuxSystem(paths: ManagedPaths, config: UpdaterConfig, log: Logger): Promise<OperatingSystem> {
   const bootId = thisBootId();
   return {
+    readInventory: machineInventory(systemClock),
     boot: bootId === undefined ? null : { bootId, kernel: Deno.osRelease() },
     steps: config.services.kind === "systemd" ? await aptSteps(paths, config.bounds ?? {}, log) : null,
     logs: config.services.kind === "systemd" && bootId !== undefined

@@ -8,6 +8,7 @@ import { BUILD_VERSION } from "../../contracts/build_info.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { isActive, isQuarantined, type UpdaterRecord } from "../../contracts/journal.ts";
+import type { Inventory } from "../../contracts/inventory.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { aborted, pause, WakeUp } from "../../lib/async.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
@@ -57,6 +58,7 @@ export interface OperatingSystem {
   readonly steps: StepContext | null;
   /** Null if it has no system journal. */
   readonly logs: SystemJournal | null;
+  readonly readInventory?: () => Inventory;
 }
 
 interface ServeCommand {
@@ -202,6 +204,7 @@ async function recoverUpdater(
     schemes: fetcher.schemes,
     updaterVersion: BUILD_VERSION,
     journalUnit: services.journalUnit,
+    readInventory: system.readInventory,
     readPackageProblem: () => readPackageProblem(paths, osFileSystem),
   });
   return {

@@ -250,6 +250,26 @@ spec:
                       minLength: 1
                       maxLength: 64
                       pattern: ^[A-Za-z][A-Za-z0-9_+/-]*$
+                joined:
+                  description: How the device got its key. Absent unless it joined with a token.
+                  type: object
+                  required:
+                    - tokenId
+                    - at
+                  properties:
+                    tokenId:
+                      description: The id of the join token. A token id of 8 hexadecimal digits, up to 8 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 8
+                      pattern: ^[0-9a-f]{8}$
+                    at:
+                      description: When it asked to join. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
                 systemUpgradedAt:
                   description: When a system upgrade last succeeded on it. A UTC time such as 2026-01-31T12:00:00.000Z.
                   type: string

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { withEdits } from "../../../contracts/annotation_edits.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
@@ -105,7 +106,7 @@ export class KubernetesStore implements ResourceStore {
   async create<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Promise<StoreWrite<K>> {
     const { annotations, labels, spec } = checkInput(kind, input);
     const written = await this.#write(kind, "POST", collectionPath(this.namespace, kind), {
-      metadata: { name: input.name, labels, annotations },
+      metadata: { name: input.name, labels, annotations: annotations && withEdits({}, annotations) },
       spec: sameJson(spec, IMPLIED_SPECS[kind]) ? undefined : spec,
     }, NO_CLAIM);
     return written.ok ? written : { ok: false, why: "exists" };

@@ -14,6 +14,7 @@ import { encodeDocument, resourceKey } from "../../../fleet/stores/resource_docu
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { goodRollout } from "../../../testing/fleetctl/troubled_fleet.ts";
+import { TILL_INVENTORY } from "../../../testing/samples/inventory.ts";
 import { deployment, digest, release } from "../../../testing/samples/operator_samples.ts";
 import { FIRST_HEARTBEAT, systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { runSpec, taskRun } from "../../../testing/samples/task_samples.ts";
@@ -81,6 +82,11 @@ export class BadNight {
         agentVersion: "2.3.1",
         arch,
         os: { name: `Debian${this.#taint}`, version: "12", kernel: "6.1.0-18" },
+        inventory: {
+          ...TILL_INVENTORY,
+          hostName: `counter-${index}`,
+          model: `${TILL_INVENTORY.model}${this.#taint}`.slice(0, 128),
+        },
         desiredRelease: "agent-2-4",
         ...index % 17 !== 3 && { systemUpgradedAt: this.#ago((index % 7 === 4 ? 44 : 2) * DAY) },
         ...progress,

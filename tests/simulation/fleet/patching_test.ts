@@ -29,7 +29,7 @@ Deno.test("a device remembers when it was last patched after the task's records 
   await world.clock.advance(31 * DAY_MS);
   await world.startOperator();
   await world.run(10);
-  assertMatch(await world.command("get devices"), /PATCHED +AGE\nd1 .* 31d +31d\nd2 .* never +31d/);
+  assertMatch(await world.command("get devices"), /PATCHED +AGE +HOST\nd1 .* 31d +31d +-\nd2 .* never +31d/);
   assertEquals([await unpatched(world, "30d"), await unpatched(world, "32d")], [["d1", "d2"], ["d2"]]);
   const counts = new FleetCounts();
   for (const device of await world.store.list("Device")) counts.replace(null, device);

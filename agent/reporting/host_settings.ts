@@ -1,0 +1,34 @@
+/**
+ * The part of the inventory that the agent can read by itself, and so reports even with an older updater.
+ *
+ * @module
+ */
+import { accepts } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { type Inventory, timeZoneName } from "../../contracts/inventory.ts";
+import { shortLine, systemFile } from "../../lib/system_files.ts";
+
+/**
+ * Cheap enough for every heartbeat, so a change needs no restart.
+ *
+ * @param kernelHostName As it was when the agent started. The unit's `ProtectHostname=` hides later changes of it
+ */
+export function readHostSettings(root: string, kernelHostName = ""): Pick<Inventory, "hostName" | "timeZone"> {
+  const configured = firstSetting(`${root}/etc/hostname`);
+  const hostName = configured === "" || configured === "localhost" ? kernelHostName : configured;
+  const timeZone = readTimeZone(root);
+  return defined({ hostName: hostName || undefined, timeZone: accepts(timeZoneName, timeZone) ? timeZone : undefined });
+}
+
+function firstSetting(path: string): string {
+  return systemFile(path).split("\n").map(shortLine).find((line) => line !== "" && !line.startsWith("#")) ?? "";
+}
+
+function readTimeZone(root: string): string | undefined {
+  try {
+    return /zoneinfo\/(?:posix\/|right\/)?(.+)$/.exec(Deno.readLinkSync(`${root}/etc/localtime`))?.[1];
+  } catch (error) {
+    // A system without the link runs on UTC. If it has a copy of the zone instead, Debian keeps the name elsewhere.
+    return error instanceof Deno.errors.NotFound ? "UTC" : firstSetting(`${root}/etc/timezone`);
+  }
+}

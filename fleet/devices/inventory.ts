@@ -1,0 +1,53 @@
+/**
+ * Shows which machine a device is.
+ *
+ * @module
+ */
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { Inventory } from "../../contracts/inventory.ts";
+import { type Block, type Column, section, toned } from "../display/blocks.ts";
+import { byteSize, joined } from "../display/format.ts";
+
+export function hostColumn<Row>(inventoryOf: (row: Row) => Inventory | undefined): Column<Row> {
+  return { title: "HOST", cuttable: true, cell: (row) => inventoryOf(row)?.hostName };
+}
+
+/** Of several addresses they show the first, to keep the table narrow. */
+export function machineColumns<Row>(inventoryOf: (row: Row) => Inventory | undefined): Column<Row>[] {
+  return [
+    { title: "IP", cell: (row) => inventoryOf(row)?.addresses?.[0] },
+    { title: "MAC", cell: (row) => inventoryOf(row)?.macAddresses?.[0] },
+    { title: "MODEL", cuttable: true, cell: (row) => inventoryOf(row)?.model },
+    { title: "SERIAL", cuttable: true, cell: (row) => inventoryOf(row)?.serialNumber },
+  ];
+}
+
+/** The program that must be upgraded before the device reports its whole inventory, if any. */
+export function tooOldForInventory(status: DeviceStatus | undefined): "agent" | "updater" | undefined {
+  if (status?.agentVersion === undefined) return undefined;
+  if (status.inventory === undefined) return "agent";
+  // An updater that knows of inventories always sends a list of addresses, even an empty one.
+  return status.updaterVersion !== undefined && status.inventory.addresses === undefined ? "updater" : undefined;
+}
+
+const MISSING = {
+  agent: "everything, because the agent is too old",
+  updater: "addresses, model, serial number and memory, because the updater is too old",
+};
+
+export function machineSection({ status }: Device): Block {
+  const { addresses, hostName, macAddresses, memoryBytes, model, serialNumber, timeZone } = status?.inventory ?? {};
+  const tooOld = tooOldForInventory(status);
+  return section("Machine", {
+    fields: [
+      ["Host name", hostName],
+      ["Addresses", joined(addresses ?? [])],
+      ["MAC", joined(macAddresses ?? [])],
+      ["Model", model],
+      ["Serial number", serialNumber],
+      ["Memory", memoryBytes === undefined ? undefined : byteSize(memoryBytes)],
+      ["Time zone", timeZone],
+      ["Not reported", toned(tooOld && MISSING[tooOld], "faint")],
+    ],
+  });
+}

@@ -1,0 +1,65 @@
+/**
+ * Finds devices by what a person knows about them, for `fleetctl get devices` and the dashboard.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+
+type Matcher = (device: Device) => boolean;
+
+/** Every word must match. The words are prepared once, because a fleet may have 100,000 devices. */
+export function deviceSearch(text = ""): Matcher {
+  const matchers = text.split(/[\s,]+/).filter(Boolean).map(wordMatcher);
+  return (device) => matchers.every((matches) => matches(device));
+}
+
+function wordMatcher(word: string): Matcher {
+  const [label = "", value] = word.split("=");
+  if (value !== undefined) return ({ metadata }) => metadata.labels?.[label] === value;
+  const pattern = wordPattern(word);
+  const has = (text: string | undefined) => text !== undefined && pattern.test(text);
+  const hasAddress = addressMatcher(word);
+  return (device) => {
+    const { metadata: { annotations = {}, labels = {}, name }, spec, status } = device;
+    const { hostName, model, serialNumber, timeZone } = status?.inventory ?? {};
+    return has(name) || has(hostName) || has(serialNumber) || has(model) || has(timeZone) || hasAddress(device) ||
+      spec.groups.includes(word) || status?.agentVersion === word || status?.joined?.tokenId === word ||
+      Object.values(labels).some(has) || Object.values(annotations).some(has);
+  };
+}
+
+/** A short number must stand alone. Otherwise "till 7" would find every till, because most ids contain a 7. */
+function wordPattern(word: string): RegExp {
+  if (/^\d{1,3}$/.test(word)) return new RegExp(`(?<![\\d.])0*${word}(?![\\da-z])`, "i");
+  return new RegExp(word.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "i");
+}
+
+function addressMatcher(word: string): Matcher {
+  const lowerCase = word.toLowerCase();
+  // 10.0.0.7 must not find 10.0.0.70.
+  const isWhole = /^\d+(?:\.\d+){3}$/.test(word);
+  const isPart = !isWhole && /[.:]/.test(word);
+  const isIp = (address: string) => isPart ? address.includes(lowerCase) : address === word;
+  // Stickers and switches write a MAC address with hyphens, with dots or with nothing between the digits.
+  const digits = lowerCase.replaceAll(/[:.-]/g, "");
+  const mac = /^[0-9a-f]{4,12}$/.test(digits) && !/^\d+(?:\.\d{0,3})+$/.test(word)
+    ? new RegExp([...digits].join(":?"))
+    : undefined;
+  const isMac = (address: string) => mac?.test(address) ?? false;
+  return ({ status }) =>
+    Boolean(status?.inventory?.addresses?.some(isIp) || status?.inventory?.macAddresses?.some(isMac));
+}
+
+/**
+ * Whether a container has the wanted image. That is a reference such as `registry.example/shop/till:1.4`, which may lack
+ * its leading folders and its tag, or the start of a digest.
+ */
+export function hasImage({ digest, image = "" }: DeploymentStatus["containers"][number], wanted: string): boolean {
+  if (wanted.startsWith("sha256:")) return digest?.startsWith(wanted) === true || image.includes(`@${wanted}`);
+  const [wantedName = "", wantedDigest] = wanted.split("@");
+  const [tagged = "", pinnedDigest] = image.split("@");
+  if (wantedDigest !== undefined && wantedDigest !== digest && wantedDigest !== pinnedDigest) return false;
+  const untagged = tagged.replace(/:[^/]*$/, "");
+  return [tagged, untagged].some((name) => `/${name}`.endsWith(`/${wantedName}`));
+}

@@ -1,0 +1,58 @@
+/**
+ * Answers kubectl's commands with the names of ours. It does not run ours in their place, because they differ: kubectl's
+ * `rollout status` waits, and its `cordon` never ends.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { STAGED } from "../fleet/kinds/staged.ts";
+import { shell } from "../lib/shell_command.ts";
+import { findKind } from "./arguments.ts";
+
+/** Each gets the words that follow the command, up to the first option. */
+const HABITS: Readonly<Record<string, (words: readonly string[]) => string>> = {
+  rollout: rolloutAdvice,
+  diff: () => "use 'fleetctl apply -f FILE --dry-run'",
+  cordon: ([name = "NAME"]) => `use '${shell`fleetctl device hold ${name} --reason TEXT`}'`,
+  uncordon: ([name = "NAME"]) => `use '${shell`fleetctl device unhold ${name}`}'`,
+  annotate: () => "set metadata.annotations in the manifest, and use 'fleetctl apply -f FILE'",
+  edit: () => "save 'fleetctl get KIND NAME -o yaml', edit it, and use 'fleetctl apply -f FILE'",
+};
+
+export function addKubectlHabits(root: Command): void {
+  for (const [name, advice] of Object.entries(HABITS)) {
+    root.command(name, { hidden: true }).argument("[words...]").allowUnknownOption().helpOption(false)
+      .description(`kubectl's command; ${advice([])}`)
+      .action((words: string[]) => {
+        const firstOption = words.findIndex((word) => word.startsWith("-"));
+        root.error(`unknown command '${name}': ${advice(firstOption < 0 ? words : words.slice(0, firstOption))}`);
+      });
+  }
+}
+
+function rolloutAdvice([verb = "status", ...target]: readonly string[]): string {
+  const [word = "", name = "NAME"] = target.flatMap((text) => text.split("/"));
+  const { noun } = STAGED[findKind(word) === "AgentRelease" ? "AgentRelease" : "FleetDeployment"];
+  if (verb === "restart") return `use '${shell`fleetctl restart DEVICE ${name}`}'`;
+  if (!["status", "history", "undo", "pause", "resume"].includes(verb)) {
+    return `see '${shell`fleetctl ${noun} --help`}'`;
+  }
+  const ours = `use '${shell`fleetctl ${noun} ${verb} ${name}`}'`;
+  if (verb !== "status") return ours;
+  return `${ours}, or '${shell`fleetctl wait ${noun} ${name} --for condition=Ready`}' to wait`;
+}
+
+/**
+ * Commander takes the root's `--version` anywhere on the line. After a command, it would print fleetctl's version and
+ * exit with 0, and a script would take that for the command's result. Call this before that option is added.
+ */
+export function refuseMisplacedVersion(root: Command, argv: readonly string[]): void {
+  root.on("option:version", () => {
+    const isValue = (index: number) =>
+      root.options.some(({ long, required, short }) => required && [long, short].includes(argv[index - 1] ?? ""));
+    const command = argv.find((word, index) => !word.startsWith("-") && !isValue(index));
+    if (command === undefined || command === "version") return;
+    const hint = command === "get" ? "; to filter devices, use --agent-version" : "";
+    root.error(`--version shows fleetctl's own version, and goes with no command${hint}`);
+  });
+}

@@ -1,0 +1,22 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { parseLine } from "../testing/fleetctl/memory_fleetctl.ts";
+
+Deno.test("kubectl's commands are usage errors that name ours", async () => {
+  const cases = {
+    "rollout status deployment/web": "'fleetctl deployment status web'",
+    "rollout undo release agent --to-revision=2": "'fleetctl release undo agent'",
+    "-n shop rollout history deployment web": "'fleetctl deployment history web'",
+    "diff -f a.yaml": "'fleetctl apply -f FILE --dry-run'",
+    "cordon d1": "'fleetctl device hold d1 --reason TEXT'",
+    "get secrets": "'fleetctl secret list'",
+    "get tokens": "'fleetctl token list'",
+    "get devices --version 2.1.0": "--agent-version",
+    "release create agent --version 2.1.0": "goes with no command",
+  };
+  for (const [line, advice] of Object.entries(cases)) {
+    const { kind, text } = await parseLine(line);
+    assertEquals(kind, "usage", line);
+    assertStringIncludes(text, advice);
+  }
+  assertEquals(await parseLine("-n demo --version"), { kind: "text", text: "1.2.3\n" });
+});

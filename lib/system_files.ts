@@ -1,0 +1,23 @@
+/**
+ * Reads the small files in which a system describes itself. They only inform, so one that is missing is no error. The
+ * reads are synchronous, because handing them to another thread would wake an idle device once more.
+ *
+ * @module
+ */
+import { bounded } from "../contracts/formats.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
+
+/** Empty if the file cannot be read. */
+export function systemFile(path: string): string {
+  try {
+    return Deno.readTextFileSync(path);
+  } catch {
+    return "";
+  }
+}
+
+/** Makes any text fit a `shortText`. */
+export function shortLine(text: string): string {
+  // deno-lint-ignore no-control-regex -- control characters are what it removes
+  return bounded(text.replaceAll(/[\u0000-\u001f\u007f]+/g, " ").trim(), SHORT_TEXT_MAX_CHARS);
+}

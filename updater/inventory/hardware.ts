@@ -1,0 +1,41 @@
+/**
+ * The model, serial number and memory of the machine, which do not change while it runs.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { Inventory } from "../../contracts/inventory.ts";
+import { shortLine, systemFile } from "../../lib/system_files.ts";
+
+/** What vendors leave in a field that they have not filled in. Thousands of machines share each of these. */
+const FILLERS = [
+  /o\.e\.m\.|^oem$|to be filled|default string/i,
+  /^(?:system|chassis|base ?board|board) (?:manufacturer|product name|serial number)$/i,
+  /^(?:none|n\/?a|null|empty|invalid|default|unknown(?: product)?|not (?:specified|applicable|available|present))$/i,
+  /^(?:0?123456789?0?(?:abcdef)?|serial ?number|type\d+ ?-.*)$/i,
+  /^(?:[\W_0]*|[\W_f]*|[\W_x]*)$/i,
+];
+
+/** @param root Prefix of `/proc` and `/sys` */
+export function readHardware(root: string): Pick<Inventory, "memoryBytes" | "model" | "serialNumber"> {
+  const value = (path: string) => {
+    const text = shortLine(systemFile(`${root}/sys/${path}`));
+    return FILLERS.some((filler) => filler.test(text)) ? undefined : text;
+  };
+  // A Raspberry Pi has a device tree and a PC has DMI. Where both exist, the boot loader has made up the DMI.
+  const tree = (name: string) => value(`firmware/devicetree/base/${name}`);
+  const dmi = (name: string) => value(`class/dmi/id/${name}`);
+  const product = modelName(dmi("sys_vendor"), dmi("product_name"));
+  const board = modelName(dmi("board_vendor"), dmi("board_name"));
+  const memoryKiB = Number(/^MemTotal: +(\d{1,12}) kB$/m.exec(systemFile(`${root}/proc/meminfo`))?.[1]);
+  return defined({
+    model: tree("model") ?? product ?? board,
+    serialNumber: tree("serial-number") ?? dmi("product_serial") ?? dmi("chassis_serial") ?? dmi("board_serial"),
+    memoryBytes: memoryKiB > 0 ? memoryKiB * 1_024 : undefined,
+  });
+}
+
+function modelName(vendor: string | undefined, name: string | undefined): string | undefined {
+  if (name === undefined || vendor === undefined || name.startsWith(vendor)) return name;
+  return shortLine(`${vendor} ${name}`);
+}

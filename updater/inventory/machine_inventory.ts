@@ -1,0 +1,40 @@
+/**
+ * The part of the inventory that only root can read. Each change of it rewrites the device info and the Device's
+ * status, so addresses are read rarely, and never on a timer of their own.
+ *
+ * @module
+ */
+import type { Inventory } from "../../contracts/inventory.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { type Addresses, readAddresses } from "./addresses.ts";
+import { readHardware } from "./hardware.ts";
+
+/** For this long after a start, every request reads the addresses, because a boot brings them one by one. In ms. */
+const SETTLING_MS = 2 * 60_000;
+/** Time between reads while the addresses stay the same, in ms. */
+const REREAD_MS = 5 * 60_000;
+/** Time until the next read after a change, in ms. A mobile link may get a new address every few minutes. */
+const AFTER_CHANGE_MS = 60 * 60_000;
+
+/** @param root Prefix of `/proc` and `/sys` */
+export function machineInventory(clock: Pick<Clock, "monotonicMs">, root = ""): () => Inventory {
+  const hardware = readHardware(root);
+  let known: Addresses = readAddresses(root);
+  const settledAtMs = clock.monotonicMs() + SETTLING_MS;
+  let nextReadMs = settledAtMs;
+
+  function reread(nowMs: number): void {
+    const found = readAddresses(root);
+    // A link that is down has no address. The last one still helps to find the device, and usually comes back.
+    if (found.addresses.length === 0) return;
+    const hasChanged = JSON.stringify(found) !== JSON.stringify(known);
+    known = found;
+    if (nowMs >= settledAtMs) nextReadMs = nowMs + (hasChanged ? AFTER_CHANGE_MS : REREAD_MS);
+  }
+
+  return () => {
+    const nowMs = clock.monotonicMs();
+    if (nowMs < settledAtMs || nowMs >= nextReadMs) reread(nowMs);
+    return { ...known, ...hardware };
+  };
+}
