@@ -39,3 +39,16 @@ Deno.test("a restarted agent keeps reporting a hold until its updater says that 
     assertEquals(JSON.parse(new TextDecoder().decode((await bucket.get(deviceId))?.value)).hold, expected);
   }
 });
+
+Deno.test("a restarted agent keeps the updater's part of the inventory until an updater answers", async () => {
+  const bucket = await (await MemoryFleet.open()).bus.bucket(BUCKETS.deviceInfo);
+  const { deviceId, updater } = info;
+  const facts = { ...info, version: "1.0.0", form: "script", arch: "x86_64" } as const;
+  const options = { deviceId, facts, bucket, clock, rereads: new Rereads({ intervalMs: 1, clock }) };
+  const [own, machine] = [{ hostName: "till-7" }, { addresses: ["192.0.2.7"] }];
+  const whole = { ...own, ...machine };
+  for (const [state, expected] of [[{ updater, machine }, whole], [{}, whole], [{ updater }, own]] as const) {
+    await new DeviceInfoPublisher(options).publish({ step: "ready", inventory: own, ...state });
+    assertEquals(JSON.parse(new TextDecoder().decode((await bucket.get(deviceId))?.value)).inventory, expected);
+  }
+});

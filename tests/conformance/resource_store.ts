@@ -133,6 +133,16 @@ function testWrites(test: RegisterTest): void {
     assertEquals([annotations, generation], [second.annotations, 1]);
   });
 
+  test("any annotation is stored, and stays until a write sets it to null", async (store) => {
+    const input = device("d1", ["edge"], {});
+    const first = { address: "1 Example Street", floor: "3" };
+    const created = made(await store.create("Device", { ...input, annotations: { ...first, absent: null } })).metadata;
+    assertEquals(created.annotations, first);
+    made(await store.replace("Device", { ...input, annotations: { floor: null } }, created.resourceVersion));
+    const { annotations, generation } = (await store.get("Device", "d1"))?.metadata ?? {};
+    assertEquals([annotations, generation], [{ address: first.address }, 1]);
+  });
+
   test("changeSpec() changes what it names, and raises the generation", async (store) => {
     const created = made(await store.create("AgentRelease", { name: "stable", labels: { a: "b" }, spec: SPEC }));
     const { resourceVersion } = created.metadata;
