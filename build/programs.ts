@@ -32,7 +32,7 @@ const AGENT_PERMISSIONS = [
   "--allow-write",
   "--allow-net",
   `--allow-env=NOTIFY_SOCKET,WATCHDOG_USEC,WATCHDOG_PID,FLEET_AGENT_STARTS,FLEET_AGENT_BOOT_ID,DENO_USR2_MEMORY_TRIM,HOME,SSL_CERT_FILE,SSL_CERT_DIR,${PROXY_VARIABLES}`,
-  "--allow-sys=statfs,uid",
+  "--allow-sys=statfs,uid,osUptime",
   "--allow-run=/bin/uname,/bin/sync",
 ];
 

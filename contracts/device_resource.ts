@@ -168,6 +168,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     })),
   ),
   systemUpgradedAt: described("When a system upgrade last succeeded on it.", optional(instant)),
+  rebootOrderedAt: described("When it last accepted the order of a reboot task.", optional(instant)),
   updaterVersion: described("The version of the updater.", optional(version)),
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
   capabilities: described("What the updater supports.", optional(list(shortText, CAPABILITIES_MAX))),
@@ -233,6 +234,7 @@ export type DeviceStatus = {
   readonly inventory?: Inventory;
   readonly joined?: { readonly tokenId: string; readonly at: string };
   readonly systemUpgradedAt?: string;
+  readonly rebootOrderedAt?: string;
   readonly updaterVersion?: string;
   readonly packageProblem?: string;
   readonly capabilities?: string[];

@@ -112,6 +112,7 @@ const canary = object({
     order: optional(shortText),
     pausedAt: optional(instant),
     reboots: optional(integer(1)),
+    orderedReboots: optional(integer(1)),
   })),
 });
 /** A device that gets a release first. */
@@ -128,6 +129,8 @@ export type Canary = {
     readonly pausedAt?: string;
     /** How often a reboot has started the soak over. */
     readonly reboots?: number;
+    /** How many of those reboots a task had ordered. */
+    readonly orderedReboots?: number;
   };
 };
 

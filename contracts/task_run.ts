@@ -18,7 +18,7 @@ import {
 } from "./limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
-import { described } from "./schema.ts";
+import { described, withRules } from "./schema.ts";
 
 /** The label that makes a device a canary in every run that targets it. */
 export const CANARY_LABEL = "canary";
@@ -41,19 +41,24 @@ export const TASK_RUN_IMMUTABLE = {
 export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
   value: unknown,
   path: string,
-): Readonly<Record<never, never>> => {
+): Readonly<Record<never, never>> => noMembers(value, path, "systemUpgradeV1");
+
+function noMembers(value: unknown, path: string, workload: string): Readonly<Record<never, never>> {
   object({})(value, path);
   const [name] = Object.keys(value as object);
   if (name === undefined) return {};
   const at = path === "" ? name : `${path}.${name}`;
   throw decodeError(
     /^[\w-]{1,64}$/.test(name) ? at : path,
-    "is not allowed: systemUpgradeV1 is exactly {}, because the policy is built into the updater",
+    `is not allowed: ${workload} is exactly {}, because the policy is built into the updater`,
   );
-};
+}
 
-/** Decodes the spec of a run. It ignores unknown fields; `validateManifest` finds typos. */
-export const taskRunSpec: Decoder<TaskRunSpec> = object({
+// Unless they are preserved, the API server drops members before it counts them.
+const EMPTY = { type: "object", maxProperties: 0, "x-kubernetes-preserve-unknown-fields": true } as const;
+const ONE_WORKLOAD = "must have exactly one of systemUpgradeV1 and rebootV1";
+
+const specShape = object({
   allowedGroups,
   targetSelector,
   deadlineSeconds: described(
@@ -62,17 +67,32 @@ export const taskRunSpec: Decoder<TaskRunSpec> = object({
   ),
   systemUpgradeV1: described(
     "Upgrades all apt packages, and reboots if needed. Always {}: the policy is built into the updater.",
-    emptyPolicy,
-    // Unless they are preserved, the API server drops members before it counts them.
-    { type: "object", maxProperties: 0, "x-kubernetes-preserve-unknown-fields": true },
+    optional(emptyPolicy),
+    EMPTY,
+  ),
+  rebootV1: described(
+    "Reboots each device once, unless it has booted since the run was created. Always {}.",
+    optional((value, path) => noMembers(value, path, "rebootV1")),
+    EMPTY,
   ),
 });
+
+/** Decodes the spec of a run. It ignores unknown fields; `validateManifest` finds typos. */
+export const taskRunSpec: Decoder<TaskRunSpec> = withRules(
+  refined(specShape, (spec, path) => {
+    if ((spec.systemUpgradeV1 === undefined) === (spec.rebootV1 === undefined)) throw decodeError(path, ONE_WORKLOAD);
+    return spec;
+  }),
+  { rule: "has(self.systemUpgradeV1) != has(self.rebootV1)", message: ONE_WORKLOAD },
+);
 /** The spec of a run. */
 export type TaskRunSpec = {
   readonly allowedGroups: string[];
   readonly targetSelector: TargetSelector;
   readonly deadlineSeconds: number;
-  readonly systemUpgradeV1: Readonly<Record<never, never>>;
+  /** A spec has exactly one of the two workloads. */
+  readonly systemUpgradeV1?: Readonly<Record<never, never>>;
+  readonly rebootV1?: Readonly<Record<never, never>>;
 };
 
 /** Phases of a run. */
@@ -242,6 +262,8 @@ export const LEFT_OUT_REASONS = [
   "SharedId",
   /** A person has put it on hold. */
   "OnHold",
+  /** Its agent or updater is too old to reboot it, or it lacks systemd. */
+  "CannotReboot",
 ] as const;
 /** One of {@link LEFT_OUT_REASONS}. */
 export type LeftOutReason = (typeof LEFT_OUT_REASONS)[number];

@@ -30,7 +30,7 @@ pure("a task run's status validates every field", () => {
 });
 
 pure("a task run's spec requires every member, with the right type", () => {
-  for (const name of ["allowedGroups", "targetSelector", "deadlineSeconds", "systemUpgradeV1"]) {
+  for (const name of ["allowedGroups", "targetSelector", "deadlineSeconds"]) {
     const { [name]: _, ...rest } = taskRun.spec as Record<string, unknown>;
     assertRejected(taskRunSpec, rest, name);
     for (const wrong of [null, true, "text", 7.5]) assertRejected(taskRunSpec, { ...rest, [name]: wrong }, name);
@@ -50,6 +50,18 @@ pure("a task run's deadline is bounded", () => {
   ) assertEquals(taskRunSpec(withDeadline(deadline), "").deadlineSeconds, deadline);
   for (const deadline of [TASK_DEADLINE_MIN_S - 1, TASK_DEADLINE_MAX_S + 1, 0, -1]) {
     assertRejected(taskRunSpec, withDeadline(deadline), "deadlineSeconds");
+  }
+});
+
+pure("a task run has exactly one workload, and a reboot takes no arguments", () => {
+  const { systemUpgradeV1: _, ...neither } = taskRun.spec;
+  const spec = { ...neither, rebootV1: {} };
+  assertEquals(taskRunSpec(spec, ""), spec);
+  assertRejected(taskRunSpec, { ...neither, rebootV1: { force: true } }, "rebootV1.force");
+  for (const bad of [neither, { ...spec, systemUpgradeV1: {} }]) {
+    assertEquals(decodeProblems(taskRunSpec, bad, "spec").map(({ message }) => message), [
+      "spec: must have exactly one of systemUpgradeV1 and rebootV1",
+    ]);
   }
 });
 
@@ -78,7 +90,11 @@ pure("a task run's phases and reasons are closed lists", () => {
 pure("a task plan's manifest and chunk validate every field", () => {
   const targetSelector = { ...planManifest.spec.targetSelector, matchExpressions: [] };
   const full = { ...planManifest, spec: { ...planManifest.spec, targetSelector } };
-  assertStrictDecoder(taskPlanManifest, full, { anything: ["spec.targetSelector.matchExpressions"] });
+  assertStrictDecoder(taskPlanManifest, full, {
+    anything: ["spec.targetSelector.matchExpressions"],
+    neededByRule: ["spec.systemUpgradeV1"],
+    excludedByRule: ["spec.rebootV1"],
+  });
   assertStrictDecoder(taskPlanChunk, planChunk);
   assertStrictDecoder(taskLeftOut, leftOut);
 });

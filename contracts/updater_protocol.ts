@@ -60,6 +60,7 @@ export const UPDATER_ERROR_CODES = [
   "E_NO_RESERVE",
   "E_UUID_REUSED",
   "E_WRONG_DEVICE",
+  "E_WRONG_BOOT",
   "E_WRONG_ARCH",
   "E_UNSUPPORTED_SCHEME",
   "E_VERSION_SELECTED",
@@ -182,6 +183,7 @@ export const updaterState: Decoder<UpdaterState> = object({
   quarantined: flag,
   transaction: nullable(transactionView),
   systemUpgrade: optional(systemUpgradeStatus),
+  reboot: optional(object({ attemptId: uuid, error: optional(detail) })),
   ledgerProblem: optional(detail),
   linkProblem: optional(detail),
   journalProblem: optional(detail),
@@ -206,6 +208,8 @@ export type UpdaterState = {
    * them.
    */
   readonly systemUpgrade?: SystemUpgradeStatus;
+  /** The last reboot that this updater process accepted for a task. It is under way unless it has an `error`. */
+  readonly reboot?: { readonly attemptId: string; readonly error?: string };
   /** Why the ledger cannot be trusted. System upgrades are refused until root repairs it. */
   readonly ledgerProblem?: string;
   /** Why no attempt can begin until root corrects the link that selects the agent. */

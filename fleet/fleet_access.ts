@@ -20,7 +20,8 @@ import type {
 import type { OperatorInfo } from "../contracts/operator_info.ts";
 import type { RolloutRecord } from "../contracts/rollout.ts";
 import type { StableVersion } from "../contracts/stable_versions.ts";
-import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
+import type { TaskAttempt } from "../contracts/reboot.ts";
+import type { SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import type { TaskHistoryRecord, TaskPlanManifest } from "../contracts/task_run.ts";
 import type { BucketUsage, BusEntry } from "../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
@@ -80,7 +81,9 @@ export interface SystemUpgradeOnDevice {
   readonly runId: string;
   /** Unknown once the task's plan has expired. */
   readonly runName?: string | undefined;
-  readonly intent: Reported<SystemUpgradeAttempt>;
+  /** Whether the task only reboots the device. */
+  readonly isReboot?: boolean;
+  readonly intent: Reported<TaskAttempt>;
   readonly status: Reported<SystemUpgradeStatus>;
 }
 

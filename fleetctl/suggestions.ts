@@ -1,5 +1,5 @@
 /**
- * Keeps destructive commands out of Commander's "Did you mean". Spelling is no guide to intent: `reboot` is close to
+ * Keeps destructive commands out of Commander's "Did you mean". Spelling is no guide to intent: `revive` is close to
  * `revoke`, and whoever trusts the guess takes a device out of the fleet.
  *
  * @module

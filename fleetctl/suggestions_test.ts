@@ -3,7 +3,8 @@ import { parseLine } from "../testing/fleetctl/memory_fleetctl.ts";
 
 Deno.test("a mistyped command or option is never answered with a destructive one", async () => {
   const suggestions = {
-    "device reboot d1": undefined,
+    "device revive d1": undefined,
+    "device rename d1": undefined,
     "device restart d1": undefined,
     "device remove d1": undefined,
     "device replay d1": undefined,

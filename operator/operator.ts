@@ -120,6 +120,7 @@ export class Operator {
       otherFacts: (id) => ({
         entryAtMs: deployments.unansweredAtMs(id),
         systemUpgradedAtMs: upgradeTimes.of(id),
+        rebootOrderedAtMs: upgradeTimes.rebootOf(id),
       }),
       joins: options.joins,
     });

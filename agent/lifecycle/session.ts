@@ -200,6 +200,8 @@ export class Session {
     const systemUpgrades = new SystemUpgrades({
       ...upgrading,
       heartbeats: this.heartbeats,
+      bootId: facts.bootId,
+      uptimeMs: () => Deno.osUptime() * 1_000,
       freeBytes: async () => ({ usr: freeBytes(`${root}/usr`), var: freeBytes(`${root}/var`) }),
     });
     this.upgrades = new IntentLoop({

@@ -18,13 +18,12 @@ import {
   UPGRADE_ROOT_RESERVE_BYTES,
   UPGRADE_VAR_RESERVE_BYTES,
 } from "../../contracts/limits.ts";
+import { type TaskAttempt, taskAttempt } from "../../contracts/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
   type FirstHeartbeat,
   isTerminalSystemPhase,
   SYSTEM_UPGRADE_SCHEMA,
-  type SystemUpgradeAttempt,
-  systemUpgradeAttempt,
   type SystemUpgradeReason,
   type SystemUpgradeStatus,
 } from "../../contracts/system_upgrade.ts";
@@ -34,10 +33,10 @@ import type { Decision, Intent, Rejection, ValidIntent } from "./intent_loop.ts"
 import { clockDeferral, defer, type Deferral, DEFERRALS, type DeviceTime } from "./updater_client.ts";
 
 /** Its identity is the run's UID, which is the last token of its key. */
-export type SystemIntent = Intent<SystemUpgradeAttempt, SystemUpgradeReason>;
-export type ValidSystemIntent = ValidIntent<SystemUpgradeAttempt>;
+export type SystemIntent = Intent<TaskAttempt, SystemUpgradeReason>;
+export type ValidSystemIntent = ValidIntent<TaskAttempt>;
 export type SystemRejection = Rejection<SystemUpgradeReason>;
-export type SystemIntentDecision = Decision<SystemUpgradeAttempt, SystemUpgradeReason>;
+export type SystemIntentDecision = Decision<TaskAttempt, SystemUpgradeReason>;
 
 /**
  * Never throws: an unreadable value becomes an invalid intent. Returns null if the key names no run, because there is
@@ -54,7 +53,7 @@ export function readSystemIntent({ key, value, revision }: BusEntry): SystemInte
   try {
     const document = parseJson(value, { maxBytes: SYSTEM_ATTEMPT_MAX_BYTES });
     digest = canonicalDigest(document);
-    const attempt = systemUpgradeAttempt(document, "");
+    const attempt = taskAttempt(document, "");
     if (attempt.schema > SYSTEM_UPGRADE_SCHEMA) {
       return invalid(
         "SchemaUnsupported",

@@ -1,6 +1,7 @@
 /**
  * The agent's part in a system upgrade: forwards attempts, mirrors the updater's ledger to one status key per run, and
- * records the first heartbeat after a success. The rules are in `system_rules.ts`.
+ * records the first heartbeat after a success. The rules are in `system_rules.ts`. Reboot tasks arrive the same
+ * way, and have their rules in `reboot_rules.ts`.
  *
  * Both buckets are bound lazily, because older operators do not create them.
  *
@@ -9,10 +10,10 @@
 import { BUCKETS, meteringKey, systemUpgradeFilter, systemUpgradeKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { SOCKET_STATUS_TIMEOUT_MS, SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { isReboot, type RebootAttempt, type TaskAttempt } from "../../contracts/reboot.ts";
 import {
   type FirstHeartbeat,
   isTerminalSystemPhase,
-  type SystemUpgradeAttempt,
   type SystemUpgradeReason,
   type SystemUpgradeStatus,
   systemUpgradeStatus,
@@ -24,6 +25,7 @@ import type { Metering } from "../reporting/metering.ts";
 import { OwnDocument } from "../reporting/own_document.ts";
 import type { IntentSource } from "./intent_cache.ts";
 import { IntentReconciler, type ReconcilerOptions } from "./intent_loop.ts";
+import { decideReboot, rebootStatus } from "./reboot_rules.ts";
 import {
   decideSystemIntent,
   judgeSystemAnswer,
@@ -46,6 +48,8 @@ interface SystemUpgradesOptions extends ReconcilerOptions {
   readonly heartbeats: Pick<HeartbeatLoop, "acknowledgedSince" | "wake">;
   readonly metering?: Pick<Metering, "follow">;
   readonly freeBytes: () => Promise<SystemIntentFacts["freeBytes"]>;
+  readonly bootId: string;
+  readonly uptimeMs: () => number;
 }
 
 interface Run {
@@ -54,7 +58,7 @@ interface Run {
   successSeenMs?: number;
 }
 
-export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, SystemUpgradeReason> {
+export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeReason> {
   readonly #options: SystemUpgradesOptions;
   readonly #runs = new Map<string, Run>();
   #bucket: KvBucket | null = null;
@@ -107,7 +111,10 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
 
   /** The heartbeat that a success still lacks. Requests one until the broker has acknowledged it. */
   #firstHeartbeat(run: Run, status: SystemUpgradeStatus): FirstHeartbeat | null {
-    if (!this.#awaitsHeartbeat(status)) return null;
+    return this.#awaitsHeartbeat(status) ? this.#heartbeatAfterSuccess(run) : null;
+  }
+
+  #heartbeatAfterSuccess(run: Run): FirstHeartbeat | null {
     const { clock, heartbeats } = this.#options;
     run.successSeenMs ??= clock.monotonicMs();
     const heartbeat = heartbeats.acknowledgedSince(run.successSeenMs);
@@ -120,6 +127,9 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
     updater: UpdaterState | null,
     lastDeferral: Deferral | undefined,
   ): Promise<SystemIntentDecision> {
+    if (intent.kind === "attempt" && isRebootAttempt(intent.attempt)) {
+      return await this.#decideReboot(intent, intent.attempt, updater, lastDeferral);
+    }
     const { bus, clock, deviceId, freeBytes } = this.#options;
     const run = await this.#run(intent.identity);
     const published = await run.status.read();
@@ -134,6 +144,38 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
     }
     if (decision.kind === "known" || decision.kind === "answered") return decision;
     return decideSystemIntent(intent, { ...facts, clockSkewMs: await bus.clockSkewMs(), freeBytes: await freeBytes() });
+  }
+
+  async #decideReboot(
+    intent: ValidSystemIntent,
+    attempt: RebootAttempt,
+    updater: UpdaterState | null,
+    lastDeferral: Deferral | undefined,
+  ): Promise<SystemIntentDecision> {
+    const { bootId, bus, clock, deviceId, uptimeMs } = this.#options;
+    const run = await this.#run(intent.identity);
+    const published = await run.status.read();
+    const facts = { bootId, deviceId, updater, published, lastDeferral, nowMs: clock.nowMs(), uptimeMs: uptimeMs() };
+    // The server is asked for its time only if that can change the decision.
+    let decision = decideReboot(attempt, { ...facts, clockSkewMs: null });
+    if (decision.kind === "defer") decision = decideReboot(attempt, { ...facts, clockSkewMs: await bus.clockSkewMs() });
+    switch (decision.kind) {
+      case "forward":
+        return { kind: "forward", intent };
+      case "rebooting":
+        if (published === null) await this.#write(rebootStatus(attempt, "rebooting", facts));
+        return { kind: "known" };
+      case "booted": {
+        // As after an upgrade, a canary whose Podman does not come back must not release the others.
+        if (!this.isReady) return { kind: "known" };
+        const isHeard = this.#heartbeatAfterSuccess(run) !== null;
+        const isPublished = isHeard && await this.#write(rebootStatus(attempt, "succeeded", facts));
+        if (!isPublished) this.#isFollowing = true;
+        return { kind: "known" };
+      }
+      default:
+        return decision;
+    }
   }
 
   protected async reject(intent: SystemIntent, rejection: SystemRejection): Promise<void> {
@@ -152,8 +194,14 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
   }
 
   async #ask({ attempt, document }: ValidSystemIntent, signal: AbortSignal): Promise<SystemAnswer> {
-    const { bus, client, clock } = this.#options;
+    const { bootId, bus, client, clock } = this.#options;
     try {
+      if (isRebootAttempt(attempt)) {
+        const response = await client.reboot(attempt, signal);
+        if (!response.ok) return judgeSystemAnswer(attempt.runId, response, false);
+        const status = rebootStatus(attempt, "rebooting", { bootId, nowMs: clock.nowMs(), published: null });
+        return { kind: "status", status };
+      }
       const response = await client.systemUpgrade(document, SOCKET_STATUS_TIMEOUT_MS, signal);
       const skewMs = response.ok ? null : await bus.clockSkewMs();
       const isValid = skewMs !== null && Date.parse(attempt.expiresAt) > clock.nowMs() - skewMs;
@@ -188,6 +236,10 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
     this.#runs.set(runId, run);
     return run;
   }
+}
+
+function isRebootAttempt(attempt: TaskAttempt): attempt is RebootAttempt {
+  return isReboot(attempt);
 }
 
 /** A device has one intent key per run. Metering orders come the same way, which spares them a watch of their own. */

@@ -16,6 +16,7 @@ import {
   SOCKET_STATUS_TIMEOUT_MS,
   SOCKET_WATCH_MS,
 } from "../../contracts/limits.ts";
+import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt } from "../../contracts/reboot.ts";
 import {
   UPDATER_PROTOCOL,
   type UpdaterRefusal,
@@ -53,6 +54,8 @@ export interface UpdaterClient {
   withdraw(attemptId: string, signal: AbortSignal): Promise<void>;
   /** Like {@link upgrade}, but resolves as soon as the attempt is durably accepted. */
   systemUpgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
+  /** Like {@link systemUpgrade}. The state in the response names the reboot. */
+  reboot(attempt: RebootAttempt, signal: AbortSignal): Promise<UpdaterResponse>;
 }
 
 function refusalError({ code, message }: UpdaterRefusal): FleetError {
@@ -91,6 +94,10 @@ export function updaterClient(exchange: Exchange, agentVersion?: string): Update
       const request = { protocol: UPDATER_PROTOCOL, request: "status", withdraw: attemptId };
       const response = updaterResponse(await exchange(request, SOCKET_STATUS_TIMEOUT_MS, signal), "");
       if (!response.ok) throw refusalError(response.error);
+    },
+    async reboot({ attemptId, bootId }, signal) {
+      const request = { protocol: UPDATER_PROTOCOL, request: REBOOT_REQUEST, attemptId, bootId };
+      return updaterResponse(await exchange(request, SOCKET_STATUS_TIMEOUT_MS, signal), "");
     },
     async systemUpgrade(document, timeoutMs, signal) {
       const request = { protocol: UPDATER_PROTOCOL, request: "system-upgrade", attempt: document };
@@ -152,7 +159,8 @@ export class UpdaterMonitor {
     const { blockers, client, clock, log } = this.#options;
     const state = await client.status(SOCKET_STATUS_TIMEOUT_MS, signal);
     this.#answeredMs = clock.monotonicMs();
-    const { updaterVersion: version, capabilities, packageProblem } = state;
+    const { updaterVersion: version, packageProblem } = state;
+    const capabilities = state.capabilities.map((name) => name === REBOOT_REQUEST ? REBOOT_V1 : name);
     this.#summary = defined({ version, capabilities, packageProblem });
     this.#hold = state.hold;
     this.#inventory = state.inventory;

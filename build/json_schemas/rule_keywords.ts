@@ -64,6 +64,7 @@ const KEYWORDS: Readonly<Record<string, JsonSchema>> = {
     ],
   },
 
+  "must have exactly one of systemUpgradeV1 and rebootV1": hasOne("systemUpgradeV1", "rebootV1"),
   "must have exactly one of daily, weekly, yearly and cron": hasOne("daily", "weekly", "yearly", "cron"),
 };
 

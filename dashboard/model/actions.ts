@@ -119,7 +119,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       command: "schedule run-now",
       label: "Run now",
       verb: "Run",
-      effect: "One extra run upgrades these devices and may reboot them.",
+      effect: "One extra run upgrades or reboots these devices.",
     },
     {
       command: "schedule suspend",
@@ -179,6 +179,12 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       effect: "It catches up with its release and its deployments.",
       noDryRun: true,
       applies: ({ spec }, nowMs) => Date.parse(spec.hold?.until ?? "") > nowMs,
+    },
+    {
+      command: "device reboot",
+      label: "Reboot",
+      effect: "It reboots once, after any upgrade that is under way. Its containers stop until it is back.",
+      applies: (device) => isInService(device) && device.status?.liveness === "Online",
     },
     {
       command: "device meter",

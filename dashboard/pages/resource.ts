@@ -36,6 +36,7 @@ import {
   time,
 } from "../parts/markup.ts";
 import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
+import { workloadText } from "../../fleet/tasks/kind.ts";
 
 /** Ended runs per page. */
 export const DASHBOARD_RUNS_MAX = 50;
@@ -211,6 +212,7 @@ async function runRecord(visit: Visit, name: string, exists: boolean): Promise<C
     description([{
       fields: [
         ["UID", run.runId],
+        ["Workload", workloadText(run.spec)],
         ...placementFields(run.spec),
         ["Created", run.createdAt],
         ["Ended", run.completedAt],

@@ -8,6 +8,7 @@ import { type Column, numberColumn, type Tone, toned } from "../../fleet/display
 import { age, joined } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/rollout/history.ts";
 import { nextTicks } from "../../fleet/schedules/kind.ts";
+import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { START_RUN } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import { controls, paged, table } from "../parts/blocks.ts";
@@ -40,6 +41,7 @@ export function runMark({ phase }: Run): [tone: Tone, sign: string] {
 const monthOf = ({ completedAt }: Run) => completedAt.slice(0, 7);
 const monthText = (month: string) => new Date(month).toUTCString().slice(8, 16);
 const monthPath = (month: string) => `${withQuery("/runs", { month })}#ended-runs`;
+const upgrades = (runs: readonly Run[]) => runs.filter(({ spec }) => spec.systemUpgradeV1 !== undefined);
 const failures = (runs: readonly Run[]) => runs.filter(({ phase }) => phase === "Failed");
 
 export async function runsPage(visit: Visit): Promise<Page> {
@@ -60,8 +62,12 @@ export async function runsPage(visit: Visit): Promise<Page> {
     "#ended-runs",
     DASHBOARD_RUNS_MAX,
   );
+  const reboots = ended.length - upgrades(ended).length;
+  const andReboots = reboots === 0 ? "" : ` and ${amount(reboots, "reboot")}`;
   const lead = history &&
-    `${amount(ended.length, "system upgrade")} ended in the past year; ${number(failures(ended).length)} failed.`;
+    `${amount(upgrades(ended).length, "system upgrade")}${andReboots} ended in the past year; ${
+      number(failures(ended).length)
+    } failed.`;
   const body = [
     heading("Runs", lead, controls(visit, [START_RUN])),
     active.length > 0 && panel("Under way", await resourceTable(visit, "TaskRun", active)),
@@ -117,13 +123,14 @@ const MONTH_COLUMNS: readonly Column<[month: string, runs: Run[]]>[] = [
   { title: "MONTH", cell: ([month]) => monthText(month) },
   numberColumn("RUNS", ([, runs]) => runs.length),
   numberColumn("FAILED RUNS", ([, runs]) => failures(runs).length, "bad"),
-  numberColumn("UPGRADES", ([, runs]) => runs.reduce((sum, { succeeded }) => sum + succeeded, 0)),
-  numberColumn("FAILED UPGRADES", ([, runs]) => runs.reduce((sum, { failed }) => sum + failed, 0), "bad"),
+  numberColumn("UPGRADES", ([, runs]) => upgrades(runs).reduce((sum, { succeeded }) => sum + succeeded, 0)),
+  numberColumn("FAILED UPGRADES", ([, runs]) => upgrades(runs).reduce((sum, { failed }) => sum + failed, 0), "bad"),
 ];
 
 function runColumns(nowMs: number): Column<Run>[] {
   return [
     { title: "NAME", cell: ({ name }) => name },
+    { title: "TASK", cell: ({ spec }) => workloadOf(spec).words.noun },
     { title: "ENDED", cell: ({ completedAt }) => timeText(completedAt, nowMs) },
     { title: "RESULT", cell: (run) => toned(run.reason, runMark(run)[0]) },
     { title: "DONE", align: "right", cell: ({ succeeded, targets }) => `${succeeded}/${targets}` },

@@ -6,6 +6,7 @@
 import type { AgentUpgradeStatus, UpgradePhase } from "../../contracts/agent_upgrade.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
 import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { isReboot } from "../../contracts/reboot.ts";
 import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import type { Tone } from "../../fleet/display/blocks.ts";
 import { seconds } from "../figures.ts";
@@ -79,10 +80,12 @@ export function withDeployment(news: DeviceNews, { phase }: DeploymentStatus): D
 }
 
 /** Takes a system upgrade's status. A success counts from the first heartbeat after the reboot. */
-export function withSystemUpgrade(news: DeviceNews, { phase, firstHeartbeat }: SystemUpgradeStatus): DeviceNews {
-  if (phase === "succeeded" && firstHeartbeat === undefined) return news;
+export function withSystemUpgrade(news: DeviceNews, status: SystemUpgradeStatus): DeviceNews {
+  const { phase, firstHeartbeat } = status;
+  if (phase === "succeeded" && firstHeartbeat === undefined && !isReboot(status)) return news;
   const tone = phase === "succeeded" ? "good" : phase === "failed" ? "bad" : "busy";
-  return withJob(news, { phase, happens: "system upgrade, with simulated apt and reboot", tone });
+  const happens = isReboot(status) ? "simulated reboot" : "system upgrade, with simulated apt and reboot";
+  return withJob(news, { phase, happens, tone });
 }
 
 function withJob(news: DeviceNews, job: Job): DeviceNews {

@@ -8,7 +8,7 @@ import type { Inventory } from "../../contracts/inventory.ts";
 import { pause } from "../../lib/async.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import type { OperatingSystem } from "../../updater/commands/serve.ts";
-import type { BootFallback, PackageManager, StepResult } from "../../updater/system_upgrade/ports.ts";
+import type { BootFallback, PackageManager, StepResult, UpgradeHost } from "../../updater/system_upgrade/ports.ts";
 import { SimulatedJournal } from "./simulated_journal.ts";
 
 /** The updater exits with this to have the demo reboot its device. No real updater does. */
@@ -19,7 +19,7 @@ const ARCHIVE_BYTES = 70 * 2 ** 20;
 
 interface Boot {
   readonly bootId: string;
-  /** Reboots so far. The mirror always has the next kernel, so every system upgrade has work to do. */
+  /** System upgrades so far. The mirror always has the next kernel, so every system upgrade has work to do. */
   readonly count: number;
 }
 
@@ -34,23 +34,21 @@ export async function simulatedSystem(root: string): Promise<OperatingSystem> {
   const bootFile = `${root}/simulated-boot.json`;
   const { bootId, count }: Boot = await Deno.readTextFile(bootFile).then(JSON.parse, () => newBoot(bootFile, 0));
   const logs = await SimulatedJournal.open(root, bootId, kernelOf(count));
+  const hostWithKernel = (next: number): UpgradeHost => ({
+    spaces: () => Promise.resolve([{ path: "/", device: 1, freeBytes: 2 ** 34 }]),
+    isRebootDue: () => Promise.resolve(false),
+    reboot: async (signal) => {
+      await step(signal);
+      await newBoot(bootFile, next);
+      return Deno.exit(REBOOT_EXIT_CODE);
+    },
+  });
   return {
     logs,
     readInventory: () => simulatedInventory(root),
     boot: { bootId, kernel: kernelOf(count) },
-    steps: {
-      packages: simulatedApt(count, logs),
-      fallback: NO_FALLBACK,
-      host: {
-        spaces: () => Promise.resolve([{ path: "/", device: 1, freeBytes: 2 ** 34 }]),
-        isRebootDue: () => Promise.resolve(false),
-        reboot: async (signal) => {
-          await step(signal);
-          await newBoot(bootFile, count + 1);
-          return Deno.exit(REBOOT_EXIT_CODE);
-        },
-      },
-    },
+    host: hostWithKernel(count),
+    steps: { packages: simulatedApt(count, logs), fallback: NO_FALLBACK, host: hostWithKernel(count + 1) },
   };
 }
 

@@ -41,7 +41,8 @@ import {
 } from "../../contracts/limits.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/stable_versions.ts";
-import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import { isReboot, taskAttempt } from "../../contracts/reboot.ts";
+import { systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord } from "../../contracts/task_run.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
 import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
@@ -168,22 +169,21 @@ export async function readSystemUpgrades(bus: Bus, deviceId: string): Promise<Li
   const keys = allKeys(intents, statuses).filter((key) => key !== meteringKey(deviceId));
   const found = await Promise.all(keys.map(async (key) => {
     const runId = splitSystemUpgradeKey(key)?.runId ?? key;
-    return {
-      runId,
-      runName: await taskName(plans, runId),
-      intent: decodeEntry(intents.get(key), systemUpgradeAttempt, SYSTEM_ATTEMPT_MAX_BYTES),
-      status: decodeEntry(statuses.get(key), systemUpgradeStatus, SYSTEM_STATUS_MAX_BYTES),
-    };
+    const manifest = await readableManifest(plans, runId);
+    const intent = decodeEntry(intents.get(key), taskAttempt, SYSTEM_ATTEMPT_MAX_BYTES);
+    const status = decodeEntry(statuses.get(key), systemUpgradeStatus, SYSTEM_STATUS_MAX_BYTES);
+    const documents = [manifest, ...[intent, status].map((one) => one.kind === "value" ? one.value : null)];
+    return { runId, runName: manifest?.name, isReboot: documents.some(isReboot), intent, status };
   }));
   return { found: found.sort((a, b) => startedMs(b) - startedMs(a) || (a.runId < b.runId ? -1 : 1)) };
 }
 
-/** Taken from the plan, which outlives the resource. */
-async function taskName(plans: KvBucket, runId: string): Promise<string | undefined> {
+/** The plan outlives the resource. */
+async function readableManifest(plans: KvBucket, runId: string): Promise<TaskPlan["manifest"] | null> {
   try {
-    return (await loadManifest(plans, runId))?.name;
+    return await loadManifest(plans, runId);
   } catch (error) {
-    if (isFleetError(error, "E_TASK_PLAN_LOST")) return undefined;
+    if (isFleetError(error, "E_TASK_PLAN_LOST")) return null;
     throw error;
   }
 }

@@ -334,7 +334,9 @@ const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>
 
 /** Only the latest upgrade counts: a success supersedes earlier failures. */
 function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice | undefined {
-  const [latest] = systemUpgrades.found.flatMap(({ status }) => reportedValue(status) ?? []);
+  const [latest] = systemUpgrades.found.filter(({ isReboot }) => !isReboot).flatMap(({ status }) =>
+    reportedValue(status) ?? []
+  );
   if (latest?.phase !== "failed") return undefined;
   const { error, reason = "Internal" } = latest;
   return advise("SystemUpgradeFailed", withCause(`The last system upgrade failed (${reason})`, error), [

@@ -68,6 +68,8 @@ export interface DeviceFacts {
   readonly entryAtMs?: number | undefined;
   /** When a system upgrade succeeded on it, if this operator has seen that. */
   readonly systemUpgradedAtMs?: number | undefined;
+  /** When it accepted the order of a reboot task, if this operator has seen that. */
+  readonly rebootOrderedAtMs?: number | undefined;
   /** From the record of its key, if that has been read. */
   readonly joined?: DeviceStatus["joined"];
   /** Whether its newest heartbeats come from several machines. */
@@ -161,6 +163,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     vitals,
     joined: facts.joined,
     systemUpgradedAtMs: facts.systemUpgradedAtMs,
+    rebootOrderedAtMs: facts.rebootOrderedAtMs,
     liveness,
     upgrade,
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),

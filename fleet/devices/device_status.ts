@@ -56,6 +56,7 @@ export interface DeviceStatusFacts {
   readonly vitals?: VitalsStatus;
   readonly joined?: DeviceStatus["joined"];
   readonly systemUpgradedAtMs?: number | undefined;
+  readonly rebootOrderedAtMs?: number | undefined;
   readonly liveness: LivenessJudgement;
   readonly upgrade: UpgradeReport | null;
   readonly desired: DesiredReport | null;
@@ -79,6 +80,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     inventory: installed?.inventory,
     joined: facts.joined ?? previous?.joined,
     systemUpgradedAt: latest(previous?.systemUpgradedAt, facts.systemUpgradedAtMs),
+    rebootOrderedAt: latest(previous?.rebootOrderedAt, facts.rebootOrderedAtMs),
     updaterVersion: reported?.updaterVersion,
     packageProblem: reported?.packageProblem,
     capabilities: reported?.capabilities,

@@ -250,13 +250,18 @@ function releaseFields({ device, nowMs }: DeviceDetails): Field[] {
 
 function reportsData(details: DeviceDetails) {
   const data = (reported: Reported<unknown>) => reportData(reported, details.nowMs);
+  const tasks = (areReboots: boolean) =>
+    details.systemUpgrades.found.filter(({ isReboot = false }) => isReboot === areReboots)
+      .map(({ runId, runName, intent, status }) => (
+        { runId, run: runName ?? null, intent: data(intent), status: data(status) }
+      ));
+  const reboots = tasks(true);
   return {
     heartbeat: data(details.heartbeat),
     upgradeStatus: data(details.upgradeStatus),
     upgradeIntent: data(details.upgradeIntent),
-    systemUpgrades: details.systemUpgrades.found.map(({ runId, runName, intent, status }) => (
-      { runId, run: runName ?? null, intent: data(intent), status: data(status) }
-    )),
+    systemUpgrades: tasks(false),
+    ...reboots.length > 0 && { reboots },
     deployments: details.deployments.found.map(({ deploymentId, desired, status }) => (
       { deploymentId, told: data(desired), status: data(status) }
     )),

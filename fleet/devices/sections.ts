@@ -50,6 +50,7 @@ export function deviceSections(details: DeviceDetails): Block[] {
   return [
     section("Upgrade", ...agentUpgradeBlocks(details)),
     section("System upgrade", ...systemUpgradeBlocks(details)),
+    section("Reboots", rebootsBlock(details)),
     section("Deployments", deploymentsBlock(details)),
   ];
 }
@@ -98,8 +99,9 @@ function postMortemSection(postMortem: PostMortem): Block {
 }
 
 /** The running or latest upgrade in full, and the others as one row each. */
-function systemUpgradeBlocks({ device, systemUpgrades: { found, problem }, nowMs }: DeviceDetails): Block[] {
+function systemUpgradeBlocks({ device, systemUpgrades: { found: tasks, problem }, nowMs }: DeviceDetails): Block[] {
   if (problem !== undefined) return [problemBlock("unavailable", problem)];
+  const found = tasks.filter(({ isReboot }) => !isReboot);
   const main = found.find(({ status }) => status.kind === "value" && !isTerminalSystemPhase(status.value.phase)) ??
     found.find(({ status }) => status.kind === "value");
   const others = found.filter((upgrade) => upgrade !== main);
@@ -121,6 +123,16 @@ function systemUpgradeBlocks({ device, systemUpgrades: { found, problem }, nowMs
     timeline(status),
     section("Others", table, more),
   ];
+}
+
+function rebootsBlock({ systemUpgrades: { found }, nowMs }: DeviceDetails): Block {
+  return tableBlock(found.filter(({ isReboot }) => isReboot).slice(0, SYSTEM_UPGRADES_LISTED_MAX), [
+    { title: "TASK", cell: ({ runId, runName }) => runName ?? runId },
+    { title: "PHASE", cell: (task) => systemPhaseCell(task, nowMs) },
+    { title: "REASON", cell: ({ status }) => reportedValue(status)?.reason },
+    { title: "STARTED", cell: ({ status }) => ageOf(reportedValue(status)?.startedAt, nowMs) },
+    { title: "ERROR", cuttable: true, cell: ({ status }) => toned(reportedValue(status)?.error, "bad") },
+  ]);
 }
 
 function systemUpgradeFields(

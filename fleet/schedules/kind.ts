@@ -21,6 +21,7 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
+import { workloadText } from "../tasks/kind.ts";
 import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 
 /** How long after a tick a missing reaction suggests that no operator is running, in ms: more than one claim. */
@@ -103,6 +104,7 @@ function describe(schedule: TaskSchedule, nowMs: number): Description {
     ...metadataFields(metadata, nowMs),
     ["Schedule", `${recurrenceText(spec.schedule)} (UTC)`],
     ["Suspended", spec.suspend ? toned("yes", "busy") : "no"],
+    ["Workload", spec.template.rebootV1 && workloadText(spec.template)],
     ...placementFields(spec.template),
     ["Deadline", `${age(spec.template.deadlineSeconds * 1_000)} for each run`],
     ["Runs", shell`fleetctl get tasks -l ${SCHEDULE_UID_LABEL}=${metadata.uid}`],

@@ -9,8 +9,9 @@ import { isHeld } from "../devices/health.ts";
 import { extraSilenceMs } from "../liveness.ts";
 import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
 import { type CommonTrait, Tally } from "../rollout/tally.ts";
-import { systemUpgrade } from "../tasks/system_upgrade.ts";
+import { workloadOf } from "../tasks/registry.ts";
 import { type Absence, absenceOf } from "../tasks/targets.ts";
+import type { TaskWorkload } from "../tasks/workload.ts";
 
 /** How long a device may report `rebooting` before it counts as not back, in ms: enough for a file system check. */
 export const REBOOT_OVERDUE_MS = 20 * 60_000;
@@ -25,6 +26,7 @@ export class RunTally extends Tally {
    */
   readonly leftOut: ReadonlyMap<string, readonly LeftOutDevice[]> | undefined;
   readonly #runId: string;
+  readonly #workload: TaskWorkload;
   readonly #lateFromMs: number;
   /** Each as it was counted. */
   readonly #unfinished = new Map<string, Device | undefined>();
@@ -51,6 +53,7 @@ export class RunTally extends Tally {
     this.leftOut = unpatched && Map.groupBy(unpatched, ({ reason }) => reason);
     this.#canaries = new Set(plan.canaries);
     this.#runId = plan.manifest.runId;
+    this.#workload = workloadOf(plan.manifest.spec);
     this.#lateFromMs = lateFromMs;
     this.#openCanaries = new Set(plan.canaries);
     for (const id of [...plan.canaries, ...plan.others]) {
@@ -61,7 +64,7 @@ export class RunTally extends Tally {
 
   /** A device's first result is final, as it is for the operator. */
   report(deviceId: string, status: SystemUpgradeStatus, atMs: number): void {
-    const result = systemUpgrade.judge(status, { deviceId, runId: this.#runId }, atMs >= this.#lateFromMs);
+    const result = this.#workload.judge(status, { deviceId, runId: this.#runId }, atMs >= this.#lateFromMs);
     if (result.kind === "ignored" || !this.#unfinished.has(deviceId)) return;
     if (status.phase === "rebooting") this.#rebootingSinceMs.set(deviceId, atMs);
     else this.#rebootingSinceMs.delete(deviceId);

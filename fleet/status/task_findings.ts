@@ -9,6 +9,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { counted, someNames } from "../display/format.ts";
 import { sameJson } from "../same_json.ts";
 import { taskAdvice } from "../tasks/kind.ts";
+import { workloadOf } from "../tasks/registry.ts";
 import { isRefusedCopy } from "../tasks/restored_runs.ts";
 import { isTimeout } from "../tasks/run_state.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
@@ -31,9 +32,9 @@ export function taskFindings(view: FleetView, nowMs: number): Finding[] {
   ];
 }
 
-/** Active runs, and those that recently failed or left devices out, unless a later one for the same devices has succeeded. */
+/** Active runs, and those that recently failed or left devices out, unless a later one of the same kind for the same devices has succeeded. */
 export function reportedRuns(view: { readonly runs: ReadonlyMap<string, TaskRun> }, nowMs: number): TaskRun[] {
-  const placement = ({ spec }: TaskRun) => [spec.allowedGroups, spec.targetSelector];
+  const placement = ({ spec }: TaskRun) => [spec.allowedGroups, spec.targetSelector, workloadOf(spec).specMember];
   // One restore can bring many copies, so the first stands for all.
   const copies = new Set(refusedCopies(view.runs, nowMs).slice(1));
   const recent = [...view.runs.values()].filter((run) => nowMs - endMs(run) <= RUN_FAILED_SHOWN_MS && !copies.has(run));
@@ -89,7 +90,7 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
       what: `It left out ${leftOut.count} of ${counted(status.targets + status.incapable, "matching device")}`,
       why: leftOut.lines,
       since: status.startedAt,
-      next: "They stay unpatched: fix the cause, then start another task",
+      next: `They ${run.spec.rebootV1 ? "are not rebooted" : "stay unpatched"}: fix the cause, then start another task`,
       command: list("left-out"),
     };
   }
@@ -121,7 +122,7 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
       command,
     };
   } else if (advice !== undefined) {
-    const next = `It fails at ${status.expiresAt} without having upgraded any device`;
+    const next = `It fails at ${status.expiresAt} without having ${workloadOf(run.spec).words.done} any device`;
     yield { ...common, code: "RunBlocked", what: advice.problem, why, since: creationTimestamp, next, command };
   }
 }

@@ -2,8 +2,10 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { addDevices, addRun, conditionSince, MINUTE_MS, silentFor } from "../../testing/fleetctl/troubled_fleet.ts";
+import { taskRun } from "../../testing/samples/task_samples.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";
+import { reportedRuns } from "./task_findings.ts";
 
 /** The findings about runs, each as its code and its lines. */
 async function findingsOf(fleet: MemoryFleet): Promise<string[][]> {
@@ -92,4 +94,17 @@ Deno.test("a device that was revoked during its reboot does not count as one tha
   const { resourceVersion = "" } = (await fleet.store.get("Device", "os-2"))?.metadata ?? {};
   await fleet.store.changeSpec("Device", "os-2", { retired: { at: ago(0), revokedAt: ago(0) } }, resourceVersion);
   assertEquals(await findingsOf(fleet), []);
+});
+
+Deno.test("a reboot that succeeds does not clear the failed upgrade of the same devices", () => {
+  const ended = (name: string, phase: "Complete" | "Failed", agoMs: number) => {
+    const run = taskRun({ name });
+    const counts = { targets: 1, canaries: 0, released: 1, succeeded: 0, failed: 0, incapable: 0 };
+    return { ...run, status: { ...counts, phase, completedAt: ago(agoMs) } };
+  };
+  const [failed, later] = [ended("failed", "Failed", MINUTE_MS), ended("later", "Complete", 0)];
+  const { systemUpgradeV1: _, ...placement } = later.spec;
+  const reported = (spec: typeof later.spec) =>
+    reportedRuns({ runs: new Map([["a", failed], ["b", { ...later, spec }]]) }, FLEET_NOW_MS);
+  assertEquals([reported(later.spec), reported({ ...placement, rebootV1: {} })], [[], [failed]]);
 });

@@ -9,7 +9,7 @@ import { type Column, toned } from "../display/blocks.ts";
 import { ageOf } from "../display/format.ts";
 import { reportedValue, type TaskOnDevices, type TaskPlan, type TaskTargetDocuments } from "../fleet_access.ts";
 import { lateFromMs } from "./history.ts";
-import { systemUpgrade } from "./system_upgrade.ts";
+import { workloadOf } from "./registry.ts";
 import { TASK_TARGET_STATES, type TaskTargetState, taskTargetState } from "./targets.ts";
 
 export const TASK_PHASE_NAMES = ["targets", "canaries", "released", ...TASK_TARGET_STATES, "left-out"];
@@ -36,7 +36,11 @@ export function targetsOfRun(run: TaskRun, plan: TaskPlan, found: TaskOnDevices[
     const waveEnd = isCanary ? plan.canaries.length : plan.manifest.targets;
     const wasReleased = hasIntent || hadIntent || released >= waveEnd;
     const reported = status.kind === "value" ? status : null;
-    const state = taskTargetState(systemUpgrade, { deviceId, runId, hasIntent, wasReleased, status: reported }, endMs);
+    const state = taskTargetState(
+      workloadOf(run.spec),
+      { deviceId, runId, hasIntent, wasReleased, status: reported },
+      endMs,
+    );
     return { ...documents, deviceId, isCanary, state };
   };
   const all = [...plan.canaries.map((id) => target(id, true)), ...plan.others.map((id) => target(id, false))];

@@ -33,11 +33,9 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
+import { workloadOf } from "./registry.ts";
 import { isRefusedCopy } from "./restored_runs.ts";
 import { absenceOf } from "./targets.ts";
-
-const NO_SYSTEM_UPGRADES_STEP =
-  "CannotUpgradeSystem means that a device lacks systemd or apt, or that its updater cannot use its ledger";
 
 export const TASK_KIND: KindDefinition<TaskRun> = {
   ...KIND_RULES.TaskRun,
@@ -49,15 +47,15 @@ spec:                                         # starts immediately, and cannot b
   allowedGroups: [production]
   targetSelector: {matchLabels: {site: lab}}
   deadlineSeconds: 21600
-  systemUpgradeV1: {}                         # always empty`,
+  systemUpgradeV1: {}                         # or rebootV1: {}; always empty`,
   applyWarnings: placementWarnings,
 
   singular: "task",
   plural: "tasks",
   aliases: ["runs", "run", "frun"],
-  summary: "a one-off operating system upgrade on a set of devices",
+  summary: "a one-off operating system upgrade or reboot on a set of devices",
   emptyHint: "start one with 'fleetctl task run'",
-  deleteHint: "a deleted task is withdrawn from devices that have not accepted it; the others finish their upgrade",
+  deleteHint: "a deleted task is withdrawn from devices that have not accepted it; the others finish it",
 
   columns: (nowMs) => [
     NAME_COLUMN,
@@ -96,13 +94,18 @@ function timeLeftCell(task: TaskRun, nowMs: number): CellValue {
   return leftMs > 0 ? age(leftMs) : toned("passed", "bad");
 }
 
+export function workloadText(spec: TaskRun["spec"]): string {
+  const { specMember, words } = workloadOf(spec);
+  return `${specMember} (${words.summary})`;
+}
+
 async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { metadata, spec, status } = task;
   const leftMs = timeLeftMs(task, nowMs) ?? 0;
   const fields: Field[] = [
     ...metadataFields(metadata, nowMs),
     ["UID", metadata.uid],
-    ["Workload", "systemUpgradeV1 (upgrade all packages; reboot if anything changed or a reboot is pending)"],
+    ["Workload", workloadText(spec)],
     ...placementFields(spec),
     ["Deadline", `${age(spec.deadlineSeconds * 1_000)} after creation${leftMs > 0 ? `, ${age(leftMs)} left` : ""}`],
     ["Phase", phaseCell(task)],
@@ -160,6 +163,9 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
   if (reason === undefined) return [];
   const advise = (problem: string, steps: string[]) => [{ code: reason, problem, steps }];
   const list = (phase: string) => shell`fleetctl task devices ${metadata.name} --phase ${phase}`;
+  const { capability, words } = workloadOf(spec);
+  const isReboot = spec.rebootV1 !== undefined;
+  const job = isReboot ? "reboot" : "system upgrade";
   switch (reason) {
     case "WaitingForGroups":
       return advise("The operator cannot read the devices' groups; it retries until the deadline", [
@@ -173,15 +179,15 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
       if (!status.incapable) {
         return advise("When the task was planned, no device matched it", [checkPlacementStep(spec)]);
       }
-      return advise("When the task was planned, no matching device supported system upgrades (AptFullUpgradeV1)", [
+      return advise(`When the task was planned, no matching device supported ${job}s (${capability})`, [
         checkPlacementStep(spec),
         `see which devices were left out, and why: ${list("left-out")}`,
-        NO_SYSTEM_UPGRADES_STEP,
+        words.incapable,
       ]);
     case "CanaryIncapable":
-      return advise("A device labeled canary=true was unable to run a system upgrade, so no device was upgraded", [
+      return advise(`A device labeled canary=true was unable to run a ${job}, so no device was ${words.done}`, [
         `see whether it is on hold, or its updater unable or unreachable: ${list("left-out")} -l canary=true`,
-        NO_SYSTEM_UPGRADES_STEP,
+        words.incapable,
         "fix it or move the label to another device, then start a new task",
       ]);
     case "TooManyTargets":
@@ -191,19 +197,26 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
         "check whether the device should be in those groups, then start a new task",
       ]);
     case "CanaryFailed":
-      return advise("A canary failed, so the remaining devices were not upgraded; finished upgrades are not undone", [
-        `find the cause: ${list("failed")}`,
-        "fix it, then start a new task",
-      ]);
+      return advise(
+        `A canary failed, so the remaining devices were not ${words.done}${
+          isReboot ? "" : "; finished upgrades are not undone"
+        }`,
+        [
+          `find the cause: ${list("failed")}`,
+          "fix it, then start a new task",
+        ],
+      );
     case "CanaryTimedOut":
-      return advise("A canary missed the deadline, so the remaining devices were not upgraded", [
+      return advise(`A canary missed the deadline, so the remaining devices were not ${words.done}`, [
         `see whether it was slow or never answered: ${list("failed")}`,
         "start a new task, with a longer --deadline if it was slow",
       ]);
     case "DevicesFailed":
-      return advise(`The upgrade failed on ${counted(status.failed, "device")}`, [
+      return advise(`The ${words.noun} failed on ${counted(status.failed, "device")}`, [
         `find the cause: ${list("failed")}`,
-        "fix it, then start a new task; devices that are up to date will have nothing to do",
+        isReboot
+          ? "fix it, then reboot those devices alone: a new task for all would reboot the others again"
+          : "fix it, then start a new task; devices that are up to date will have nothing to do",
       ]);
     case "DeadlineExceeded":
       return advise("The task missed its deadline; devices that accepted it will finish and be counted as late", [
@@ -214,9 +227,9 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
       ]);
     case "PlanLost":
       if (isRefusedCopy(status)) {
-        return advise("The task is a copy of an earlier one, as from a backup, so no device was upgraded", [
+        return advise(`The task is a copy of an earlier one, as from a backup, so no device was ${words.done}`, [
           `delete it: ${shell`fleetctl delete task ${metadata.name}`}`,
-          "if the devices do need an upgrade, start a new task",
+          `if the devices do need ${isReboot ? "a reboot" : "an upgrade"}, start a new task`,
         ]);
       }
       return advise("The operator cannot read the stored plan, so the task's targets are unknown", [

@@ -1,13 +1,31 @@
+import { decodeBytes, object } from "../../contracts/codec.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { shortText } from "../../contracts/formats.ts";
+import { SYSTEM_ATTEMPT_MAX_BYTES } from "../../contracts/limits.ts";
 import type { TaskRunSpec } from "../../contracts/task_run.ts";
+import { reboot } from "./reboot.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import type { TaskWorkload } from "./workload.ts";
 
-/** A new workload is listed here. Its spec member, documents and buckets belong in `contracts/`. */
-export const TASK_WORKLOADS: readonly TaskWorkload[] = [systemUpgrade];
+/** A new workload is listed here. Its spec member and documents belong in `contracts/`. */
+export const TASK_WORKLOADS: readonly TaskWorkload[] = [systemUpgrade, reboot];
 
 /** The workload that a spec selects. The spec's decoder guarantees that there is one. */
 export function workloadOf(spec: TaskRunSpec): TaskWorkload {
-  const workload = TASK_WORKLOADS.find(({ specMember }) => specMember in spec);
+  const workload = TASK_WORKLOADS.find(({ specMember }) => spec[specMember] !== undefined);
   if (workload === undefined) throw new TypeError("The run's spec selects no registered workload");
   return workload;
+}
+
+const named = object({ operation: shortText });
+
+/** The workload that wrote an intent. One that cannot be read counts as a system upgrade, so that it is still removed. */
+export function workloadOfIntent(intent: Uint8Array): TaskWorkload {
+  try {
+    const { operation } = decodeBytes(named, intent, SYSTEM_ATTEMPT_MAX_BYTES);
+    return TASK_WORKLOADS.find(({ capability }) => capability === operation) ?? systemUpgrade;
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    return systemUpgrade;
+  }
 }

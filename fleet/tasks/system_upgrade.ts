@@ -18,6 +18,15 @@ import type { TaskWorkload } from "./workload.ts";
 export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
   specMember: "systemUpgradeV1",
   capability: APT_FULL_UPGRADE_V1,
+  incapable: "CannotUpgradeSystem",
+  words: {
+    summary: "upgrade all packages; reboot if anything changed or a reboot is pending",
+    noun: "upgrade",
+    done: "upgraded",
+    action: "upgrade and reboot",
+    incapable:
+      "CannotUpgradeSystem means that a device lacks systemd or apt, or that its updater cannot use its ledger",
+  },
   intentBucket: BUCKETS.systemUpgradeIntent,
   statusBucket: BUCKETS.systemUpgradeStatus,
   intentMaxAgeMs: SYSTEM_INTENT_MAX_AGE_S * 1_000,

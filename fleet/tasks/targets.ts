@@ -65,7 +65,8 @@ export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRo
   if (device.isOnHold === true) return "OnHold";
   if (device.hasSharedId === true) return "SharedId";
   if (typeof capabilities === "string") return capabilities;
-  if (!isCapable(workloadOf(spec), capabilities)) return "CannotUpgradeSystem";
+  const workload = workloadOf(spec);
+  if (!isCapable(workload, capabilities)) return workload.incapable;
   return isCanary(device) ? "canary" : "other";
 }
 

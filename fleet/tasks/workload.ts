@@ -9,7 +9,7 @@ import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
-import type { TaskPlanManifest, TaskRunSpec } from "../../contracts/task_run.ts";
+import type { LeftOutReason, TaskPlanManifest, TaskRunSpec } from "../../contracts/task_run.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 
 // Every workload keys its intents and statuses the way the first one does: `<device>.<run>`.
@@ -35,19 +35,37 @@ export type TaskResult =
   | Ended & { readonly kind: "succeeded" }
   | Ended & { readonly kind: "failed"; readonly reason?: string | undefined; readonly error: string };
 
+/** How previews, descriptions and advice speak of a workload. */
+interface WorkloadWords {
+  readonly summary: string;
+  /** Completes "The … failed". */
+  readonly noun: string;
+  /** Completes "no device was …". */
+  readonly done: string;
+  /** Completes "all devices …". */
+  readonly action: string;
+  /** Explains the reason `incapable`. */
+  readonly incapable: string;
+}
+
 export interface TaskWorkload<Status = unknown> {
   /** The member of a run's spec that selects this workload. */
   readonly specMember: keyof TaskRunSpec;
   /** What an updater must report for its device to be a target. Also the plan's `operation`. */
   readonly capability: string;
-  /** Neither bucket may be shared with another workload. */
+  /** Why a device without the capability is left out. */
+  readonly incapable: LeftOutReason;
+  /** Whether its intent names the device's present boot. */
+  readonly needsBootId?: true;
+  readonly words: WorkloadWords;
+  /** Workloads share their buckets, which spares each device a watch. The intent's `operation` tells them apart. */
   readonly intentBucket: BucketName;
   readonly statusBucket: BucketName;
   /** The intent bucket's maximum age. */
   readonly intentMaxAgeMs: number;
   readonly status: Decoder<Status>;
-  /** A device's intent. It must be deterministic, so that every operator writes a document with the same digest. */
-  attempt(manifest: TaskPlanManifest, deviceId: string): unknown;
+  /** A device's intent. It depends on nothing else, so that every operator writes a document with the same digest. */
+  attempt(manifest: TaskPlanManifest, deviceId: string, bootId?: string): unknown;
   judge(status: Status, key: AttemptKey, isLate: boolean): TaskResult;
 }
 

@@ -111,9 +111,10 @@ export async function confirmTasks(
   if (yes || (devices <= 1 && viable.length === tasks.length)) return;
   // A task that looks bound to fail may still work, because the operator may take groups from another source.
   const failure = tasks.every((task) => earlyFailure(task) === "NoTargets") ? "NoTargets" : "CanaryIncapable";
+  const action = viable.every(({ reboot }) => reboot) ? "Reboot" : "Upgrade and reboot";
   const question = devices === 0
     ? `The task is expected to fail with ${failure}. Start it anyway?`
-    : `Upgrade and reboot ${counted(devices, "device")}?`;
+    : `${action} ${counted(devices, "device")}?`;
   if (terminal.canAsk) return await confirmChange(question, [], terminal, "Nothing was started");
   const task = devices === 0 ? "this task" : `a task on ${counted(devices, "device")}`;
   throw inputError(`Cannot start ${task} without confirmation: use a terminal, or pass --yes`);

@@ -178,6 +178,7 @@ export function impactText(
     "downgrades" | "newAttempts" | "removals" | "workloadsChanged"
   >,
   systemUpgrades = 0,
+  reboots = 0,
 ): string {
   const on = (count: number, effect: string) => count > 0 ? `${effect} on ${counted(count, "device")}` : undefined;
   const effects = [
@@ -186,6 +187,7 @@ export function impactText(
     removals > 0 ? removalText(removals) : undefined,
     on(workloadsChanged - removals, "change containers"),
     on(systemUpgrades, "upgrade the operating system"),
+    on(reboots, "start a reboot"),
   ];
   return joined(effects, " and ") ?? "start no upgrades and change no containers";
 }

@@ -11,6 +11,7 @@ import { counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess, Listing } from "../../fleet/fleet_access.ts";
 import { readAndPlan } from "../../fleet/schedules/past_ticks.ts";
 import { runDeadlineMs } from "../../fleet/tasks/run_state.ts";
+import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { printable } from "../../lib/printable.ts";
 import { indentedLines } from "../render/description.ts";
 import { note, plainPaint, withProgress } from "../render/terminal.ts";
@@ -92,7 +93,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   const idOf = ({ device }: DeviceEffects) => device.metadata.name;
   const lines = [
     ...effectLines(affected),
-    ...runs.map(({ label, targets }) => `${label}: upgrade and reboot ${named(targets)}`),
+    ...runs.map(({ label, spec, targets }) => `${label}: ${workloadOf(spec).words.action} ${named(targets)}`),
   ];
   if (affected.length > 0 && restoredAt === undefined) lines.push(...await rolloutLines(fleet, handover, devices));
   const remark = (some: readonly DeviceEffects[], text: string) => {
@@ -113,9 +114,10 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   const count = (...verbs: string[]) =>
     affected.filter(({ effects }) => effects.some(({ verb }) => verbs.includes(verb))).length;
   const impact = { newAttempts: count("upgrade", "downgrade"), workloadsChanged: count("remove", "replace", "start") };
-  const systemUpgrades = new Set(runs.flatMap(({ targets }) => targets)).size;
+  const reached = (member: keyof TaskRun["spec"]) =>
+    new Set(runs.flatMap(({ spec, targets }) => spec[member] ? targets : [])).size;
   const losses = { downgrades: count("downgrade"), removals: count("remove") };
-  return { lines, total: impactText({ ...impact, ...losses }, systemUpgrades) };
+  return { lines, total: impactText({ ...impact, ...losses }, reached("systemUpgradeV1"), reached("rebootV1")) };
 }
 
 /** Who would go first. After a restore the rollouts' records are too old to tell. */
@@ -138,7 +140,7 @@ function effectLines(affected: readonly DeviceEffects[]): string[] {
 /** The tasks that would go on, and those that schedules would create at once. */
 async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: Handover, devices: readonly Device[]) {
   const nowMs = fleet.nowMs();
-  const runs: { label: string; targets: readonly string[] }[] = [];
+  const runs: { label: string; spec: TaskRun["spec"]; targets: readonly string[] }[] = [];
   const targetsOf = (spec: TaskRun["spec"]) => {
     const preview = previewRun(spec, devices, nowMs);
     return earlyFailure(preview) === undefined ? preview.devices : [];
@@ -150,7 +152,7 @@ async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: H
     const planned = plan && [...plan.canaries, ...plan.others];
     // A device that has answered does not run it again.
     const targets = planned?.filter((id) => found.get(id)?.status.kind !== "value") ?? targetsOf(run.spec);
-    runs.push({ label: `${plan === null ? "start" : "continue"} task/${run.metadata.name}`, targets });
+    runs.push({ label: `${plan === null ? "start" : "continue"} task/${run.metadata.name}`, spec: run.spec, targets });
   }
   const areRestored = restoredAt !== undefined && fleet.store.namespace === undefined;
   const history = { ...fleet.pastTicks, ...(areRestored && { restoredAt: () => Promise.resolve(restoredAt) }) };
@@ -158,7 +160,7 @@ async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: H
     const { create, status: { claim } } = await readAndPlan(schedule, fleet.store, history, () => nowMs);
     if (create === undefined) continue;
     const label = `start the run of schedule/${schedule.metadata.name} that was due at ${claim?.dueAt}`;
-    runs.push({ label, targets: targetsOf(schedule.spec.template) });
+    runs.push({ label, spec: schedule.spec.template, targets: targetsOf(schedule.spec.template) });
   }
   return runs.filter(({ targets }) => targets.length > 0);
 }

@@ -6,7 +6,6 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { ORPHAN_SETTLE_MS } from "../../contracts/limits.ts";
 import { labelsMatch } from "../../contracts/placement.ts";
-import { APT_FULL_UPGRADE_V1 } from "../../contracts/system_upgrade.ts";
 import type { TaskRunSpec } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import { type CellValue, type Field, toned } from "../../fleet/display/blocks.ts";
@@ -14,6 +13,7 @@ import { age, counted, partialList } from "../../fleet/display/format.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { grantedGroups } from "../../fleet/placement.ts";
 import { Ticks, tickText } from "../../fleet/schedules/ticks.ts";
+import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { missingCanaries, TargetCollector } from "../../fleet/tasks/targets.ts";
 import { indentedLines, renderFields } from "../render/description.ts";
 import type { Paint } from "../render/terminal.ts";
@@ -21,6 +21,8 @@ import { GROUPS_FROM } from "./impact.ts";
 
 /** Numbers of devices, unless noted. `task run -o json` prints it. */
 interface RunPreview {
+  /** Set if the task only reboots its devices. */
+  readonly reboot?: true;
   readonly targets: number;
   readonly canaries: number;
   /** Targets without a recent heartbeat. */
@@ -29,7 +31,7 @@ interface RunPreview {
   readonly offlineCanaries?: readonly string[];
   /** Targets that have not reported their capabilities. The operator waits briefly, then leaves them out. */
   readonly unknown: number;
-  /** Devices that match but cannot run a system upgrade. They are not targets. */
+  /** Devices that match but cannot run the workload. They are not targets. */
   readonly incapable: number;
   readonly incapableCanaries: number;
   /** The part of `incapable` that is on hold. */
@@ -80,7 +82,7 @@ export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>, nowMs =
     if (status?.liveness === "Online") online.add(id);
     if (status?.capabilities === undefined) unknown.add(id);
     // It may yet report the capability, so count it as a target.
-    const capabilities = status?.capabilities ?? [APT_FULL_UPGRADE_V1];
+    const capabilities = status?.capabilities ?? [workloadOf(spec).capability];
     collector.add({
       id,
       groups,
@@ -94,6 +96,7 @@ export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>, nowMs =
   const targets = [...canaries, ...others];
   const offlineCanaries = canaries.filter((id) => !online.has(id));
   return {
+    ...spec.rebootV1 && { reboot: true },
     targets: targets.length,
     canaries: canaries.length,
     offline: targets.filter((id) => !online.has(id)).length,
@@ -134,16 +137,24 @@ export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: P
     ["Offline", offline === 0 ? "none" : toned(late, "busy")],
     ["Waits for", failure === undefined ? toned(offlineCanariesText(preview), "bad") : undefined],
     ["Unknown", unknown === 0 ? undefined : toned(silent, "busy")],
-    ["Left out", `${incapable - onHold} unable to run system upgrades, ${unauthorized} not in an allowed group`],
+    [
+      "Left out",
+      `${incapable - onHold} unable to ${
+        preview.reboot ? "reboot" : "run system upgrades"
+      }, ${unauthorized} not in an allowed group`,
+    ],
     ["On hold", onHold === 0 ? undefined : toned(`${counted(onHold, "device")}, also left out`, "busy")],
     ["Groups", `from ${GROUPS_FROM}; an operator with another groups.source may pick other targets`],
     ["Deadline", `${age(preview.deadlineSeconds * 1_000)} after creation, for all targets`],
   ];
+  const verb = preview.reboot ? "reboot" : "upgrade";
   const or = failure === "NoTargets" ? ", or with CanaryIncapable if an updater reports in time" : "";
-  const why = targets === 0 ? "" : `${or}: ${counted(incapableCanaries, "device")} with canary=true cannot upgrade`;
+  const why = targets === 0 ? "" : `${or}: ${counted(incapableCanaries, "device")} with canary=true cannot ${verb}`;
   const outcome = failure !== undefined ? [paint(`The task would fail with ${failure}${why}.`, "bad")] : [
     ...unknown === targets ? [paint("The task fails with NoTargets unless an updater reports in time.", "busy")] : [],
-    "Devices upgrade all packages, keep edited config files, and reboot if anything changed or a reboot is pending.",
+    preview.reboot
+      ? "Devices reboot once, unless they have booted since the task was created. No package changes."
+      : "Devices upgrade all packages, keep edited config files, and reboot if anything changed or a reboot is pending.",
     "nextTicks" in preview
       ? "These are the targets today. Each run chooses its own when it starts."
       : "The task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.",
@@ -163,9 +174,10 @@ function ticksCell({ nextTicks, suspended }: ScheduleImpact): CellValue {
   return suspended ? toned(`not while suspended; otherwise ${ticks}`, "busy") : ticks;
 }
 
-function canariesCell({ canaries, targets }: RunPreview): CellValue {
+function canariesCell({ canaries, reboot, targets }: RunPreview): CellValue {
   if (canaries === 0) {
-    const all = targets === 1 ? "it upgrades and reboots" : `all ${targets} upgrade and reboot`;
+    const [one, many] = reboot ? ["reboots", "reboot"] : ["upgrades and reboots", "upgrade and reboot"];
+    const all = targets === 1 ? `it ${one}` : `all ${targets} ${many}`;
     return toned(`NONE: no target is labeled canary=true, so ${all} at once`, "bad");
   }
   if (canaries === targets) return `${canaries}; all targets are canaries and start together`;

@@ -14,6 +14,7 @@ import { addApprove } from "./device_approve.ts";
 import { addEnroll } from "./device_enroll.ts";
 import { addDeviceHolds } from "./device_hold.ts";
 import { addMeter } from "./device_meter.ts";
+import { addReboot } from "./device_reboot.ts";
 import { addReplace } from "./device_replace.ts";
 import { addRevoke } from "./device_revoke.ts";
 import { notFound } from "./listing.ts";
@@ -28,11 +29,12 @@ SharedId and gets no upgrades. Switch off the duplicate or give it a new id, the
 
 export function addDevice(root: Command, runner: CommandRunner): void {
   const device = root.command("device")
-    .description("enroll, approve, hold, meter, retire, replace, revoke or confirm devices")
+    .description("enroll, approve, hold, reboot, meter, retire, replace, revoke or confirm devices")
     .addHelpText("after", HELP);
   addEnroll(device, runner);
   addApprove(device, runner);
   addDeviceHolds(device, runner);
+  addReboot(device, runner);
   addReplace(device, runner);
   addMeter(device, runner);
   addRevoke(device, runner);

@@ -100,10 +100,10 @@ function holding(options: HoldOptions, nowMs: number): DeviceChange {
     fields: ({ spec }) => sameJson(spec.hold, hold) ? null : { hold },
     notes: async ({ metadata, spec, status }, fleet) => {
       if (spec.retired !== undefined) return ["it is retired, so the hold has no effect unless it is reinstated"];
-      const system = (await fleet.systemUpgrades(metadata.name)).found.map((one) => reportedValue(one.status));
-      if (system.some((one) => one && !isTerminalSystemPhase(one.phase))) {
-        return ["a system upgrade is under way and will finish, possibly with a reboot"];
-      }
+      const { found } = await fleet.systemUpgrades(metadata.name);
+      const task = found.find((one) => !isTerminalSystemPhase(reportedValue(one.status)?.phase ?? "succeeded"));
+      if (task?.isReboot) return ["a reboot is under way and will finish"];
+      if (task !== undefined) return ["a system upgrade is under way and will finish, possibly with a reboot"];
       return isTerminalPhase(status?.upgrade?.phase ?? "complete")
         ? []
         : ["an agent upgrade is under way and will finish"];

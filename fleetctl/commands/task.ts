@@ -23,6 +23,7 @@ import {
   TASK_PHASE_NAMES,
   taskDeviceColumns,
 } from "../../fleet/tasks/device_list.ts";
+import { REBOOT_DEADLINE_S } from "../../fleet/tasks/reboot.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import {
@@ -56,7 +57,8 @@ import { WATCH_FORMATS, watchCommand } from "./watch.ts";
 const HELP = `
 A task upgrades all packages on a set of devices, and reboots each one if anything changed or a reboot is
 pending. Its targets are fixed when it starts. Targets labeled canary=true go first; the rest follow once
-every canary has succeeded and sent a heartbeat. A failed canary stops the task.
+every canary has succeeded and sent a heartbeat. A failed canary stops the task. With --reboot, a task only
+reboots its devices.
 
 A task cannot be canceled. 'fleetctl delete task NAME' withdraws it from devices that have not accepted it
 yet. The others finish their upgrade, and nothing is undone.
@@ -74,6 +76,7 @@ Examples:
   fleetctl task run upgrade-lab --group production -l site=lab            preview, ask, then start
   fleetctl task run upgrade-1 --group production -l device-id=device-1    one device: starts without asking
   fleetctl task run nightly --group production --deadline 12h --yes       for scripts
+  fleetctl task run reboot-lab --group production -l site=lab --reboot    reboot, and upgrade nothing
 
 A task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.`;
 
@@ -88,7 +91,10 @@ A task that was deleted before it ended has the reason Deleted, and the counts i
 const DEADLINE_DEFAULT = "6h";
 
 export function addTask(root: Command, runner: CommandRunner): void {
-  const task = root.command("task").description("run and follow operating system upgrades").addHelpText("after", HELP);
+  const task = root.command("task").description("run and follow operating system upgrades and reboots").addHelpText(
+    "after",
+    HELP,
+  );
   addRun(task, runner);
   const addListing = (name: string) => task.command(name).argument("[names...]", "task names (default: all)");
   const query = <T>(names: string[], options: T) => ({ ...options, ...targetOf(task, "task", names) });
@@ -110,22 +116,26 @@ export function addTask(root: Command, runner: CommandRunner): void {
 function addRun(task: Command, runner: CommandRunner): void {
   const deadline = new Option("--deadline <duration>", "time allowed for all devices, from 60s to 7d")
     .default(parseDeadline(DEADLINE_DEFAULT), DEADLINE_DEFAULT).argParser(parseDeadline);
-  const run = task.command("run").description("start a system upgrade")
+  const run = task.command("run").description("start a system upgrade or a reboot")
     .argument("<name>", "name for the new task", (name) => checkedName(task, "TaskRun", name))
-    .requiredOption("--group <group>", "upgrade devices in this group; required, repeatable", collect)
-    .addOption(selectorOption()).addOption(deadline);
+    .requiredOption("--group <group>", "target devices in this group; required, repeatable", collect)
+    .addOption(selectorOption()).addOption(deadline)
+    .option("--reboot", "only reboot the devices; the default deadline is then 15m");
   addChangeOptions(run).addOption(outputOption(["table", "json"]))
     .addHelpText("after", RUN_HELP)
-    .action((name: string, options: ChangeOptions & ListOptions & { group: string[]; deadline: number }) => {
-      const given = {
-        allowedGroups: options.group,
-        targetSelector: Object.keys(options.selector).length === 0 ? {} : { matchLabels: options.selector },
-        deadlineSeconds: options.deadline,
-        systemUpgradeV1: {},
-      };
-      const spec = checked(run, () => taskRunSpec(given, ""), (text) => text.replace(/^allowedGroups/, "--group"));
-      return runner.connected(taskRunCommand, { ...options, name, spec });
-    });
+    .action(
+      (name: string, options: ChangeOptions & ListOptions & { group: string[]; deadline: number; reboot?: true }) => {
+        const isShort = options.reboot && run.getOptionValueSource("deadline") === "default";
+        const given = {
+          allowedGroups: options.group,
+          targetSelector: Object.keys(options.selector).length === 0 ? {} : { matchLabels: options.selector },
+          deadlineSeconds: isShort ? REBOOT_DEADLINE_S : options.deadline,
+          ...options.reboot ? { rebootV1: {} } : { systemUpgradeV1: {} },
+        };
+        const spec = checked(run, () => taskRunSpec(given, ""), (text) => text.replace(/^allowedGroups/, "--group"));
+        return runner.connected(taskRunCommand, { ...options, name, spec });
+      },
+    );
 }
 
 function parseDeadline(value: string): number {
@@ -146,7 +156,7 @@ export async function taskRunCommand(
   for (const text of misspelledGroups(spec.allowedGroups, groupsOf(devices))) await note(terminal, `warning: ${text}`);
   if (!dryRun) {
     await confirmTasks([preview], options, terminal);
-    await create(store, name, spec);
+    await createTask(store, name, spec);
   }
   const resource = qualifiedName("TaskRun", name);
   if (output === "json") await terminal.out(printableJson({ dryRun, created: !dryRun, ...preview }));
@@ -158,7 +168,8 @@ export async function taskRunCommand(
   return EXIT.ok;
 }
 
-async function create(store: ResourceStore, name: string, spec: TaskRunSpec): Promise<void> {
+/** @throws {FleetError} `E_CONFLICT` if the name is taken */
+export async function createTask(store: ResourceStore, name: string, spec: TaskRunSpec): Promise<void> {
   const written = await writeOnce(() => store.create("TaskRun", { name, labels: {}, spec }));
   if (written !== "unknown") {
     if (written.ok) return;
@@ -220,8 +231,8 @@ Examples:
 Phases:
   targets     all targets
   canaries    targets that go first
-  waiting     the upgrade has not been sent to the device
-  released    the upgrade has been sent, whatever happened next
+  waiting     the task has not been sent to the device
+  released    the task has been sent, whatever happened next
   unanswered  sent, but the device has not responded yet
   withdrawn   sent, then withdrawn before the device responded
   running     accepted by the device

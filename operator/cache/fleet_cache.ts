@@ -163,7 +163,7 @@ export class FleetCache {
     if (document === null) this.#forgetIfEmpty(record);
   }
 
-  /** A system upgrade has succeeded. Its reboot was ordered, so a few of those in a row are no restart loop. */
+  /** A task has rebooted the device. That was ordered, so a few such reboots in a row are no restart loop. */
   forgetRestarts(id: string): void {
     const record = this.#devices.get(id);
     if (record?.restarts) record.restarts = 0;

@@ -43,9 +43,10 @@ type Context = Pick<OperatorContext, "bucket" | "fleet" | "space" | "store" | "t
 
 /** `task-plan` has no rules: nothing deletes from it, and its entries expire. */
 export function retentions(context: Context, deployments: DeploymentCache): Retention[] {
+  const taskBuckets = new Map(TASK_WORKLOADS.map(({ intentBucket, statusBucket }) => [intentBucket, statusBucket]));
   return [
     { bucket: BUCKETS.deploymentStatus, neededOfDevice: (id) => neededReports(context, deployments, id) },
-    ...TASK_WORKLOADS.flatMap(({ intentBucket, statusBucket }): Retention[] => [
+    ...[...taskBuckets].flatMap(([intentBucket, statusBucket]): Retention[] => [
       { bucket: statusBucket, markerAgeMs: Infinity, neededOfDevice: (id) => neededResults(context, intentBucket, id) },
       { bucket: intentBucket, markerAgeMs: Infinity, neededMarkers: () => neededIntentMarkers(context) },
     ]),

@@ -55,7 +55,7 @@ export interface DevicesContext extends OperatorContext {
   readonly onPlacement: (id: string) => void;
   /** A device's liveness, architecture or support for workloads has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
-  readonly otherFacts?: (id: string) => Pick<DeviceFacts, "entryAtMs" | "systemUpgradedAtMs">;
+  readonly otherFacts?: (id: string) => Pick<DeviceFacts, "entryAtMs" | "systemUpgradedAtMs" | "rebootOrderedAtMs">;
   /** When a device last changed the containers of a deployment. */
   readonly workloadChangedAtMs?: (id: string) => number;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */

@@ -3,10 +3,11 @@
  *
  * @module
  */
-import { meteringKey } from "../../contracts/buckets.ts";
+import { type BucketName, meteringKey } from "../../contracts/buckets.ts";
 import { accepts } from "../../contracts/codec.ts";
 import { deviceId as deviceIdFormat, uuid } from "../../contracts/formats.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
+import { workloadOfIntent } from "../../fleet/tasks/registry.ts";
 import { type AttemptKey, attemptKey, splitAttemptKey, type TaskWorkload } from "../../fleet/tasks/workload.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion, Handlers } from "../../lib/informer.ts";
@@ -144,18 +145,18 @@ export class IntentCache {
   }
 
   /**
-   * Handlers for the informer of a workload's intent bucket.
+   * Handlers for the informer of an intent bucket.
    *
    * @param onIntent Called for each intent, including this operator's own
    */
-  handlers(workload: TaskWorkload, onIntent: (attempt: AttemptKey) => void, log: Logger): Handlers<BusEntry> {
+  handlers(bucket: BucketName, onIntent: (attempt: AttemptKey) => void, log: Logger): Handlers<BusEntry> {
     return {
-      cachedKeys: () => new Set(this.#keys(workload)),
-      onPut: ({ key, receivedAtMs, revision }) => {
+      cachedKeys: () => new Set(this.#keys(bucket)),
+      onPut: ({ key, receivedAtMs, revision, value }) => {
         const attempt = splitAttemptKey(key);
         if (attempt !== null && key === meteringKey(attempt.deviceId)) return;
         if (attempt === null || !accepts(deviceIdFormat, attempt.deviceId) || !accepts(uuid, attempt.runId)) {
-          const fields = { bucket: workload.intentBucket, key: key.slice(0, 128) };
+          const fields = { bucket, key: key.slice(0, 128) };
           log.state(
             `malformed ${fields.bucket}/${fields.key}`,
             "ignoring a key that is not DEVICE.RUN",
@@ -166,7 +167,7 @@ export class IntentCache {
         }
         // The watch can lag behind this operator's own write.
         if ((this.of(attempt.runId).get(attempt.deviceId)?.revision ?? 0) > revision) return;
-        this.put(workload, attempt, { revision, receivedAtMs });
+        this.put(this.workloadOf(attempt.runId) ?? workloadOfIntent(value), attempt, { revision, receivedAtMs });
         onIntent(attempt);
       },
       onDelete: (key) => {
@@ -176,9 +177,11 @@ export class IntentCache {
     };
   }
 
-  *#keys(workload: TaskWorkload): Generator<string> {
+  *#keys(bucket: BucketName): Generator<string> {
     for (const [runId, run] of this.#byRun) {
-      if (run.workload === workload) yield* run.devices.keys().map((deviceId) => attemptKey(deviceId, runId));
+      if (run.workload.intentBucket === bucket) {
+        yield* run.devices.keys().map((deviceId) => attemptKey(deviceId, runId));
+      }
     }
   }
 }

@@ -71,7 +71,7 @@ function intentCache() {
   const cache = new IntentCache();
   const reported: string[] = [];
   const handlers = cache.handlers(
-    systemUpgrade,
+    systemUpgrade.intentBucket,
     ({ deviceId, runId }) => reported.push(`${deviceId} ${runId === RUN_ID ? "run" : "other"}`),
     silentLogger,
   );
@@ -98,11 +98,14 @@ Deno.test("IntentCache does not revert to an older intent on a late event", () =
   assertEquals(cache.of(RUN_ID).get("d1")?.revision, 9);
 });
 
-Deno.test("IntentCache drops an intent missing from a new listing, unless it is another workload's", async () => {
+Deno.test("IntentCache drops an intent missing from a new listing, unless it is in another bucket", async () => {
   const { cache, handlers } = intentCache();
   handlers.onPut(entry(`d1.${RUN_ID}`, 1));
   handlers.onPut(entry(`d2.${RUN_ID}`, 2));
-  cache.put({ ...systemUpgrade }, { runId: OTHER, deviceId: "d1" }, { revision: 1, receivedAtMs: 1 });
+  cache.put({ ...systemUpgrade, intentBucket: "agent-upgrade-intent" }, { runId: OTHER, deviceId: "d1" }, {
+    revision: 1,
+    receivedAtMs: 1,
+  });
   const stopping = new AbortController();
   let sizeWhileListing = 0;
   async function* open() {

@@ -4,9 +4,11 @@
  *
  * @module
  */
+import { BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts";
+import { deviceInfo } from "../../contracts/device.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import { activeHolds, holdText, holdWaitMs, isOnHold } from "../../fleet/devices/holds.ts";
-import type { TaskPlan } from "../../fleet/fleet_access.ts";
+import { decodeEntry, reportedValue, type TaskPlan } from "../../fleet/fleet_access.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import type { Wave } from "../../fleet/tasks/run_state.ts";
 import { type AttemptKey, attemptKey } from "../../fleet/tasks/workload.ts";
@@ -98,12 +100,13 @@ async function releaseOne(
 ): Promise<Released> {
   const { bucket, intents, time } = context;
   const { expiresAt, runId } = manifest;
+  const workload = workloadOf(run.spec);
+  const bootId = workload.needsBootId ? await presentBoot(context, deviceId) : undefined;
   if (!await isAuthorizedNow(context, run, deviceId)) return { kind: "revoked", deviceId };
   if (time.nowMs() >= Date.parse(expiresAt)) return { kind: "over" };
   // The hold is newer than the batch; the next one passes the device over.
   if (isOnHold(context.fleet.device(deviceId)?.device, time.nowMs())) return { kind: "released" };
-  const workload = workloadOf(run.spec);
-  const attempt = documentBytes(workload.attempt(manifest, deviceId));
+  const attempt = documentBytes(workload.attempt(manifest, deviceId, bootId));
   // Revision 0 conflicts with any earlier intent, even a removed one. Either way the device has been released.
   const written = await (await bucket(workload.intentBucket)).update(attemptKey(deviceId, runId), attempt, 0);
   if (wasObserved(written)) return { kind: "observed" };
@@ -112,6 +115,12 @@ async function releaseOne(
   }
   progress.release(deviceId);
   return { kind: "released" };
+}
+
+/** The cache keeps only a hash of it. Undefined if the device info is missing or malformed. */
+async function presentBoot({ bucket }: ReleaseContext, deviceId: string): Promise<string | undefined> {
+  const entry = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(deviceId));
+  return reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)))?.bootId;
 }
 
 /** Deletes the cached revision of an intent. A conflict needs no retry: the informer reports what replaced it. */

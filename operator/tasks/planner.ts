@@ -44,7 +44,12 @@ type Planned =
 type PlannerContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
 
 /** Reasons for leaving a device out that waiting would not change. */
-const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>(["CannotUpgradeSystem", "SharedId", "OnHold"]);
+const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>([
+  "CannotUpgradeSystem",
+  "CannotReboot",
+  "SharedId",
+  "OnHold",
+]);
 
 /** Finds or creates plans, and tracks by the monotonic clock how long each run has waited for one. */
 export class Planner {
@@ -197,7 +202,9 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
     case "TooManyTargets":
       return `more than ${FLEET_SIZE_MAX} devices match`;
     case "CanaryIncapable":
-      return `canaries that cannot be upgraded: ${listed(leftOut.filter(({ isCanary }) => isCanary))}`;
+      return `canaries that cannot be ${workloadOf(spec).words.done}: ${
+        listed(leftOut.filter(({ isCanary }) => isCanary))
+      }`;
     default:
       if (spec.targetSelector.matchExpressions !== undefined) {
         return "targetSelector.matchExpressions is not supported, so no device matches";

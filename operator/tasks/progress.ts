@@ -88,7 +88,7 @@ export class RunResults {
     if (entry.deleted || attempt === null) return;
     const result = readResult(workload, entry, attempt, lateFromMs);
     // A device publishes its result again if a restore has lost it, perhaps weeks later.
-    this.#context.upgradeTimes?.take(attempt.deviceId, result, Math.min(entry.receivedAtMs, lateFromMs));
+    this.#context.upgradeTimes?.take(workload, attempt.deviceId, result, Math.min(entry.receivedAtMs, lateFromMs));
     if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs);
     const fields = { bucket: workload.statusBucket, key: entry.key, problem: result.problem };
     this.#context.log.state(`malformed ${fields.bucket}/${entry.key}`, "a document cannot be read", fields, "warn");

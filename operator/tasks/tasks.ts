@@ -45,9 +45,8 @@ export class Tasks {
       onDelete: (name, how) => runs.delete(name, how).forEach(enqueue),
     });
     const onIntent = (attempt: AttemptKey) => this.#queue.addAfter(attempt.runId, this.#reconciler.onIntent(attempt));
-    for (const workload of TASK_WORKLOADS) {
-      const source = bucketSource(workload.intentBucket, () => bucket(workload.intentBucket), "*.*");
-      inform(source, intents.handlers(workload, onIntent, log));
+    for (const name of new Set(TASK_WORKLOADS.map(({ intentBucket }) => intentBucket))) {
+      inform(bucketSource(name, () => bucket(name), "*.*"), intents.handlers(name, onIntent, log));
     }
     // Matches manifests only: the keys of chunks have more tokens.
     const manifests = bucketSource(BUCKETS.taskPlan, () => bucket(BUCKETS.taskPlan), "*");

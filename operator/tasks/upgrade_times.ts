@@ -1,12 +1,13 @@
 /**
- * When a system upgrade last succeeded on each device. The device controller copies that into the device's status, where
- * it outlives the results.
+ * When a system upgrade last succeeded on each device, and when a reboot task last took it down. The device controller
+ * copies both into the device's status, where they outlive the results.
  *
  * @module
  */
 import { errorText } from "../../contracts/errors.ts";
+import { reboot } from "../../fleet/tasks/reboot.ts";
 import { systemUpgrade } from "../../fleet/tasks/system_upgrade.ts";
-import { readResult, splitAttemptKey, type TaskResult } from "../../fleet/tasks/workload.ts";
+import { readResult, splitAttemptKey, type TaskResult, type TaskWorkload } from "../../fleet/tasks/workload.ts";
 import type { OperatorContext } from "../controller/context.ts";
 
 type Context = Pick<OperatorContext, "bucket" | "fleet" | "log">;
@@ -15,6 +16,7 @@ export class UpgradeTimes {
   readonly #context: Context;
   readonly #onChange: (deviceId: string) => void;
   readonly #atMs = new Map<string, number>();
+  readonly #rebootAtMs = new Map<string, number>();
 
   constructor(context: Context, onChange: (deviceId: string) => void) {
     this.#context = context;
@@ -26,9 +28,18 @@ export class UpgradeTimes {
     return this.#atMs.get(deviceId);
   }
 
-  take(deviceId: string, { kind }: TaskResult, atMs: number): void {
-    if (kind !== "succeeded" || atMs <= (this.of(deviceId) ?? 0)) return;
-    this.#atMs.set(deviceId, atMs);
+  rebootOf(deviceId: string): number | undefined {
+    return this.#rebootAtMs.get(deviceId);
+  }
+
+  take(workload: TaskWorkload, deviceId: string, { kind }: TaskResult, atMs: number): void {
+    if (workload === systemUpgrade && kind === "succeeded") this.#note(this.#atMs, deviceId, atMs);
+    if (workload === reboot && kind === "accepted") this.#note(this.#rebootAtMs, deviceId, atMs);
+  }
+
+  #note(times: Map<string, number>, deviceId: string, atMs: number): void {
+    if (atMs <= (times.get(deviceId) ?? 0)) return;
+    times.set(deviceId, atMs);
     this.#onChange(deviceId);
   }
 
@@ -40,7 +51,7 @@ export class UpgradeTimes {
       await (await bucket(systemUpgrade.statusBucket)).snapshot("*.*", (entry) => {
         const key = splitAttemptKey(entry.key);
         if (key === null || entry.deleted) return;
-        this.take(key.deviceId, readResult(systemUpgrade, entry, key, Infinity), entry.receivedAtMs);
+        this.take(systemUpgrade, key.deviceId, readResult(systemUpgrade, entry, key, Infinity), entry.receivedAtMs);
       });
     } catch (error) {
       log.warn("cannot read the results of earlier system upgrades", { error: errorText(error) });

@@ -38,6 +38,9 @@ export class FakeSystemDevice {
   beating = true;
   /** When set, a request for a change is answered when it resolves. Otherwise at once, as by an older updater. */
   change: Promise<void> | null = null;
+  /** Answers in place of the ledger, if set. */
+  updater: ((request: unknown) => Promise<unknown>) | null = null;
+  uptimeMs = () => Infinity;
   /** How many requests the updater has answered. */
   answers = 0;
 
@@ -49,7 +52,7 @@ export class FakeSystemDevice {
     }
     if (JSON.stringify(document).includes("knownDigest")) await this.change;
     this.answers++;
-    return this.ledger.answer(document);
+    return this.updater === null ? this.ledger.answer(document) : await this.updater(document);
   });
 
   /** Makes all buckets. */
@@ -142,6 +145,8 @@ export class SystemUpgradeLife {
           if (device.beating) device.beats.push(clock.monotonicMs());
         },
       },
+      bootId,
+      uptimeMs: () => device.uptimeMs(),
       freeBytes: () => Promise.resolve(device.free),
       wake: () => this.loop.wake(),
     });

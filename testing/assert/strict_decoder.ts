@@ -18,6 +18,8 @@ export interface StrictDecoderOptions {
   readonly anything?: readonly string[];
   /** Optional members without which a rule over the whole document fails. */
   readonly neededByRule?: readonly string[];
+  /** Optional members that such a rule keeps out of this document. */
+  readonly excludedByRule?: readonly string[];
 }
 
 /** A place in the document. */
@@ -46,7 +48,7 @@ export function assertStrictDecoder(
   const anyIndex = (path: string) => path.replaceAll(/\[\d+\]/g, "[]");
   const is = (paths: readonly string[] | undefined, path: string) => paths?.includes(anyIndex(path)) ?? false;
   const known = new Set<string>();
-  const present = new Set<string>();
+  const present = new Set(options.excludedByRule);
   visit({ path: "", decoder, value: document, replaced: (value) => value }, (place) => {
     if (is(options.anything, place.path)) return;
     for (const wrong of EVERY_TYPE) {

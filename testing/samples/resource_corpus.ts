@@ -147,6 +147,9 @@ export const BAD: readonly Changes[] = [
   ["AgentRelease", "spec.artifacts.1.form", ["compiled"]],
   ["AgentRelease", URL_PATH, ["http://h/a", "HTTPS://h/a", "https:///a", "https://u:p@h/a", "https://h/a#b"]],
   ["AgentRelease", URL_PATH, ["oci://r/a", "oci://r:1", "oci://r/A:1", `oci://r/a:1@${DIGEST}`, "oci://u@r/a:1"]],
+  // The second is one workload too many.
+  ["TaskRun", "spec.rebootV1", [{ force: true }, {}]],
+  ["TaskSchedule", "spec.template.rebootV1", [{}]],
   ["TaskRun", "spec.systemUpgradeV1", [{ reboot: false }, null]],
   ["TaskRun", "spec.targetSelector.matchLabels", [{ "a b": "c" }, { [`${"a".repeat(254)}/b`]: "c" }]],
   ["TaskRun", "spec.targetSelector.matchLabels", [{ site: null }, null]],

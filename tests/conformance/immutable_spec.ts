@@ -65,6 +65,13 @@ export function testImmutableSpec(test: (name: string, body: (store: ResourceSto
     assert(first.ok && second.ok && first.resource.metadata.uid !== second.resource.metadata.uid);
   });
 
+  test("a run that reboots is stored as it is", async (store) => {
+    const { systemUpgradeV1: _, ...placement } = runSpec();
+    const reboot = { ...placement, rebootV1: {} };
+    await store.create("TaskRun", { name: "reboot", labels: {}, spec: reboot });
+    assertEquals((await store.get("TaskRun", "reboot"))?.spec, reboot);
+  });
+
   test("a run's spec with an unsupported member is rejected", async (store) => {
     const bold = { ...runSpec(), systemUpgradeV1: { packages: ["vim"] } };
     const work = () => store.create("TaskRun", { name: "upgrade", labels: {}, spec: bold });

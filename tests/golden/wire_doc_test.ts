@@ -36,6 +36,7 @@ import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
 import { logAnswer, logRequest } from "../../contracts/logs.ts";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
+import { rebootAttempt } from "../../contracts/reboot.ts";
 import { storedMetadata } from "../../contracts/resource.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { stableVersions } from "../../contracts/stable_versions.ts";
@@ -86,6 +87,7 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   rolloutHistoryRecord,
   rolloutRecord,
   tickRecord,
+  rebootAttempt,
   selfTestReport,
   stableVersions,
   storedMetadata,

@@ -27,6 +27,7 @@ import {
   uuidReused,
   wrongDevice,
 } from "../machine/refusal.ts";
+import type { RebootService } from "../reboot/reboot_service.ts";
 import type { UpdaterHandlers } from "../socket/server.ts";
 import type { SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
 import { installedDigest, selectedBinary } from "./binaries.ts";
@@ -49,6 +50,7 @@ interface UpgradeServiceOptions {
   /** Shared with system upgrades. Held from the decision to admit an attempt until its record is durable. */
   readonly lock: Mutex;
   readonly systemUpgrades: SystemUpgrades;
+  readonly reboots?: RebootService;
   readonly readPackageProblem?: () => Promise<string | undefined>;
   readonly readInventory?: (() => Inventory) | undefined;
   readonly readHold?: () => Promise<DeviceHold | undefined>;
@@ -67,12 +69,14 @@ export class UpgradeService implements UpdaterHandlers {
     const selection = await selectedBinary(fs, paths);
     const hold = await this.#options.readHold?.();
     const packageProblem = await this.#options.readPackageProblem?.();
-    const capabilities = [...schemes, ...systemUpgrades.capabilities];
+    const { reboots } = this.#options;
+    const capabilities = [...schemes, ...systemUpgrades.capabilities, ...reboots?.capabilities ?? []];
     const state = updaterStateOf(machine.record, { updaterVersion, capabilities, journalUnit });
     return defined({
       ...state,
-      busy: state.busy || lock.locked || systemUpgrades.active,
+      busy: state.busy || lock.locked || systemUpgrades.active || reboots?.active === true,
       systemUpgrade: systemUpgrades.status,
+      reboot: reboots?.state,
       ledgerProblem: systemUpgrades.ledgerProblem,
       linkProblem: selection.problem,
       journalProblem: journal.problem,
@@ -98,6 +102,7 @@ export class UpgradeService implements UpdaterHandlers {
         schemes,
         reserveComplete: journal.reserveComplete,
         systemUpgradeActive: systemUpgrades.active,
+        rebootActive: this.#options.reboots?.active,
         stopping: machine.stopping,
         hold,
       });
@@ -168,7 +173,7 @@ export class UpgradeService implements UpdaterHandlers {
 
 export type AdmissionFacts =
   & Pick<UpgradeServiceOptions, "deviceId" | "arch" | "schemes">
-  & Pick<Availability, "stopping" | "hold" | "systemUpgradeActive" | "reserveComplete">;
+  & Pick<Availability, "stopping" | "hold" | "systemUpgradeActive" | "rebootActive" | "reserveComplete">;
 
 type Admission =
   | { readonly kind: "admit" }

@@ -23,10 +23,12 @@ import type { OperatingSystem } from "./serve.ts";
 
 export async function linuxSystem(paths: ManagedPaths, config: UpdaterConfig, log: Logger): Promise<OperatingSystem> {
   const bootId = thisBootId();
+  const host = config.services.kind === "systemd" ? systemdHost(paths, config.bounds ?? {}, log) : null;
   return {
     readInventory: machineInventory(systemClock),
     boot: bootId === undefined ? null : { bootId, kernel: Deno.osRelease() },
-    steps: config.services.kind === "systemd" ? await aptSteps(paths, config.bounds ?? {}, log) : null,
+    host,
+    steps: host && await aptSteps(host, paths, config.bounds ?? {}, log),
     logs: config.services.kind === "systemd" && bootId !== undefined
       ? journalctl(systemTool(systemClock), bootId)
       : null,
@@ -41,16 +43,27 @@ function thisBootId(): string | undefined {
 
 const PROGRAMS = ["/usr/bin/apt-get", "/usr/bin/dpkg", "/usr/bin/systemd-run", "/usr/bin/timeout"] as const;
 
-/** Null unless the updater runs as root and apt is installed. */
-async function aptSteps(paths: ManagedPaths, bounds: UpdaterBounds, log: Logger): Promise<StepContext | null> {
-  const options = { fs: osFileSystem, clock: systemClock, paths, log, bounds };
-  // An updater with --root is a test, and must not touch the machine's packages.
+/** Null unless the updater runs as root. */
+function systemdHost(paths: ManagedPaths, bounds: UpdaterBounds, log: Logger): LinuxHost | null {
+  // An updater with --root is a test, and must neither reboot the machine nor touch its packages.
   const isRooted = paths.stateDirectory !== managedPaths().stateDirectory;
   if (isRooted || Deno.uid() !== 0) return null;
+  const tool = systemTool(systemClock);
+  const command = unitCommand({ clock: systemClock, tool });
+  return new LinuxHost({ fs: osFileSystem, clock: systemClock, log, bounds, tool, command, deviceOf });
+}
+
+/** Null unless apt is installed. */
+async function aptSteps(
+  host: LinuxHost,
+  paths: ManagedPaths,
+  bounds: UpdaterBounds,
+  log: Logger,
+): Promise<StepContext | null> {
+  const options = { fs: osFileSystem, clock: systemClock, paths, log, bounds };
   for (const program of PROGRAMS) if (await osFileSystem.stat(program) === null) return null;
   const tool = systemTool(systemClock);
   const command = unitCommand({ clock: systemClock, tool });
-  const host = new LinuxHost({ ...options, tool, command, deviceOf });
   return {
     packages: new AptPackageManager({ ...options, tool, command }),
     host,

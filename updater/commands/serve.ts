@@ -29,6 +29,7 @@ import { proxyPasswords } from "../host_logs/entry_lines.ts";
 import { HostLogService } from "../host_logs/host_log_service.ts";
 import type { SystemJournal } from "../host_logs/system_journal.ts";
 import { Mutex } from "../machine/mutex.ts";
+import { RebootService } from "../reboot/reboot_service.ts";
 import { UNJOINED_ID } from "../repair/replace_records.ts";
 import { RepairService, serveRepairSocket } from "../repair/repair_service.ts";
 import type { ManagedService } from "../services/service_manager.ts";
@@ -38,6 +39,7 @@ import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
 import { serveUpdaterSocket } from "../socket/server.ts";
 import type { StepContext } from "../system_upgrade/machine.ts";
+import type { UpgradeHost } from "../system_upgrade/ports.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
 import type { BootFacts } from "../system_upgrade/transitions.ts";
 import { readHold } from "./hold.ts";
@@ -54,6 +56,8 @@ export const UPDATER_SHUTDOWN_MS = 5_000;
 export interface OperatingSystem {
   /** Null if it has no boot id. */
   readonly boot: BootFacts | null;
+  /** Null if it cannot be rebooted. */
+  readonly host: Pick<UpgradeHost, "reboot"> | null;
   /** Null if it cannot be upgraded. */
   readonly steps: StepContext | null;
   /** Null if it has no system journal. */
@@ -137,6 +141,7 @@ interface Updater {
   readonly store: JournalStore;
   readonly services: ManagedService;
   readonly upgrades: UpgradeService;
+  readonly reboots: RebootService;
   readonly systemUpgrades: SystemUpgrades;
   readonly hostLogs: HostLogService;
   /** Starts the part of an agent upgrade's recovery that comes after READY. */
@@ -183,12 +188,24 @@ async function recoverUpdater(
   const proceed = await machine.recover();
 
   const admission = { lock: new Mutex(), readHold: () => readHold(common) };
+  const reboots: RebootService = new RebootService({
+    ...common,
+    ...admission,
+    host: system.host,
+    bootId,
+    upgrades: () => ({
+      agentUpgradeActive: isActive(machine.record),
+      systemUpgradeActive: systemUpgrades.active,
+      quarantined: isQuarantined(machine.record),
+    }),
+  });
   const systemUpgrades = await openSystemUpgrades({
     ...common,
     deviceId,
     ...admission,
     onFatal,
     agentSide: () => ({ active: isActive(machine.record), quarantined: isQuarantined(machine.record) }),
+    isRebooting: () => reboots.active,
     context: system.steps,
     boot: system.boot,
   });
@@ -198,6 +215,7 @@ async function recoverUpdater(
     journal: store,
     ...admission,
     systemUpgrades,
+    reboots,
     deviceId,
     arch,
     bootId,
@@ -212,6 +230,7 @@ async function recoverUpdater(
     store,
     services,
     upgrades,
+    reboots,
     systemUpgrades,
     hostLogs: new HostLogService({
       journal: system.logs,
@@ -235,6 +254,7 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
     path: paths.updaterSocket,
     mode: SOCKET_MODE,
     gid: updater.socketGid,
+    reboots: updater.reboots,
     handlers: upgrades,
     hostLogs: updater.hostLogs,
     onRequest: () => requested.wake(),
@@ -271,7 +291,7 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   closing.abort(signal.aborted ? signal.reason : fatal);
   await withDeadline(UPDATER_SHUTDOWN_MS, "stop the updater", async () => {
     // The agent keeps running. Jobs that end from here on are not verdicts.
-    const parts = [services.close(), machine.stop(), systemUpgrades.stop()];
+    const parts = [services.close(), machine.stop(), systemUpgrades.stop(), updater.reboots.stop()];
     await Promise.all([...parts, socket.finished, repairSocket.finished, maintenance]);
   }).catch((error) => log.warn("updater stopped late", { error: errorText(error) }));
   notifier.close();

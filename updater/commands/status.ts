@@ -101,6 +101,7 @@ function stateLines(state: UpdaterState, service: AgentService | undefined): str
     ...field("hold", state.hold && `until ${state.hold.until} or \`fleet-updater unhold\`: ${state.hold.reason}`),
     ...agentUpgradeLines(state),
     ...(trouble.length > 0 ? trouble : field("next", state.transaction === null ? undefined : nextStep(state))),
+    ...field("task", state.reboot && `reboot ${state.reboot.attemptId}: ${state.reboot.error ?? "under way"}`),
     ...field("link", linkProblem),
     ...(journalProblem === undefined ? [] : [
       `journal    ${journalProblem}`,

@@ -54,6 +54,7 @@ export interface Availability {
   readonly hold?: DeviceHold | undefined;
   readonly agentUpgradeActive: boolean;
   readonly systemUpgradeActive: boolean;
+  readonly rebootActive?: boolean | undefined;
   /** Whether the store that would record the attempt has all its reserve slots. */
   readonly reserveComplete: boolean;
 }
@@ -67,6 +68,7 @@ export function refuseIfUnavailable(now: Availability, store: "journal" | "ledge
   if (now.hold !== undefined) return refuseForNow("E_ON_HOLD", `on hold until ${now.hold.until}: ${now.hold.reason}`);
   if (now.agentUpgradeActive) return refuseForNow("E_BUSY", "an agent upgrade is under way");
   if (now.systemUpgradeActive) return refuseForNow("E_BUSY", "a system upgrade is under way");
+  if (now.rebootActive) return refuseForNow("E_BUSY", "a reboot is under way");
   if (!now.reserveComplete) {
     return refuseForNow("E_NO_RESERVE", `the ${store}'s reserve is incomplete: free up space for the state directory`);
   }

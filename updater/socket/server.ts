@@ -18,6 +18,7 @@ import {
   SOCKET_STATUS_TIMEOUT_MS,
   SOCKET_UPGRADE_TIMEOUT_MS,
 } from "../../contracts/limits.ts";
+import { REBOOT_REQUEST, type RebootRequest, rebootRequest } from "../../contracts/reboot.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import {
   encodeUpdaterResponse,
@@ -33,6 +34,7 @@ import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { HostLogAnswer, HostLogService } from "../host_logs/host_log_service.ts";
 import { refuse } from "../machine/refusal.ts";
+import type { RebootService } from "../reboot/reboot_service.ts";
 import { type RequestServer, serveRequests, type UnixSocketPlace } from "./request_server.ts";
 import { StateWatch } from "./state_watch.ts";
 
@@ -70,6 +72,7 @@ interface UpdaterSocketOptions extends UnixSocketPlace {
   readonly handlers: UpdaterHandlers;
   readonly hostLogs?: Pick<HostLogService, "answer">;
   readonly onRequest?: () => void;
+  readonly reboots?: Pick<RebootService, "request">;
   readonly log: Logger;
   /** Stops the server. Waiting clients get `E_STOPPING`. */
   readonly signal: AbortSignal;
@@ -94,7 +97,7 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
   const watch = new StateWatch(() => handlers.status(), clock);
   let waiters = 0;
 
-  async function handle(request: UpdaterRequest, deadline: AbortSignal): Promise<UpdaterResponse> {
+  async function handle(request: ControlRequest, deadline: AbortSignal): Promise<UpdaterResponse> {
     switch (request.request) {
       case "status":
         if (request.withdraw !== undefined) handlers.withdraw(request.withdraw);
@@ -103,10 +106,15 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
         return await handlers.upgrade(request.attempt, request.document, deadline, request.agentVersion);
       case "system-upgrade":
         return await handlers.systemUpgrade(request.attempt, request.document);
+      case REBOOT_REQUEST: {
+        if (options.reboots === undefined) return refusal("E_UNSUPPORTED_OPERATION", "this updater cannot reboot");
+        const error = await options.reboots.request(request);
+        return error === undefined ? { ok: true, state: await watch.read() } : { ok: false, error };
+      }
     }
   }
 
-  async function handleWithin(timeoutMs: number, request: UpdaterRequest): Promise<UpdaterResponse> {
+  async function handleWithin(timeoutMs: number, request: ControlRequest): Promise<UpdaterResponse> {
     const code = "E_RESPONSE_TIMEOUT";
     try {
       return await withDeadline(timeoutMs, "answer", (deadline) => handle(request, deadline), { clock, signal, code });
@@ -119,7 +127,7 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
 
   async function answer(bytes: Uint8Array): Promise<UpdaterResponse | HostLogAnswer> {
     if (bytes.byteLength === 0) return refusal("E_REQUEST_INVALID", "the request is empty");
-    let request: UpdaterRequest | HostLogRequest;
+    let request: ControlRequest | HostLogRequest;
     try {
       request = decodeBytes(anyRequest, bytes, SOCKET_MESSAGE_MAX_BYTES);
     } catch (error) {
@@ -150,15 +158,20 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
   return { finished, readState: () => watch.read() };
 }
 
-function anyRequest(value: unknown, path: string): UpdaterRequest | HostLogRequest {
-  const isForLogs = (value as { request?: unknown } | null)?.request === "logs";
-  return isForLogs ? hostLogRequest(value, path) : updaterRequest(value, path);
+type ControlRequest = UpdaterRequest | RebootRequest;
+
+function anyRequest(value: unknown, path: string): ControlRequest | HostLogRequest {
+  const kind = (value as { request?: unknown } | null)?.request;
+  if (kind === "logs") return hostLogRequest(value, path);
+  if (kind === REBOOT_REQUEST) return rebootRequest(value, path);
+  return updaterRequest(value, path);
 }
 
 const LATE = {
   "status": "the status is unavailable",
   "upgrade": "the upgrade is still in progress; check the status",
   "system-upgrade": "the attempt may still be accepted; check the status",
+  [REBOOT_REQUEST]: "the reboot may still be accepted; check the status",
 };
 
 /** The socket's own refusals that are worth retrying. */

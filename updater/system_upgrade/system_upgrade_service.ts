@@ -52,6 +52,7 @@ interface ServiceOptions extends SystemMachineOptions {
   /** Shared with agent upgrades. Held from the decision to admit an attempt until its record is durable. */
   readonly lock: Mutex;
   readonly agentSide: () => { readonly active: boolean; readonly quarantined: boolean };
+  readonly isRebooting?: () => boolean;
   readonly readHold?: () => Promise<DeviceHold | undefined>;
 }
 
@@ -85,6 +86,7 @@ export class SystemUpgradeService implements SystemUpgrades {
         deviceId,
         nowMs: clock.nowMs(),
         agentUpgradeActive: active,
+        rebootActive: this.#options.isRebooting?.(),
         quarantined,
         reserveComplete: store.reserveComplete,
         stopping: this.#machine.stopping,

@@ -277,6 +277,13 @@ spec:
                   maxLength: 24
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
+                rebootOrderedAt:
+                  description: When it last accepted the order of a reboot task. A UTC time such as 2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
                 updaterVersion:
                   description: The version of the updater. A semantic version such as 1.4.0, up to 64 characters.
                   type: string

@@ -51,7 +51,7 @@ spec:
           priority: 1
       schema:
         openAPIV3Schema:
-          description: A one-off operating system upgrade on a set of devices.
+          description: A one-off operating system upgrade or reboot on a set of devices.
           type: object
           required:
             - spec
@@ -68,14 +68,16 @@ spec:
                   maxLength: 253
                   pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
             spec:
-              description: The desired state. Cannot be changed once the run is created, create another TaskRun.
+              description: The desired state. Must have exactly one of systemUpgradeV1 and rebootV1. Cannot be changed once the run is
+                created, create another TaskRun.
               type: object
               required:
                 - allowedGroups
                 - targetSelector
                 - deadlineSeconds
-                - systemUpgradeV1
               x-kubernetes-validations:
+                - rule: has(self.systemUpgradeV1) != has(self.rebootV1)
+                  message: must have exactly one of systemUpgradeV1 and rebootV1
                 - rule: self == oldSelf
                   message: cannot be changed once the run is created, create another TaskRun
               properties:
@@ -131,6 +133,11 @@ spec:
                   maximum: 604800
                 systemUpgradeV1:
                   description: "Upgrades all apt packages, and reboots if needed. Always {}: the policy is built into the updater."
+                  type: object
+                  maxProperties: 0
+                  x-kubernetes-preserve-unknown-fields: true
+                rebootV1:
+                  description: Reboots each device once, unless it has booted since the run was created. Always {}.
                   type: object
                   maxProperties: 0
                   x-kubernetes-preserve-unknown-fields: true

@@ -163,13 +163,16 @@ spec:
                         - rule: "!self.matches(r'^\\s*(\\S+\\s+){2}([^\\s*]|\\S\\S+)\\s+\\S+\\s+([^\\s*]|\\S\\S+)\\s*$')"
                           message: must have * as the day of month or the day of week
                 template:
-                  description: The spec of each TaskRun. A change affects only later runs.
+                  description: The spec of each TaskRun. A change affects only later runs. Must have exactly one of systemUpgradeV1 and
+                    rebootV1.
                   type: object
                   required:
                     - allowedGroups
                     - targetSelector
                     - deadlineSeconds
-                    - systemUpgradeV1
+                  x-kubernetes-validations:
+                    - rule: has(self.systemUpgradeV1) != has(self.rebootV1)
+                      message: must have exactly one of systemUpgradeV1 and rebootV1
                   properties:
                     allowedGroups:
                       description: "Only devices in at least one of these groups are targeted. 1 to 64 items. Each item: a group name
@@ -223,6 +226,11 @@ spec:
                       maximum: 604800
                     systemUpgradeV1:
                       description: "Upgrades all apt packages, and reboots if needed. Always {}: the policy is built into the updater."
+                      type: object
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
+                    rebootV1:
+                      description: Reboots each device once, unless it has booted since the run was created. Always {}.
                       type: object
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true

@@ -78,6 +78,7 @@ const COMMANDS: Readonly<Record<string, Row>> = {
     { args: "d1 d9", says: FROM_ONE },
     { args: async (shop) => `d1 ${await shop.waitingDevice()} --keep-name`, says: /lock out the old key of d1/ },
   ],
+  "device reboot": { harmless: "d1" },
   "device meter": { harmless: "d1" },
   "device unmeter": { harmless: "d1" },
   "device revoke": [{ args: "d1", says: /lock out 1 device/ }, { args: "d1 d2", says: FROM_BOTH }],
@@ -200,7 +201,10 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
   const bus = await plane.connect("admin");
   await bus.ensureBuckets(BUCKET_SPECS, 100, 1);
   const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
-  const status = sampleDeviceStatus({ workloads: { enabled: true, schema: 4 } });
+  const status = sampleDeviceStatus({
+    capabilities: ["https", "AptFullUpgradeV1", "RebootV1"],
+    workloads: { enabled: true, schema: 4 },
+  });
   for (const name of ["d1", "d2"]) {
     const created = await store.create("Device", { name, labels: { site: "lab" }, spec: { groups: ["edge"] } });
     assert(created.ok);

@@ -83,7 +83,11 @@ export class ModelOperator {
     }
     for (const run of runs) this.#runs.put(run);
     this.#known = names;
-    const handlers = this.#intents.handlers(systemUpgrade, (key) => this.#reconciler.onIntent(key), silentLogger);
+    const handlers = this.#intents.handlers(
+      systemUpgrade.intentBucket,
+      (key) => this.#reconciler.onIntent(key),
+      silentLogger,
+    );
     const unlisted = new Set(handlers.cachedKeys?.());
     await (await this.bus.bucket(systemUpgrade.intentBucket)).snapshot("*.*", (entry) => {
       unlisted.delete(entry.key);
