@@ -114,6 +114,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   binarySha256: optional(sha256Hex),
   logs: optional(flag),
   hostLogs: optional(flag),
+  restart: optional(flag),
   hold: optional(deviceHold),
   serverMove: optional(integer(0)),
   serverTrust: optional(serverTrust),
@@ -145,6 +146,8 @@ export type DeviceInfo = {
   readonly logs?: boolean;
   /** Whether the agent also passes on requests for the host's logs; absent for older agents, and if logs are off. */
   readonly hostLogs?: boolean;
+  /** Whether the agent takes requests to restart containers; absent for older agents, which do not. */
+  readonly restart?: boolean;
   /** The updater's hold, while it is in force. */
   readonly hold?: DeviceHold;
   /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */

@@ -101,6 +101,15 @@ export function logsSubject(deviceId: string): string {
 }
 
 /**
+ * Subject on which a device takes requests to restart containers. It needs no permission or import of its own either.
+ *
+ * @param deviceId A validated device id
+ */
+export function restartSubject(deviceId: string): string {
+  return `${deliveryPrefix(deviceId)}.restart`;
+}
+
+/**
  * Prefix of the reply subjects of requests to a device. One random token follows it.
  *
  * @param deviceId A validated device id

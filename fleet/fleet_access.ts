@@ -18,6 +18,7 @@ import type {
   TickRecord,
 } from "../contracts/history.ts";
 import type { OperatorInfo } from "../contracts/operator_info.ts";
+import type { RestartRecord, RestartScope } from "../contracts/restart.ts";
 import type { RolloutRecord } from "../contracts/rollout.ts";
 import type { StableVersion } from "../contracts/stable_versions.ts";
 import type { TaskAttempt } from "../contracts/reboot.ts";
@@ -213,6 +214,8 @@ export interface FleetAccess {
   goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
   /** Replaces the operator's record of the same change, which has no author. Unlike the reads, it throws. */
   recordChange(kind: StagedKind, record: ChangeRecord<StagedResource["spec"]>): Promise<void>;
+  /** The restarts that people have asked for, newest first. */
+  restarts(scope: RestartScope): Promise<History<RestartRecord>>;
   /** The ticks of one schedule name, or of all, in no particular order. */
   ticks(name?: string): Promise<History<TickRecord>>;
   readonly pastTicks: PastTicks;

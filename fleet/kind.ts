@@ -25,7 +25,7 @@ import {
   toned,
 } from "./display/blocks.ts";
 import { ageOf, instantWithAge, joined } from "./display/format.ts";
-import type { FleetAccess } from "./fleet_access.ts";
+import type { FleetAccess, ReceivedStatus } from "./fleet_access.ts";
 
 export type Labels = Readonly<Record<string, string>>;
 
@@ -39,6 +39,8 @@ interface Resource {
 export type ResourceRow<R> = R & {
   /** For a device: when the broker received its latest heartbeat. */
   readonly heartbeatAtMs?: number | undefined;
+  /** For a device: what it last reported about its deployments. */
+  readonly deployments?: readonly ReceivedStatus[] | undefined;
   /** For a release that has lost all its targets: how far it got. */
   readonly replaced?: RolloutHistoryRecord | undefined;
 };
@@ -86,7 +88,7 @@ export interface KindDefinition<R extends Resource> extends KindRules<R["spec"]>
   // Display.
   readonly columns: (nowMs: number) => readonly Column<ResourceRow<R>>[];
   /** What `-o wide` adds. */
-  readonly wideColumns: readonly Column<R>[];
+  readonly wideColumns: readonly Column<ResourceRow<R>>[];
   /** Needed only if the columns show more than the stored resource. */
   readonly loadRows?: (resources: readonly R[], fleet: FleetAccess) => Promise<LoadedRows<R>>;
   readonly listWarnings?: (resources: readonly R[]) => string[];

@@ -26,6 +26,7 @@ import { addLabel } from "./commands/label.ts";
 import { addLogs } from "./commands/logs.ts";
 import { addNats } from "./commands/nats.ts";
 import { addRelease } from "./commands/release.ts";
+import { addRestart } from "./commands/restart.ts";
 import { addSchedule } from "./commands/schedule.ts";
 import { addSecret } from "./commands/secret.ts";
 import { addStatus } from "./commands/status.ts";
@@ -52,7 +53,7 @@ const COMMANDS = {
     addWatch,
     addWait,
   ],
-  "Change resources:": [addApply, addLabel, addDelete],
+  "Change resources:": [addApply, addLabel, addRestart, addDelete],
   "Work with one kind:": [addDevice, addRelease, addDeployment, addSecret, addTask, addSchedule],
   "Set up and maintain:": [addArtifact, addNats, addToken, addExport, addImport],
   "Other commands:": [addDemo, addExplain, addCompletion, addVersion],

@@ -65,12 +65,12 @@ Deno.test("get devices shows a table with exact heartbeat ages", async () => {
   assertEquals(
     out,
     [
-      "NAME      LIVENESS  SEEN  AGENT  RELEASE    STATE       REASON      GROUPS  PATCHED  AGE  HOST",
-      "device-1  Online    12s   1.1.0  agent-1-1  UpToDate    -           edge    never    2h   -",
-      "device-2  Online    -     1.0.0  agent-1-1  RolledBack  NeverReady  edge    never    2h   -",
-      "device-3  Stale     3m    1.0.0  agent-1-1  starting    -           edge    never    2h   -",
-      "device-4  Online    -     1.0.0  -          NoGroups    -           -       never    2h   -",
-      "device-5  Unknown   -     -      -          -           -           edge    never    2h   -",
+      "NAME      LIVENESS  SEEN  CONTAINERS  IMAGES  AGENT  RELEASE    STATE       REASON      GROUPS  PATCHED  AGE  HOST",
+      "device-1  Online    12s   -           -       1.1.0  agent-1-1  UpToDate    -           edge    never    2h   -",
+      "device-2  Online    -     -           -       1.0.0  agent-1-1  RolledBack  NeverReady  edge    never    2h   -",
+      "device-3  Stale     3m    -           -       1.0.0  agent-1-1  starting    -           edge    never    2h   -",
+      "device-4  Online    -     -           -       1.0.0  -          NoGroups    -           -       never    2h   -",
+      "device-5  Unknown   -     -           -       -      -          -           -           edge    never    2h   -",
       "",
     ].join("\n"),
   );

@@ -143,7 +143,8 @@ export class CommandRunner {
     return await Promise.race([interrupt.promise, work()]).finally(() => ended.abort());
   }
 
-  #author({ auth }: ConnectionSettings): ChangeAuthor {
+  /** Who is running the command, for the history. */
+  author({ auth }: ConnectionSettings): ChangeAuthor {
     const { environment } = this.world;
     const line = (text = "") => bounded(printable(text.trim()), SHORT_TEXT_MAX_CHARS);
     return defined({
@@ -177,7 +178,7 @@ export class CommandRunner {
         this.#isInterruptDeferred = true;
         return { [Symbol.dispose]: () => void (this.#isInterruptDeferred = wasDeferred) };
       };
-      const author = this.#author(settings);
+      const author = this.author(settings);
       const store = recordingStore(fleet, author, warn);
       this.exitCode = await command({
         fleet: { ...fleet, store },

@@ -10,6 +10,7 @@ import { withDeadline } from "../../lib/deadline.ts";
 import type { AgentConfig } from "../config.ts";
 import { drain, writeLastDrain } from "./drain.ts";
 import type { DeviceFacts } from "../reporting/device_info.ts";
+import { serveRestarts } from "../workloads/restart_service.ts";
 import type { AgentPorts, Session } from "./session.ts";
 import { ReadinessReporter, StartupError, startupErrorOf } from "./readiness.ts";
 import { runStartup, takeLock } from "./run_startup.ts";
@@ -137,6 +138,9 @@ async function serve(
   session.gate.open();
   loops.start({ run: () => session.readBinary() });
   startLoops(ports, session, loops);
+  const { bus, workloads } = session;
+  const { deviceId } = config;
+  if (workloads) loops.start({ run: (ending) => serveRestarts({ deviceId, bus, workloads, clock, log }, ending) });
   if (joining) loops.start(joining);
   session.upgrades.wake();
   session.heartbeats.wake();

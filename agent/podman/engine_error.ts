@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
 
@@ -32,6 +32,11 @@ const ENVIRONMENT: ReadonlySet<EngineErrorCode> = new Set([
 export function engineError(code: EngineErrorCode, message: string, cause?: unknown): FleetError {
   const failureClass = ENVIRONMENT.has(code) ? "environment" : code === "E_ENGINE_ANSWER" ? "internal" : "policy";
   return new FleetError(shown(message), { code, retry: "transient", failureClass, cause });
+}
+
+/** Throws unless Podman has refused or timed out. Such a failure concerns one request, so others may still succeed. */
+export function ignoreRefusal(error: unknown): asserts error is FleetError {
+  if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
 }
 
 function shown(message: string): string {

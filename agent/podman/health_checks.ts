@@ -10,7 +10,7 @@
 import { type Decoded, integer, list, nullable, object, optional } from "../../contracts/codec.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { anyString } from "./podman_answers.ts";
-import { containerPath, decoded, type PodmanApi } from "./podman_api.ts";
+import { containerPath, inspectContainer, type PodmanApi } from "./podman_api.ts";
 import type { ContainerHealth, EngineContainer } from "./port.ts";
 
 const NS_PER_MS = 1_000_000;
@@ -99,11 +99,9 @@ export class HealthChecks {
   /** The health of a listed container. @throws `E_ENGINE_*` */
   async of({ health, id, phase }: EngineContainer, signal?: AbortSignal): Promise<ContainerHealth | null> {
     if (health === null || phase !== "running") return health;
-    const what = `inspect ${id.slice(0, 12)}`;
-    const answer = await this.#api.ask({ what, method: "GET", path: `${containerPath(id)}/json`, signal });
-    // It is gone or damaged.
-    if (answer.status !== 200) return health;
-    const checks = checksOf(decoded(what, inspectedChecks, answer));
+    const found = await inspectContainer(this.#api, id, inspectedChecks, signal);
+    if (found === null) return health;
+    const checks = checksOf(found);
     if (this.#hangs(id, checks)) return "unhealthy";
     // In a container of an earlier agent, Podman counts a failure during the first interval.
     return health === "unhealthy" && isInGrace(checks, checks.checkedMs) ? "starting" : health;

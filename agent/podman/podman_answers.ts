@@ -51,6 +51,7 @@ export const inspectedRuns = object({
 });
 export const inspectedImage = object({
   Id: anyString,
+  Digest: optional(anyString),
   Config: optional(nullable(object({ Volumes: optional(nullable(map(anyString, nullable(object({})), 4_096))) }))),
 });
 export const listedVolumes = list(object({ Name: anyString, Anonymous: optional(flag) }), Number.MAX_SAFE_INTEGER);

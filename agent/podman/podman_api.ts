@@ -31,6 +31,23 @@ export function decoded<T>(what: string, decoder: Decoder<T>, { body }: PodmanAn
   }
 }
 
+/** The request for everything that Podman knows about a container. */
+export function inspection(id: string): Omit<PodmanRequest, "method"> {
+  return { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
+}
+
+/** Null if the container is gone or damaged. */
+export async function inspectContainer<T>(
+  api: Pick<PodmanApi, "ask">,
+  id: string,
+  decoder: Decoder<T>,
+  signal?: AbortSignal,
+): Promise<T | null> {
+  const request = inspection(id);
+  const answer = await api.ask({ ...request, method: "GET", signal });
+  return answer.status === 200 ? decoded(request.what, decoder, answer) : null;
+}
+
 export function containerPath(id: string): string {
   return `/libpod/containers/${encodeURIComponent(id)}`;
 }

@@ -10,7 +10,7 @@ import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { ContainerFiles } from "./container_files.ts";
-import { engineError } from "./engine_error.ts";
+import { engineError, ignoreRefusal } from "./engine_error.ts";
 import { HealthChecks } from "./health_checks.ts";
 import {
   anyString,
@@ -25,7 +25,7 @@ import {
   listed,
   listedVolumes,
 } from "./podman_answers.ts";
-import { containerPath, decoded, PodmanApi } from "./podman_api.ts";
+import { containerPath, decoded, inspectContainer, inspection, PodmanApi } from "./podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "./podman_http.ts";
 import { PodmanNetworking } from "./podman_networking.ts";
 import { pullImage } from "./podman_pull.ts";
@@ -131,7 +131,7 @@ export class PodmanEngine implements ContainerEngine {
       return lacksMemoryController(await this.#api.get(request, cgroupInfo));
     } catch (error) {
       // The request also probes the host, and can fail for unrelated reasons.
-      if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
+      ignoreRefusal(error);
       return false;
     }
   }
@@ -154,16 +154,9 @@ export class PodmanEngine implements ContainerEngine {
     const state = `${phase} ${startedAtS} ${exitedAtS}`;
     const known = this.#restarts.get(id);
     if (known?.state === state) return known.count;
-    const count = (await this.#runsOf(id, signal))?.RestartCount ?? 0;
+    const count = (await inspectContainer(this.#api, id, inspectedRuns, signal))?.RestartCount ?? 0;
     this.#restarts.set(id, { state, count });
     return count;
-  }
-
-  /** Null if the container is gone or damaged. */
-  async #runsOf(id: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedRuns> | null> {
-    const what = `inspect ${id.slice(0, 12)}`;
-    const answer = await this.#api.ask({ what, method: "GET", path: `${containerPath(id)}/json`, signal });
-    return answer.status === 200 ? decoded(what, inspectedRuns, answer) : null;
   }
 
   #listed(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {
@@ -173,9 +166,8 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails> {
-    const request = { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
     try {
-      const mounts = (await this.#api.get(request, inspectedContainer, signal)).Mounts ?? [];
+      const mounts = (await this.#api.get(inspection(id), inspectedContainer, signal)).Mounts ?? [];
       const volumes = mounts.flatMap(({ Destination: target, Name: name }) => name ? [{ name, target }] : []);
       const anonymous = volumes.length === 0 ? [] : await this.#anonymousVolumes(signal);
       return { volumes: volumes.filter(({ name }) => anonymous.includes(name)), isDamaged: false };
@@ -218,6 +210,11 @@ export class PodmanEngine implements ContainerEngine {
       if (image.includes("/") || await this.#isTruncated(image, signal)) return null;
       throw error;
     }
+  }
+
+  async imageDigest(id: string, signal?: AbortSignal): Promise<string | null> {
+    const { Digest = "" } = await this.#image(id, signal) ?? {};
+    return /^sha256:[0-9a-f]{64}$/.test(Digest) ? Digest : null;
   }
 
   async imagesSharingDamage(id: string): Promise<string[]> {
@@ -354,6 +351,15 @@ export class PodmanEngine implements ContainerEngine {
     if (this.#unstarted.delete(id)) await this.#trySync();
   }
 
+  async unpause(id: string): Promise<void> {
+    const request = {
+      what: `unpause ${id.slice(0, 12)}`,
+      method: "POST",
+      path: `${containerPath(id)}/unpause`,
+    } as const;
+    await this.#api.expect(request, [204]);
+  }
+
   async rename(id: string, name: string): Promise<void> {
     const path = `${containerPath(id)}/rename`;
     await this.#api.expect({ what: `rename ${id.slice(0, 12)} to ${name}`, method: "POST", path, query: { name } }, [
@@ -370,7 +376,7 @@ export class PodmanEngine implements ContainerEngine {
       const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
       if ((await this.#api.expect({ ...request, ...query }, [204, 304, 404])).status !== 304) return;
       // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends nearly all its time.
-      const runs = await this.#runsOf(id);
+      const runs = await inspectContainer(this.#api, id, inspectedRuns);
       if (runs === null || !keepsRunning(runs)) return;
       // This prepares the next run without starting it, and such a container can be stopped.
       await this.#api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });

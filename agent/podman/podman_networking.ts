@@ -10,7 +10,7 @@ import { flag, object, optional } from "../../contracts/codec.ts";
 import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
 import { engineError } from "./engine_error.ts";
 import { anyString } from "./podman_answers.ts";
-import { containerPath, type PodmanApi } from "./podman_api.ts";
+import { containerPath, inspection, type PodmanApi } from "./podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "./port.ts";
 import { engineReference } from "./spec_generator.ts";
 
@@ -163,8 +163,7 @@ export class PodmanNetworking implements Networking {
   async lacksNameServers(id: string): Promise<boolean> {
     const device = this.#deviceResolvConf();
     if (device === undefined) return false;
-    const request = { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
-    const { HostConfig, ResolvConfPath: own } = await this.#api.get(request, inspectedFiles);
+    const { HostConfig, ResolvConfPath: own } = await this.#api.get(inspection(id), inspectedFiles);
     if (!own) return false;
     const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
     // A file that is newer than the device's would come out the same again. One that is dated in the future only seems

@@ -9,8 +9,7 @@
 import { existsSync } from "node:fs";
 import { posix } from "node:path";
 import { list, map, nullable, object, optional } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { engineError } from "./engine_error.ts";
+import { engineError, ignoreRefusal } from "./engine_error.ts";
 import {
   editsBeforeFirstStart,
   editsBeforeRemoval,
@@ -21,7 +20,7 @@ import {
   type VolumeEdit,
 } from "./mount_points.ts";
 import { anyString } from "./podman_answers.ts";
-import { containerPath, decoded, type PodmanApi } from "./podman_api.ts";
+import { containerPath, decoded, inspectContainer, type PodmanApi } from "./podman_api.ts";
 
 /** The name of the container that edits volumes, and of the empty volume that is its root. */
 const EDITOR = "fleet-volume-editor";
@@ -48,10 +47,6 @@ const listedIds = list(object({ Id: anyString }), Number.MAX_SAFE_INTEGER);
 
 type Inspected = MountingContainer & { readonly id: string };
 
-function ignoreRefusal(error: unknown): void {
-  if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
-}
-
 export class PodmanVolumes {
   readonly #api: PodmanApi;
   readonly #machineRoot: string;
@@ -64,7 +59,7 @@ export class PodmanVolumes {
 
   async beforeStart(id: string): Promise<void> {
     const what = `start ${id.slice(0, 12)}`;
-    const container = await this.#inspect(what, id);
+    const container = await this.#inspect(id);
     if (container?.record === undefined) return;
     if (!container.hasRun && container.isIdle) await this.#tidy(what, container, editsBeforeFirstStart);
     const edits = ownerEdits(container);
@@ -80,7 +75,7 @@ export class PodmanVolumes {
 
   async beforeRemoval(id: string): Promise<void> {
     const what = `remove ${id.slice(0, 12)}`;
-    const container = await this.#inspect(what, id);
+    const container = await this.#inspect(id);
     if (container?.record !== undefined) await this.#tidy(what, container, editsBeforeRemoval);
   }
 
@@ -99,17 +94,17 @@ export class PodmanVolumes {
     const query = { all: "true", filters: JSON.stringify({ volume: [...volumes.values()] }) };
     const others: Inspected[] = [];
     for (const { Id } of await this.#api.get({ what, path: "/libpod/containers/json", query }, listedIds)) {
-      const other = Id === id ? undefined : await this.#inspect(what, Id);
+      const other = Id === id ? undefined : await this.#inspect(Id);
       if (other !== undefined) others.push(other);
     }
     return others;
   }
 
   /** Undefined if the container is gone or damaged. */
-  async #inspect(what: string, id: string): Promise<Inspected | undefined> {
-    const answer = await this.#api.ask({ what, method: "GET", path: `${containerPath(id)}/json` });
-    if (answer.status !== 200) return undefined;
-    const { Config, Id, Mounts, State } = decoded(what, inspected, answer);
+  async #inspect(id: string): Promise<Inspected | undefined> {
+    const found = await inspectContainer(this.#api, id, inspected);
+    if (found === null) return undefined;
+    const { Config, Id, Mounts, State } = found;
     const volumes = (Mounts ?? []).flatMap(({ Destination, Name }) =>
       Name ? [[posix.resolve("/", Destination), Name] as const] : []
     );

@@ -131,6 +131,8 @@ export interface ContainerEngine {
   inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails>;
   /** Takes a reference or an ID. Null if the image is not on the device, or a power failure has damaged it. */
   imageId(image: string, signal?: AbortSignal): Promise<string | null>;
+  /** The digest of an image's manifest, by the image's ID. Null if the image is missing or has none. */
+  imageDigest(id: string, signal?: AbortSignal): Promise<string | null>;
   /** The IDs of the images that must go, in this order, before a pull repairs a damaged one. Includes that one. */
   imagesSharingDamage(id: string): Promise<string[]>;
   /**
@@ -153,6 +155,8 @@ export interface ContainerEngine {
   create(spec: ContainerSpec): Promise<string>;
   /** Does nothing if the container is running. */
   start(id: string): Promise<void>;
+  /** Lets a paused container run on. Podman refuses to stop one that is paused. */
+  unpause(id: string): Promise<void>;
   /** @throws {FleetError} `E_ENGINE_NAME_TAKEN` */
   rename(id: string, name: string): Promise<void>;
   /**

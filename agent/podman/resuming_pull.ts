@@ -15,7 +15,7 @@ import type { Logger } from "../../lib/log.ts";
 import { imageConfig } from "../../lib/oci/image_manifest.ts";
 import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles } from "./carrier_image.ts";
 import { DownloadFolder, type PullRecord } from "./download_folder.ts";
-import { engineError, pullFailure } from "./engine_error.ts";
+import { engineError, ignoreRefusal, pullFailure } from "./engine_error.ts";
 import { downloadBlob, type DownloadContext, findImage, type FoundImage } from "./image_download.ts";
 import { imageSources, isOwnRegistry, registryRule } from "./image_sources.ts";
 import { pullSettings } from "./podman_answers.ts";
@@ -130,7 +130,8 @@ export class ResumingPull {
     try {
       return await this.#storage.api.get(request, pullSettings, signal);
     } catch (error) {
-      if (signal.aborted || !isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
+      if (signal.aborted) throw error;
+      ignoreRefusal(error);
       return undefined;
     }
   }

@@ -159,6 +159,7 @@ export class DeviceInfoPublisher {
       ...defined({ ...optional, metered: this.#options.metering?.isOn }),
       logs: this.#options.servesLogs ?? false,
       ...this.#options.servesLogs ? { hostLogs: true } : {},
+      restart: optional.workloads?.enabled ?? false,
       bootId: facts.bootId,
       startedAt: this.#startedAt,
       updatedAt,

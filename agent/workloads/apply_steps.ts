@@ -7,7 +7,7 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { exposureText } from "../../contracts/workload_rules.ts";
-import { engineError } from "../podman/engine_error.ts";
+import { engineError, ignoreRefusal } from "../podman/engine_error.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { containerSpec } from "./container_labels.ts";
@@ -264,7 +264,7 @@ export async function during<T>(kind: keyof typeof REASONS, call: () => Promise<
   try {
     return await call();
   } catch (error) {
-    if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
+    ignoreRefusal(error);
     throw new StepFailure(CODE_REASONS[error.code] ?? REASONS[kind], errorText(error));
   }
 }

@@ -1,7 +1,7 @@
 /**
- * What Podman's list does not show about the agent's containers: their anonymous volumes, and whether a power failure
- * has damaged them. Each container is inspected once per process, because its volumes never change and the agent does
- * not outlive a power failure.
+ * What Podman's list does not show about the agent's containers: their anonymous volumes, their images' digests, and
+ * whether a power failure has damaged them. Each container is inspected once per process, because its volumes never
+ * change and the agent does not outlive a power failure.
  *
  * A slot's volumes are remembered beyond its containers, so that they also reach a container that follows a removed one.
  * So is the result of a damaged job, so that it does not run again.
@@ -11,16 +11,21 @@
 import { accepts } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { ignoreRefusal } from "../podman/engine_error.ts";
 import type { AnonymousVolume, ContainerEngine, EngineContainer } from "../podman/port.ts";
 import { labelsOf, ownershipOf, podmanName } from "./container_labels.ts";
 import { type EndedJob, endedJob, KEPT_VOLUMES_MAX, type KeptVolume, keptVolume } from "./kept_workloads.ts";
 import { type Inspection, slotKey, type SlotPlan } from "./plan_slots.ts";
 
+type Engine = Pick<ContainerEngine, "imageDigest" | "imageId" | "inspect">;
+
 export class ContainerSurvey {
-  readonly #engine: Pick<ContainerEngine, "imageId" | "inspect">;
+  readonly #engine: Engine;
   readonly #deviceId: string;
   /** By container ID. */
   readonly #inspections = new Map<string, Inspection>();
+  /** By container ID: the digest of its image, or null if Podman has told none. */
+  readonly #digests = new Map<string, string | null>();
   /** Volume names by slot and by path in the container. */
   readonly #volumes = new Map<string, Map<string, string>>();
   /** The slots whose volumes are remembered although their deployment has left. */
@@ -32,7 +37,7 @@ export class ContainerSurvey {
   /** IDs of containers that Podman has refused to remove. */
   readonly #stuck = new Set<string>();
 
-  constructor(engine: Pick<ContainerEngine, "imageId" | "inspect">, deviceId: string) {
+  constructor(engine: Engine, deviceId: string) {
     this.#engine = engine;
     this.#deviceId = deviceId;
   }
@@ -74,6 +79,7 @@ export class ContainerSurvey {
   async update(containers: readonly EngineContainer[], onProgress: () => void, signal: AbortSignal): Promise<void> {
     const ids = new Set(containers.map(({ id }) => id));
     for (const id of this.#inspections.keys()) if (!ids.has(id)) this.#inspections.delete(id);
+    for (const id of this.#digests.keys()) if (!ids.has(id)) this.#digests.delete(id);
     for (const id of this.#stuck.difference(ids)) this.#stuck.delete(id);
     this.#failures.clear();
     const own = containers.flatMap((container) => {
@@ -92,8 +98,9 @@ export class ContainerSurvey {
         this.#inspections.set(container.id, inspection);
         this.#remember(key, inspection.volumes);
         if (inspection.damage !== null && container.phase === "exited") this.#rememberJob(container);
+        await this.#readDigest(container, signal);
       } catch (error) {
-        if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
+        ignoreRefusal(error);
         this.#failures.set(key, error);
       }
     }
@@ -111,6 +118,15 @@ export class ContainerSurvey {
     }
     intactImages.add(imageId);
     return { volumes, damage: null };
+  }
+
+  async #readDigest({ id, imageId }: EngineContainer, signal: AbortSignal): Promise<void> {
+    if (imageId === "" || this.#digests.has(id)) return;
+    this.#digests.set(id, await this.#engine.imageDigest(imageId, signal).catch(ignoreRefusal) ?? null);
+  }
+
+  digestOf(id: string): string | undefined {
+    return this.#digests.get(id) ?? undefined;
   }
 
   /** A refusal proves nothing, and may last: it must not keep the container from being replaced. */

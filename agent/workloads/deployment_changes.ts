@@ -7,10 +7,19 @@
 import { bounded } from "../../contracts/formats.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
+import type { EngineContainer } from "../podman/port.ts";
 import { applyChange, type ChangeOptions, pullKeyOf } from "./apply_change.ts";
 import type { Applied } from "./apply_steps.ts";
 import type { Ownership } from "./container_labels.ts";
-import { abandoned, begun, committed, failedToGoBack, type Observation, observed } from "./deployment_record.ts";
+import {
+  abandoned,
+  begun,
+  committed,
+  failedToGoBack,
+  type Observation,
+  observed,
+  stopping,
+} from "./deployment_record.ts";
 import { type DeploymentView, deploymentViews, type SlotFacts } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "./kept_workloads.ts";
@@ -172,6 +181,11 @@ export class DeploymentChanges {
     return null;
   }
 
+  /** Records that containers are about to be stopped, so that the upkeep starts them again even if the agent dies. */
+  async noteStop(deploymentId: string, containers: readonly EngineContainer[]): Promise<void> {
+    await this.#update(deploymentId, (record) => stopping(record, containers));
+  }
+
   /** @returns whether the record is on the disk */
   async #update(deploymentId: string, change: (record: DeploymentRecord) => DeploymentRecord): Promise<boolean> {
     const record = this.#records.get(deploymentId);
@@ -241,6 +255,7 @@ export class DeploymentChanges {
     };
     return deploymentViews(held, { ...plan, slots }, {
       ...serving,
+      predecessorOf: (slot) => changing.has(slot) ? replaced.get(slot.key) : undefined,
       failureOf: (slot) => changing.has(slot) ? failureOf(slot) : serving.failureOf(slot),
       restartsOf: (slot) => changing.has(slot) ? 0 : serving.restartsOf(slot),
       tried: (slot) => changing.has(slot) ? trials.has(slot.owner.deploymentId) : serving.tried(slot),

@@ -146,10 +146,18 @@ export function runOf({ id, startedAtS }: EngineContainer): string {
   return `${id}@${startedAtS}`;
 }
 
+function stoppedRuns({ switching }: DeploymentRecord, stopped: readonly EngineContainer[]): string[] {
+  return [...new Set([...switching?.stopped ?? [], ...stopped.map(runOf)])].slice(-STOPPED_MAX);
+}
+
 /** The record of a switch that is about to stop these containers. */
 export function begun(record: DeploymentRecord, next: Workload, stopped: readonly EngineContainer[]): DeploymentRecord {
-  const runs = [...new Set([...record.switching?.stopped ?? [], ...stopped.map(runOf)])];
-  return { ...record, switching: { next, stopped: runs.slice(-STOPPED_MAX) } };
+  return { ...record, switching: { next, stopped: stoppedRuns(record, stopped) } };
+}
+
+/** The record of a restart that is about to stop these containers. They come back like those of a switch that is undone. */
+export function stopping(record: DeploymentRecord, stopped: readonly EngineContainer[]): DeploymentRecord {
+  return { ...record, switching: { stopped: stoppedRuns(record, stopped) } };
 }
 
 /** The record of a switch that is to be undone. */

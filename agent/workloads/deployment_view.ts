@@ -5,10 +5,17 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import type { ContainerState, DeploymentPhase, DeploymentReason } from "../../contracts/fleet_deployment.ts";
+import type {
+  ContainerState,
+  DeploymentPhase,
+  DeploymentReason,
+  DeploymentStatus,
+} from "../../contracts/fleet_deployment.ts";
 import { bounded, uuid } from "../../contracts/formats.ts";
+import { image as imageReference } from "../../contracts/image_reference.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import type { EngineContainer, PullProgress } from "../podman/port.ts";
+import { matchesSpec, specDigests } from "./container_labels.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
 import type { ContainerPlan, Problem } from "./plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan } from "./plan_slots.ts";
@@ -24,13 +31,7 @@ export interface DeploymentView {
   readonly phase: DeploymentPhase;
   readonly reason?: DeploymentReason;
   readonly error?: string;
-  readonly containers: readonly {
-    readonly name: string;
-    readonly state: ContainerState;
-    readonly reason?: DeploymentReason;
-    readonly restarts?: number;
-    readonly pull?: PullProgress;
-  }[];
+  readonly containers: readonly (DeploymentStatus["containers"][number] & { readonly reason?: DeploymentReason })[];
 }
 
 /** What is known about a slot besides its plan. */
@@ -43,6 +44,10 @@ export interface SlotFacts {
   pulling(slot: SlotPlan): boolean;
   /** How much has arrived of its image, until the pull has succeeded. */
   pullOf(slot: SlotPlan): PullProgress | undefined;
+  /** The digest of a container's image. */
+  digestOf(container: EngineContainer): string | undefined;
+  /** For a slot of a change: the slot that it replaces. */
+  predecessorOf?(slot: SlotPlan): SlotPlan | undefined;
 }
 
 interface SlotView {
@@ -107,6 +112,7 @@ function summarize(
         reason,
         restarts: facts.allRestartsOf(slot) || undefined,
         pull: slot.state.kind === "present" ? undefined : facts.pullOf(slot),
+        ...imageAndStart(slot, facts),
       })
     );
   const bad = seen.find(({ view }) => view.error !== undefined);
@@ -122,6 +128,23 @@ function summarize(
   const isPulling = seen.some(({ view }) => view.state === "pulling");
   const reason = isPulling ? "Pulling" : isStarting ? "ContainerStarting" : "Changing";
   return { phase: "progressing", reason, containers };
+}
+
+/** Until a change has switched, and after it has failed, the old container is the one that the device runs. */
+function imageAndStart(slot: SlotPlan, facts: SlotFacts) {
+  const { owner, state, wanted } = facts.predecessorOf?.(slot) ?? slot;
+  const nextImage = slot.wanted?.image;
+  if (state.kind !== "present" || wanted === undefined) return { image: nextImage };
+  const { container, container: { imageId, phase, startedAtS } } = state;
+  // If an earlier agent has left a container without a record of its workload, `wanted` is only a guess.
+  const image = matchesSpec(owner, specDigests(wanted), owner.generation) ? wanted.image : undefined;
+  return {
+    image: accepts(imageReference, image) ? image : undefined,
+    digest: facts.digestOf(container),
+    imageId: imageId.slice(0, 12) || undefined,
+    nextImage: nextImage !== image && accepts(imageReference, nextImage) ? nextImage : undefined,
+    startedAt: phase === "running" && startedAtS > 0 ? new Date(startedAtS * 1_000).toISOString() : undefined,
+  };
 }
 
 function isRight({ state }: SlotView): boolean {

@@ -48,6 +48,8 @@ interface Watched {
   readonly firstSeenMs: number;
   /** The start time of the last run that failed, though Podman did not restart it. */
   failedRunS?: number;
+  /** The start time of the last run that the agent has stopped through no fault of the container. */
+  excusedRunS?: number;
   total: number;
   /** Restarts since it was last stable. */
   recent: number;
@@ -102,8 +104,9 @@ export class Restarts {
     for (const { state, wanted } of slots) {
       if (state.kind !== "present" || wanted === undefined) continue;
       const { container } = state;
-      const look = { container, isDown: shouldStart(container, wanted) };
       const known = this.#watched.get(container.id);
+      const isExcused = container.phase === "exited" && container.startedAtS === known?.excusedRunS;
+      const look = { container, isDown: isExcused || shouldStart(container, wanted) };
       if (known !== undefined) this.#count(known, look);
       watched.set(container.id, known ?? this.#firstSeen(look));
     }
@@ -191,7 +194,9 @@ export class Restarts {
   /** Does not count the next start of a container, which the agent is about to stop through no fault of its own. */
   excuse(id: string): void {
     const watched = this.#watched.get(id);
-    if (watched !== undefined) watched.look = { ...watched.look, isDown: true };
+    if (watched === undefined) return;
+    watched.look = { ...watched.look, isDown: true };
+    watched.excusedRunS = watched.look.container.startedAtS;
   }
 
   /** Whether a slot's container is down and must not be started yet. */

@@ -46,12 +46,12 @@ test(
     assertStringIncludes(world.life.view("web-1")?.error ?? "", "app: restarted 48 times");
     await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
     const containers = [{ name: "app", state: "running", restarts: 48 }] as const;
-    assertEquals(world.life.view("web-1")?.containers, containers);
+    assertEquals(world.life.states("web-1"), containers);
 
     await world.end();
     world.begin();
     await world.clock.advance(60_000);
-    assertEquals([world.life.shown, world.life.view("web-1")?.containers], [["web-1 ready"], containers]);
+    assertEquals([world.life.shown, world.life.states("web-1")], [["web-1 ready"], containers]);
     assertEquals(world.changes(), ["create web-1.app", "start web-1.app"]);
   },
 );
@@ -124,7 +124,7 @@ test("a fix does not wait for a backoff", {}, async (world, id) => {
   assertEquals(world.running(), []);
   world.desire([entryOf(1, [containerOf("app", { env: { FIXED: "1" } })], 2)]);
   await world.until("ready", () => world.life.view("web-1")?.phase === "ready", 15_000);
-  assertEquals(world.life.view("web-1")?.containers, [{ name: "app", state: "running" }]);
+  assertEquals(world.life.states("web-1"), [{ name: "app", state: "running" }]);
 });
 
 test("an unhealthy container is restarted only on request, with backoff", { healthCheck: CHECK }, async (world, id) => {

@@ -4,8 +4,10 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { deploymentStatusFilter, deploymentStatusKey } from "../../contracts/buckets.ts";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { type DeploymentStatus, deploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
@@ -18,6 +20,9 @@ import type { Blockers } from "../reporting/heartbeat.ts";
 import { OwnDocument } from "../reporting/own_document.ts";
 import type { Rereads } from "../reporting/rereads.ts";
 import type { DeploymentView } from "./deployment_view.ts";
+
+/** What a view may take of a status, in bytes. The rest is for its ids and times. */
+const VIEW_MAX_BYTES = DEPLOYMENT_STATUS_MAX_BYTES - 512;
 
 interface StatusPublisherOptions {
   readonly deviceId: string;
@@ -167,7 +172,7 @@ export class StatusPublisher {
       const present = await document.read();
       const at = new Date(clock.nowMs()).toISOString();
       const since = present !== null && continues(present, view) ? present.since : at;
-      const next = { schema: 1, deviceId, deploymentId, ...view, containers: [...view.containers], since };
+      const next = { schema: 1, deviceId, deploymentId, ...view, containers: fitting(view), since };
       if (present !== null && canonicalJson(present) === canonicalJson({ ...next, updatedAt: present.updatedAt })) {
         return;
       }
@@ -179,6 +184,17 @@ export class StatusPublisher {
       failureClass: "environment",
     });
   }
+}
+
+/** Leaves out the images and start times of the last containers, as far as the status would be too large with them. */
+function fitting(view: Omit<DeploymentView, "deploymentId">): DeploymentStatus["containers"] {
+  const containers = [...view.containers];
+  const fits = () => Buffer.byteLength(JSON.stringify({ ...view, containers })) <= VIEW_MAX_BYTES;
+  for (const [index, { name, pull, reason, restarts, state }] of [...containers.entries()].reverse()) {
+    if (fits()) break;
+    containers[index] = defined({ name, state, reason, restarts, pull });
+  }
+  return containers;
 }
 
 /** Whether both are about the same phase of the same entry. A restore can give one generation to two versions. */

@@ -208,3 +208,16 @@ boardTest("waits out the server's consumer limit without reporting it", async (w
   await world.clock.advance(60_000);
   assertEquals((await world.status())?.phase, "ready");
 });
+
+Deno.test("a status that would be too large omits the images of its last containers", () =>
+  World.use(async (world, statuses) => {
+    const image = `registry.example/${"a".repeat(400)}:1`;
+    const containers = Array.from(
+      { length: 64 },
+      (_, index) => ({ name: `c${index}`, state: "running" as const, image, nextImage: image }),
+    );
+    statuses.show([{ ...READY, containers }], true);
+    await world.clock.advance(1_000);
+    const reported = (await world.status())?.containers ?? [];
+    assertEquals([reported.length, reported[0], reported[63]], [64, containers[0], { name: "c63", state: "running" }]);
+  }));

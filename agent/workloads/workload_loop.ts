@@ -7,6 +7,7 @@
  */
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
+import type { RestartAnswer, RestartTarget } from "../../contracts/restart.ts";
 import { WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -40,6 +41,7 @@ import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
 import { type ContainerPlan, planContainers } from "./plan_containers.ts";
 import type { SlotPlan } from "./plan_slots.ts";
 import { PullReports } from "./pull_reports.ts";
+import { RequestedRestarts } from "./requested_restarts.ts";
 import { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
@@ -81,6 +83,7 @@ export class WorkloadLoop {
   readonly #survey: ContainerSurvey;
   readonly #wakeUp: WakeUp;
   readonly #changes: DeploymentChanges;
+  readonly #requested: RequestedRestarts;
   #saved = Promise.resolve(true);
   /** Brought up to date only when the loop ends: a crash loop must not wear the disk. */
   #keptRestarts: KeptRestarts[] = [];
@@ -110,6 +113,14 @@ export class WorkloadLoop {
       save: () => this.#save(),
       onEnd: (ended) => void this.#afterTrial(ended),
     });
+    this.#requested = new RequestedRestarts(options, this.#restarts, this.#changes);
+  }
+
+  /** Restarts containers in the next pass. Refuses if that does not begin within the time, or the signal aborts first. */
+  restart(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
+    const answer = this.#requested.ask(target, withinMs, signal);
+    this.wake();
+    return answer;
   }
 
   /** Runs the next pass immediately. */
@@ -224,6 +235,7 @@ export class WorkloadLoop {
     this.#survey.spare(slots);
     if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
     this.#show(desired, plan, trials);
+    if (await this.#requested.tend(slots)) return true;
     if (await this.#restarts.tend(slots) || await this.#lateDns.tend(containers, this.#changes.records)) return true;
     const due = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
     const changed = await this.#apply(desired, { ...plan, slots }, due, signal);
@@ -409,7 +421,8 @@ export class WorkloadLoop {
       pulling: (slot) =>
         slot.wanted !== undefined && this.#puller.state(slot.key, slot.wanted.image)?.kind === "pulling",
       pullOf: ({ wanted }) => wanted && this.#pullReports.of(wanted.image),
+      digestOf: ({ id }) => this.#survey.digestOf(id),
     });
-    this.#options.statuses.show(views, desired.whole);
+    this.#options.statuses.show(this.#requested.steadied(views), desired.whole);
   }
 }

@@ -16,7 +16,7 @@ worldTest("desired containers run, and their deployment reports it", async (worl
   await world.until("ready", () => life.view("web-1")?.phase === "ready");
   assertEquals(world.running(), ["web-1.app", "web-1.side"]);
   assertEquals(life.shown, ["web-1 pending Waiting", "web-1 ready"]);
-  assertEquals(life.view("web-1")?.containers, [{ name: "app", state: "running" }, { name: "side", state: "running" }]);
+  assertEquals(life.states("web-1"), [{ name: "app", state: "running" }, { name: "side", state: "running" }]);
 });
 
 worldTest("a correct container is not touched, even after an agent restart", async (world) => {
@@ -100,9 +100,9 @@ worldTest("a broken workload affects no other, is retried with backoff, and reco
   const life = world.begin();
   await world.until("the other", () => life.view("web-2")?.phase === "ready");
   await world.until("failed", () => life.view("web-1")?.phase === "failed");
-  const { containers, error, reason } = life.view("web-1") ?? {};
+  const { error, reason } = life.view("web-1") ?? {};
   assertEquals([reason, error], ["StartFailed", "app: Cannot start web-1.app: bind: address already in use"]);
-  assertEquals(containers, [{ name: "app", state: "failed", reason: "StartFailed" }]);
+  assertEquals(life.states("web-1"), [{ name: "app", state: "failed", reason: "StartFailed" }]);
   const starts = () => world.changes().filter((call) => call === "start web-1.app").length;
   await world.clock.advance(3_600_000);
   // An hour of tries, of which none comes sooner than the one before, up to the longest pause.

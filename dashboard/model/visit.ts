@@ -19,6 +19,7 @@ import {
   readControlPlaneState,
   readDeadlyRollouts,
   readDeploymentTally,
+  readImages,
   readOverdueWork,
   readPauses,
   readRunTally,
@@ -85,7 +86,7 @@ export class Visit {
     return this.history(`rollouts ${kind} ${name ?? ""}`, (fleet) => STAGED[kind].rollouts(fleet, name));
   }
 
-  /** Adds the latest heartbeats to one page of devices. */
+  /** Adds the latest heartbeats and the containers to one page of devices. */
   async deviceRows(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
     const names = devices.map(({ metadata }) => metadata.name);
     const times = await this.read(`seen ${names}`, async (fleet) => {
@@ -94,8 +95,14 @@ export class Visit {
       const listings = await Promise.all(batches.values().map((batch) => fleet.heartbeatTimes(batch)));
       return { found: new Map(listings.flatMap(({ found }) => [...found])), problem: listings[0]?.problem };
     });
-    if (times === undefined || this.live.oldSinceMs !== undefined) return devices;
-    const loaded = await KINDS.Device.loadRows?.(devices, { ...this.live.fleet, heartbeatTimes: async () => times });
+    // One read serves every page and filter. Reading by device would take a consumer for each row.
+    const statuses = await this.read("statuses", (fleet) => fleet.deploymentStatuses()) ?? { found: new Map() };
+    const heard = this.live.oldSinceMs === undefined ? times : undefined;
+    const loaded = await KINDS.Device.loadRows?.(devices, {
+      ...this.live.fleet,
+      heartbeatTimes: async () => heard ?? { found: new Map() },
+      deploymentStatuses: async () => ({ found: statuses.found }),
+    });
     for (const note of loaded?.notes ?? []) this.notes.add(note);
     return loaded?.rows ?? devices;
   }
@@ -152,6 +159,7 @@ export class Visit {
       this.#check("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
       this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
       this.#check("deaths", (fleet) => readDeadlyRollouts(view, fleet)),
+      this.#check("images", (fleet) => readImages(view, fleet)),
       this.#check("undo", (fleet) => readUndoable(view, fleet)),
       this.#check("pauses", (fleet) => readPauses(view, fleet)),
       ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.tally(resource)),

@@ -59,9 +59,12 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
     heartbeatAtMs === undefined
       ? undefined
       : withDetail(age(nowMs - heartbeatAtMs), status?.metered ? "metered" : undefined);
-  const columns = KINDS.Device.columns(nowMs).map((column) =>
-    column.title === "SEEN" ? { ...column, cell: seen } : column
-  );
+  const columns = KINDS.Device.columns(nowMs).map((column): Column<ResourceRow<Device>> => {
+    if (column.title === "SEEN") return { ...column, cell: seen };
+    if (column.title !== "REASON") return column;
+    // The column of problems names the failed deployments.
+    return { ...column, cell: (row) => column.cell({ ...row, deployments: undefined }) };
+  });
   // People know a device by its host name, so that stands beside its id.
   const [host] = columns.splice(columns.findIndex(({ title }) => title === "HOST"), 1);
   if (host !== undefined) columns.splice(1, 0, { ...host, cuttable: false });

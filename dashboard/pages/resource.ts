@@ -96,24 +96,22 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   for (const note of described?.notes ?? []) visit.notes.add(note);
   // The history below has every rollout.
   const blocks = described?.blocks.filter((block) => !("title" in block && block.title === "Rollouts")) ?? [];
-  // A device's containers matter more than the timelines of its past upgrades.
-  const containers = blocks.findIndex((block) => "title" in block && block.title === "Deployments");
-  if (containers > 1) blocks.splice(1, 0, ...blocks.splice(containers, 1));
+  // A device's containers matter more than its details and the timelines of its past upgrades.
+  const containers = blocks.filter((block) => kind === "Device" && "title" in block && block.title === "Containers");
   const lead = blocks.flatMap((block) => "fields" in block ? block.fields : [])
     .map(([field, value]) => LEAD_FIELDS.includes(field) && value && [" · ", cell(value)]);
   const cards = report.findings.filter((finding) => finding.subject === subject).map((one) => findingCard(visit, one));
-  const failed = kind === "Device" ? (await visit.failedDeployments()).get(name) ?? [] : [];
   const advice = described && advicePanel(described.advice);
   const body = [
     heading(
       name,
-      [capitalized(word), lead, failed.map((text) => [" · ", cell({ text, tone: "bad" })])],
+      [capitalized(word), lead],
       controls(visit, actions, name),
     ),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
     // A device has no findings of its own, so its advice takes their place.
-    kind === "Device" ? [advice, course] : [course, advice],
-    described ? description(blocks) : READING,
+    kind === "Device" ? [description(containers), advice, course] : [course, advice],
+    described ? description(blocks.filter((block) => !containers.includes(block))) : READING,
     records,
   ];
   return { title: name, body };

@@ -26,6 +26,10 @@ export class SimulatedPodman extends FakeEngine {
     for (const { id } of this.all) this.#checkHealth(id);
   }
 
+  protected override clockS(): number {
+    return Math.floor(Date.now() / 1_000);
+  }
+
   #checkHealth(id: string): void {
     if (this.specOf(id).healthCheck !== undefined) this.check(id);
   }

@@ -38,6 +38,7 @@ import {
   readGoodWorkloads,
   readHeartbeatTimes,
   readHistory,
+  readRestarts,
   readRollouts,
   readStableVersions,
   readSystemUpgrades,
@@ -151,6 +152,7 @@ export function busFleet(
       await history.put(key, new TextEncoder().encode(JSON.stringify(record)));
       for (const workload of workloads) await storeWorkload(history, workload);
     },
+    restarts: (scope) => orUnavailable(readRestarts(bus, scope), { found: [], unreadable: [] }),
     ticks: (name) =>
       orUnavailable(readHistory(bus, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),
     pastTicks: pastTicksIn(() => bus.bucket(BUCKETS.taskHistory)),

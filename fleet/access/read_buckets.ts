@@ -40,6 +40,7 @@ import {
   SYSTEM_STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import { restartFilter, restartRecord, type RestartScope } from "../../contracts/restart.ts";
 import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/stable_versions.ts";
 import { isReboot, taskAttempt } from "../../contracts/reboot.ts";
 import { systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
@@ -283,6 +284,11 @@ export async function readDeploymentChanges(bus: Bus, name: string) {
   const values = await readHistory(bus, historyFilter("deployment-values", name), deploymentChangeRecord);
   const found = await changesWithWorkloads(await bus.bucket(BUCKETS.taskHistory), [...specs.found, ...values.found]);
   return { found, unreadable: [...specs.unreadable, ...values.unreadable] };
+}
+
+export async function readRestarts(bus: Bus, scope: RestartScope) {
+  const { found, unreadable } = await readHistory(bus, restartFilter(scope), restartRecord);
+  return { found: found.sort((a, b) => Date.parse(b.at) - Date.parse(a.at)), unreadable };
 }
 
 export async function readStableVersions(bus: Bus, kind: StagedKind, name: string, uid: string) {

@@ -10,9 +10,10 @@ import { isFleetError } from "../../contracts/errors.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { conditionOf } from "../conditions.ts";
-import { type Cell, type Column, type Field, toned } from "../display/blocks.ts";
+import { type Cell, type Column, type Field, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import type { FleetAccess, Reported } from "../fleet_access.ts";
+import { restartsSection } from "../history/restarts.ts";
 import {
   ageColumn,
   conditionsSection,
@@ -26,6 +27,13 @@ import {
 import { deviceReason, deviceState } from "../releases/device_list.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { clockSkewText, deviceAdvice } from "./advice.ts";
+import {
+  APPLICATION_COLUMNS,
+  CONTAINER_COLUMNS,
+  containersOf,
+  deploymentFailures,
+  RESTARTS_COLUMN,
+} from "./containers.ts";
 import { deviceProblems } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
 import { type Heard, overdueLiveness } from "../liveness.ts";
@@ -54,13 +62,15 @@ spec: {groups: [production]}`,
   columns: (nowMs) => [
     NAME_COLUMN,
     ...livenessColumns(nowMs, (device: ResourceRow<Device>) => device),
+    ...APPLICATION_COLUMNS,
     { title: "AGENT", cell: ({ status }) => status?.agentVersion },
     { title: "RELEASE", cell: ({ status }) => status?.desiredRelease },
-    { title: "STATE", cell: (device) => leftAloneState(device, nowMs) ?? deviceState(device) },
+    { title: "STATE", cell: (device) => stateCell(device, nowMs) },
     {
       title: "REASON",
       cuttable: true,
-      cell: (device) => joined([deviceReason(device), leftAloneReason(device, nowMs)], "; "),
+      cell: (device) =>
+        joined([deviceReason(device), ...deploymentFailures(device), leftAloneReason(device, nowMs)], "; "),
     },
     { title: "GROUPS", cuttable: true, cell: ({ spec }) => joined(spec.groups, ",") },
     patchedColumn(nowMs),
@@ -74,13 +84,28 @@ spec: {groups: [production]}`,
     { title: "KERNEL", cell: ({ status }) => status?.os?.kernel },
     { title: "OS", cell: ({ status }) => joined([status?.os?.name, status?.os?.version], " ") },
     { title: "PACKAGE", cell: ({ status }) => toned(status?.packageProblem, "bad") },
-    { title: "FINDINGS", cell: (device) => toned(joined(deviceProblems(device).map(({ code }) => code), ","), "bad") },
+    RESTARTS_COLUMN,
+    { title: "FINDINGS", cell: findingsCell },
     ...machineColumns(({ status }: Device) => status?.inventory),
   ],
   loadRows,
   listWarnings: clearLoginWarnings,
   describe,
 };
+
+/** The states that say that all is well. They describe the agent alone, so a failed deployment takes their place. */
+const CALM_STATES: readonly (string | undefined)[] = ["UpToDate", "NoRelease", undefined];
+
+function stateCell(device: ResourceRow<Device>, nowMs: number): Cell | undefined {
+  const state = leftAloneState(device, nowMs) ?? deviceState(device);
+  const hasFailed = CALM_STATES.includes(state?.text) && deploymentFailures(device).length > 0;
+  return hasFailed ? toned("DeploymentFailed", "bad") : state;
+}
+
+function findingsCell(device: ResourceRow<Device>): Cell | undefined {
+  const failing = deploymentFailures(device).length > 0 ? "DeploymentFailing" : undefined;
+  return toned(joined([failing, ...deviceProblems(device).map(({ code }) => code)], ","), "bad");
+}
 
 /** Does not wait for the operator. A hold gives way to a failure or a running upgrade, and then shows as the reason. */
 function leftAloneState(device: Device, nowMs: number): Cell | undefined {
@@ -129,13 +154,19 @@ function withCurrentLiveness(device: Device, heard: Heard | undefined, nowMs: nu
 }
 
 async function loadRows(devices: readonly Device[], fleet: FleetAccess): Promise<LoadedRows<Device>> {
-  const { found, problem } = await fleet.heartbeatTimes(devices.map(({ metadata }) => metadata.name));
+  const names = devices.map(({ metadata }) => metadata.name);
+  const [{ found, problem }, statuses] = await Promise.all([
+    fleet.heartbeatTimes(names),
+    fleet.deploymentStatuses(names),
+  ]);
   const nowMs = fleet.nowMs();
   const rows = devices.map((device) => {
     const heard = found.get(device.metadata.name);
-    return { ...withCurrentLiveness(device, heard, nowMs), heartbeatAtMs: heard?.atMs };
+    const deployments = statuses.found.get(device.metadata.name);
+    return { ...withCurrentLiveness(device, heard, nowMs), heartbeatAtMs: heard?.atMs, deployments };
   });
   const notes = problem === undefined ? [] : [`SEEN is empty because heartbeats cannot be read: ${problem}`];
+  if (statuses.problem !== undefined) notes.push(`containers and their failures are not shown: ${statuses.problem}`);
   if (rows.some(({ status }, index) => status !== devices[index]?.status)) notes.push(OPERATOR_SILENT);
   return { rows, notes };
 }
@@ -152,28 +183,38 @@ function clearLoginWarnings(devices: readonly Device[]): string[] {
 
 async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { name } = stored.metadata;
-  const [heard, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades] = await Promise.all([
+  const [heard, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades, restarts] = await Promise.all([
     fleet.heartbeatTimes([name]),
     fleet.heartbeat(name),
     fleet.upgradeStatus(name),
     fleet.upgradeIntent(name),
     fleet.deployments({ deviceId: name }),
     fleet.systemUpgrades(name),
+    fleet.restarts({ deviceId: name }),
   ]);
   const device = withCurrentLiveness(stored, heard.found.get(name), nowMs);
   const reports = { heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades };
   const details = { device, ...reports, ...await readRollouts(stored, fleet), nowMs };
   return {
-    data: { device: stored, ...reportsData(details) },
+    data: { device: stored, ...reportsData(details), restarts: restarts.found },
     blocks: [
       { fields: [...identityFields(details), ...heartbeatFields(details), ...releaseFields(details)] },
+      section("Containers", tableBlock(containersOf(rowOf(details), nowMs), CONTAINER_COLUMNS)),
       machineSection(device),
       ...deviceSections(details),
+      restartsSection(restarts.found, nowMs),
       conditionsSection(device.status?.conditions, nowMs),
     ],
     advice: deviceAdvice(details),
     notes: device === stored ? [] : [OPERATOR_SILENT],
   };
+}
+
+function rowOf({ deployments: { found }, device }: DeviceDetails): ResourceRow<Device> {
+  const deployments = found.flatMap(({ status }) =>
+    status.kind === "value" ? { ...status.value, receivedAtMs: status.receivedAtMs } : []
+  );
+  return { ...device, deployments };
 }
 
 async function readRollouts(device: Device, { store }: FleetAccess) {
@@ -228,22 +269,25 @@ function heartbeatFields({ heartbeat, nowMs }: DeviceDetails): Field[] {
     ["Heartbeat", joined([seen, pace, `sequence ${sequence}`, `agent up ${age(uptimeMs)}`])],
     ["Free space", joined(Object.entries(freeBytes).map(([mount, free]) => `${mount} ${byteSize(free)}`))],
     ["Binaries", binariesBytes === undefined ? undefined : byteSize(binariesBytes)],
-    ["Memory", rssBytes === undefined ? undefined : byteSize(rssBytes)],
+    ["Agent memory", rssBytes === undefined ? undefined : byteSize(rssBytes)],
     ["Clock", clockSkewMs === undefined ? undefined : clockSkewText(clockSkewMs)],
-    ["Restarts", restarts?.toString()],
+    ["Agent restarts", restarts?.toString()],
     ["Credentials", credentialsExpireAt && `valid until ${credentialsExpireAt}`],
     ["Blocked", toned(blocked, "bad")],
     ["Deferred", deferred && `attempt ${deferred.attemptId}, ${deferred.reason} since ${deferred.since}`],
   ];
 }
 
-function releaseFields({ device, nowMs }: DeviceDetails): Field[] {
+function releaseFields(details: DeviceDetails): Field[] {
+  const { nowMs } = details;
+  const device = rowOf(details);
   if (device.status === undefined) return [];
   const failures = device.status.failedIdentities.length;
-  const state = leftAloneState(device, nowMs) ?? deviceState(device);
+  const state = stateCell(device, nowMs);
+  const reason = joined([deviceReason(device), ...deploymentFailures(device)], "; ");
   return [
     ["Release", device.status.desiredRelease ?? "none"],
-    ["State", toned(withDetail(state?.text ?? "-", deviceReason(device)), state?.tone)],
+    ["State", toned(withDetail(state?.text ?? "-", reason), state?.tone)],
     ["Failed before", failures === 0 ? undefined : `${counted(failures, "release revision")}, not retried`],
   ];
 }

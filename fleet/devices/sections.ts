@@ -48,10 +48,10 @@ export interface DeviceDetails {
 
 export function deviceSections(details: DeviceDetails): Block[] {
   return [
+    section("Deployments", deploymentsBlock(details)),
     section("Upgrade", ...agentUpgradeBlocks(details)),
     section("System upgrade", ...systemUpgradeBlocks(details)),
     section("Reboots", rebootsBlock(details)),
-    section("Deployments", deploymentsBlock(details)),
   ];
 }
 

@@ -56,6 +56,7 @@ export const FINDING_CODES = [
   "ReleasePaused",
   "DeploymentPaused",
   "SecretProblem",
+  "ImagesDiffer",
   "DevicesIneligible",
   "Conflict",
   "NotAccepted",

@@ -19,7 +19,7 @@ import { ReleaseCounts } from "../releases/release_counts.ts";
 import type { StagedKind } from "../resource_store.ts";
 import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
-import { silenceStanding } from "./finding.ts";
+import { type Finding, silenceStanding } from "./finding.ts";
 import { FleetCounts } from "./fleet_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 
@@ -57,6 +57,9 @@ export class FleetView {
   pausedAt: ReadonlyMap<string, string> = new Map();
   /** The rollouts that dying devices have held, newest first, including those of deleted resources. */
   deadly: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
+
+  /** The tags that stand for several images. Only the findings are kept, because they take every status to find. */
+  imageFindings: readonly Finding[] = [];
 
   readonly counts = new FleetCounts();
   readonly releaseCounts = new ReleaseCounts();

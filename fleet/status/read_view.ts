@@ -18,6 +18,7 @@ import { offersUndo } from "../history/way_back.ts";
 import { STAGED } from "../kinds/staged.ts";
 import { lateFromMs } from "../tasks/history.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
+import { imageFindings, mayImagesDiffer } from "./image_findings.ts";
 import { DEPLOYMENT_STUCK_AFTER_MS, talliedDeployments } from "./rollout_findings.ts";
 import { RunTally } from "./run_tally.ts";
 import { reportedRuns } from "./task_findings.ts";
@@ -46,6 +47,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
     await readOverdueWork(view, fleet, listedAtMs),
     await readControlPlaneState(view, fleet),
     await readDeadlyRollouts(view, fleet),
+    await readImages(view, fleet),
   ];
   await readUndoable(view, fleet);
   await readPauses(view, fleet);
@@ -111,6 +113,12 @@ export async function readDeadlyRollouts(view: FleetView, fleet: FleetAccess): P
     ...deployments.found.map((record) => ({ kind: "FleetDeployment" as const, record })),
   ].filter(({ record }) => record.died !== undefined);
   return releases.problem ?? deployments.problem;
+}
+
+export async function readImages(view: FleetView, fleet: FleetAccess): Problem {
+  const statuses = mayImagesDiffer(view.deployments.values()) ? await fleet.deploymentStatuses() : undefined;
+  view.imageFindings = statuses === undefined ? [] : imageFindings(statuses.found, view.devices);
+  return statuses?.problem;
 }
 
 export async function readControlPlaneState(view: FleetView, fleet: FleetAccess): Problem {

@@ -106,7 +106,7 @@ function allFindings(view: FleetView, nowMs: number): Finding[] {
   findings.push(...leftForDead(view, nowMs, findings));
   // These two report whatever is not known to be healthy and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
-  return withoutEchoedSilence(findings, view, nowMs);
+  return [...withoutEchoedSilence(findings, view, nowMs), ...view.imageFindings];
 }
 
 function bySubject(a: { readonly subject: string }, b: { readonly subject: string }): number {

@@ -110,6 +110,7 @@ Deno.test("describe device -o json includes the reported documents", async () =>
     "upgradeIntent",
     "systemUpgrades",
     "deployments",
+    "restarts",
     "advice",
   ]);
   assertEquals([data.heartbeat.state, data.heartbeat.ageMs, data.heartbeat.value.sequence], ["present", 12_000, 431]);

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
@@ -24,6 +24,7 @@ import {
   filterDevices,
   firstDeviceFilter,
 } from "./device_filters.ts";
+import { printContainers } from "./containers.ts";
 import { findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { watchCommand } from "./watch.ts";
@@ -35,12 +36,13 @@ Examples:
   fleetctl get devices --search till-7
   fleetctl get devices --group shops --agent-version 2.1.0 --image till:1.4
   fleetctl get devices --unpatched-for 30d
+  fleetctl get devices -l site=lab --containers
   fleetctl get releases -w
   fleetctl get release agent-1-5 -o yaml
   fleetctl get devices -o jsonpath='{.items[?(@.status.liveness=="Stale")].metadata.name}'
   fleetctl get devices -l site=lab -o name | xargs fleetctl describe`;
 
-type GetOptions = TableOptions & DeviceFilters;
+type GetOptions = TableOptions & DeviceFilters & { readonly containers?: boolean };
 
 export function addGet(root: Command, runner: CommandRunner): void {
   const get = root.command("get").description(`list ${kindsText("plural")}`)
@@ -48,6 +50,9 @@ export function addGet(root: Command, runner: CommandRunner): void {
     .addOption(selectorOption()).addOption(outputOption())
     .option("-w, --watch", "then print each resource again when it changes, until Ctrl-C");
   addDeviceFilters(get)
+    .addOption(
+      new Option("--containers", "list the devices' containers, one per row").conflicts(["watch", "showLabels"]),
+    )
     .option("--show-labels", "add a column of labels")
     .option("--no-headers", "leave out the table's header")
     .addHelpText("after", HELP)
@@ -55,6 +60,9 @@ export function addGet(root: Command, runner: CommandRunner): void {
       const query = { ...options, ...targetOf(root, kind, names) };
       const filter = firstDeviceFilter(options);
       if (filter !== undefined && query.kind !== "Device") root.error(`${filter} is only for devices`);
+      if (query.containers && (query.kind !== "Device" || query.output === "name")) {
+        root.error("--containers is only for devices, and not for -o name");
+      }
       return options.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
     });
 }
@@ -79,7 +87,8 @@ export async function getCommand(options: Target & GetOptions, context: CommandC
   // Scripts rely on the shape of what a list holds, so they get an unreadable resource only by its name.
   const resources = [...readable, ...names.length === 0 ? [] : unreadable.map(storedDocument)];
   const printJson = jsonPrinter(output);
-  if (printJson) {
+  if (options.containers) await printContainers(ofKind(readable, "Device"), options, context);
+  else if (printJson) {
     const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources };
     if (document !== undefined) await terminal.out(printJson(document));
   } else if (output === "yaml") await terminal.out(yamlStream(resources));

@@ -12,6 +12,7 @@ import { STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind } from "../../fleet/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { contentText, isSameVersion } from "../../fleet/history/content.ts";
+import { restartsSection } from "../../fleet/history/restarts.ts";
 import { readWayBack } from "../../fleet/history/way_back.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
@@ -61,10 +62,20 @@ async function rolloutHistoryCommand(
     STAGED[kind].changes(fleet, name),
     STAGED[kind].rollouts(fleet, name),
   ]);
-  const exitCode = await checkRecords(kind, name, [changes, rollouts], context);
+  const restarts = kind === "FleetDeployment" ? await fleet.restarts({ deployment: name }) : undefined;
+  const exitCode = await checkRecords(kind, name, [changes, rollouts, ...restarts ? [restarts] : []], context);
   if (exitCode !== EXIT.ok) return exitCode;
-  const data = { [STAGED[kind].noun]: name, changes: explainChanges(changes.found), rollouts: rollouts.found };
-  const blocks = [changesSection(data.changes, fleet.nowMs()), rolloutsSection(data.rollouts, fleet.nowMs())];
+  const data = {
+    [STAGED[kind].noun]: name,
+    changes: explainChanges(changes.found),
+    rollouts: rollouts.found,
+    ...restarts && { restarts: restarts.found },
+  };
+  const blocks = [
+    changesSection(data.changes, fleet.nowMs()),
+    rolloutsSection(data.rollouts, fleet.nowMs()),
+    restartsSection(restarts?.found ?? [], fleet.nowMs()),
+  ];
   if (output === "json") await terminal.out(printableJson(data));
   else await terminal.out(renderDescription({ data, blocks, advice: [] }, terminal.paint).trimStart());
   await noteUnrecorded(kind, name, rollouts.found, context);

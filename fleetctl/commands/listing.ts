@@ -126,8 +126,13 @@ export async function printTargets<T extends DeviceTarget>(
     const nowMs = fleet.nowMs();
     const nameColumn: Column<T> = { title: "NAME", cell: ({ deviceId }) => deviceId };
     const liveness = livenessColumns<T>(nowMs, ({ deviceId }) => devices.get(deviceId));
-    const wide = (output === "wide" ? KINDS.Device.wideColumns : [])
-      .map((column): Column<T> => ({ ...column, cell: ({ device }) => device && column.cell(device) }));
+    const wide = (output === "wide" ? KINDS.Device.wideColumns : []).map((column): Column<T> => ({
+      ...column,
+      cell: ({ deviceId }) => {
+        const row = devices.get(deviceId);
+        return row && column.cell(row);
+      },
+    }));
     const all = [nameColumn, ...columns(liveness, nowMs), ...wide];
     await terminal.out(renderTable(all, targets, tableLayout(output, terminal)));
   }

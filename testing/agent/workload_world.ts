@@ -13,6 +13,7 @@ import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_wor
 import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
 import { plainState } from "../../agent/workloads/plain_workload.ts";
 import { WorkloadLoop } from "../../agent/workloads/workload_loop.ts";
+import { defined } from "../../contracts/defined.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../fakes/fake_clock.ts";
 import { FakeEngine } from "../fakes/fake_engine.ts";
@@ -74,6 +75,13 @@ class WorkloadLife {
   /** A deployment's current status. */
   view(name: string): DeploymentView | undefined {
     return this.views.find((view) => view.name === name);
+  }
+
+  /** Its containers, without their images and start times. */
+  states(name: string): DeploymentView["containers"] | undefined {
+    return this.view(name)?.containers.map(({ name, pull, reason, restarts, state }) =>
+      defined({ name, state, reason, restarts, pull })
+    );
   }
 
   /** Ends it as the agent's end does: no more admission, then the loops. */

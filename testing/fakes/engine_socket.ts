@@ -38,10 +38,11 @@ function labelsOf(filters: string | null): Record<string, string | null> {
   }));
 }
 
-/** Answers a container's request: `start`, `stop`, `rename`, or none to remove it. */
+/** Answers a container's request: `start`, `stop`, `unpause`, `rename`, or none to remove it. */
 async function change(engine: FakeEngine, id: string, action: string, query: URLSearchParams): Promise<Response> {
   if (action === "start") await engine.start(id);
   else if (action === "stop") await engine.stop(id, query.get("timeout") === "0");
+  else if (action === "unpause") await engine.unpause(id);
   else if (action === "rename") await engine.rename(id, query.get("name") ?? "");
   else await engine.remove(id, query.get("volumes") === "true");
   return new Response(null, { status: 204 });
@@ -148,7 +149,8 @@ async function answer(engine: FakeEngine, request: Request, logFile: string): Pr
     const id = await engine.imageId(name);
     if (id === null) return Response.json({ message: `${name}: image not known` }, { status: 404 });
     const Config = { Volumes: Object.fromEntries(engine.declaredBy(name).map((path) => [path, {}])) };
-    return action === "exists" ? new Response(null, { status: 204 }) : Response.json({ Id: id, Config });
+    const Digest = await engine.imageDigest(id) ?? "";
+    return action === "exists" ? new Response(null, { status: 204 }) : Response.json({ Id: id, Digest, Config });
   }
   if (name === "json") return await list(engine, searchParams.get("filters"));
   if (action === "json") return await inspect(engine, name, logFile);

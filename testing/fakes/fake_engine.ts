@@ -14,6 +14,7 @@ import type {
   SecretStore,
 } from "../../agent/podman/port.ts";
 import { engineReference, mountedVolumes } from "../../agent/podman/spec_generator.ts";
+import { sha256Hex } from "../../contracts/digest.ts";
 import { FakeNetworking } from "./fake_networking.ts";
 
 interface Made {
@@ -104,6 +105,11 @@ export class FakeEngine implements ContainerEngine {
     const reference = engineReference(image).replace(/^id of /, "");
     const isThere = this.images.has(reference) || this.all.some(({ imageId }) => imageId === image);
     return isThere && !this.#damagedLayers.has(this.#layerOf(reference)) ? imageIdOf(reference) : null;
+  }
+
+  imageDigest(id: string): Promise<string | null> {
+    const isThere = [...this.images].some((image) => imageIdOf(image) === id);
+    return Promise.resolve(isThere ? `sha256:${sha256Hex(new TextEncoder().encode(id))}` : null);
   }
 
   async imagesSharingDamage(id: string): Promise<string[]> {
@@ -208,6 +214,10 @@ export class FakeEngine implements ContainerEngine {
         this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), health, restarts: 0 });
       }
     });
+  }
+
+  async unpause(id: string): Promise<void> {
+    await this.#change(`unpause ${this.#nameOf(id)}`, () => this.#put(id, { phase: "running", state: "running" }));
   }
 
   async rename(id: string, name: string): Promise<void> {
@@ -363,8 +373,13 @@ export class FakeEngine implements ContainerEngine {
     return this.layers.get(image) ?? image;
   }
 
+  /** The earliest time of the next start or exit, in s since the epoch. */
+  protected clockS(): number {
+    return 0;
+  }
+
   #tick(): number {
-    return ++this.#nowS;
+    return this.#nowS = Math.max(this.#nowS + 1, this.clockS());
   }
 
   #put(id: string, change: Partial<EngineContainer>): void {

@@ -89,6 +89,8 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       const running = await only(world, "web.app");
       assertEquals(running.phase, "running");
       assert(running.startedAtS > 0);
+      assert(/^sha256:[0-9a-f]{64}$/.test(await engine.imageDigest(running.imageId) ?? ""));
+      assertEquals(await engine.imageDigest("0".repeat(64)), null);
       await assertCode(() => engine.remove(id), "E_ENGINE_REFUSED");
       await engine.stop(id);
       await engine.stop(id);

@@ -38,6 +38,7 @@ import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
 import { rebootAttempt } from "../../contracts/reboot.ts";
 import { storedMetadata } from "../../contracts/resource.ts";
+import { restartAnswer, restartRecord, restartRequest } from "../../contracts/restart.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { stableVersions } from "../../contracts/stable_versions.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
@@ -84,6 +85,9 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   failureReasons,
   progressCurve,
   releaseChangeRecord,
+  restartAnswer,
+  restartRecord,
+  restartRequest,
   rolloutHistoryRecord,
   rolloutRecord,
   tickRecord,

@@ -172,7 +172,9 @@ export class BadNight {
     const failure = { phase: "failed", reason: "ImageUnavailable", error: `429 Too Many Requests${this.#taint}` };
     for (let index = 0; index < 60; index++) {
       const [key, since] = [`${idOf(index)}.${uuid(3)}`, this.#ago(150 - index)];
-      const status = { ...entry, deviceId: idOf(index), phase: "ready", containers: [], since, updatedAt: since };
+      const image = { image: "registry.example/stations/timetable:1.4", digest: `sha256:${"5d1c".repeat(16)}` };
+      const containers = [{ name: "app", state: index % 20 === 1 ? "failed" : "running", ...image, startedAt: since }];
+      const status = { ...entry, deviceId: idOf(index), phase: "ready", containers, since, updatedAt: since };
       yield [BUCKETS.desiredState, key, json({ ...entry, podmanV0: deployment(entry).spec.podmanV0 }), 160];
       yield [BUCKETS.deploymentStatus, key, json({ ...status, ...index % 20 === 1 && failure }), 150 - index];
     }

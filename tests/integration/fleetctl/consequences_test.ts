@@ -9,6 +9,7 @@ import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../../contracts/bucke
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { API_VERSION, RESOURCE_KINDS } from "../../../contracts/resource.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../../contracts/stable_versions.ts";
+import { restartSubject } from "../../../contracts/subjects.ts";
 import { KEYS, REVOCATIONS, tokenRefusal, TOKENS } from "../../../fleet/logins/records.ts";
 import { distrustTokens } from "../../../fleet/logins/tokens.ts";
 import { isPlacedOn } from "../../../fleet/placement.ts";
@@ -66,6 +67,7 @@ const COMMANDS: Readonly<Record<string, Row>> = {
     { args: (shop) => shop.manifest("Device", "d1", { groups: ["other"] }), says: FROM_ONE },
   ],
   "label": [{ args: "devices --all site-", says: FROM_BOTH }],
+  "restart": { harmless: async (shop) => `${await shop.restartingDevice()} web` },
   "delete": [{ args: "deployment web", says: FROM_BOTH }, { args: "device d1", says: FROM_ONE }],
 
   "device enroll": { harmless: ({ dir }) => Promise.resolve(`d7 --dir ${dir} --out ${dir}/d7`) },
@@ -234,6 +236,17 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
     run,
     file,
     manifest,
+    async restartingDevice() {
+      const info = JSON.parse(await Deno.readTextFile(new URL("../../golden/wire/device_info.json", import.meta.url)));
+      await (await bus.bucket(BUCKETS.deviceInfo)).put("d2", bytesOf({ ...info, deviceId: "d2", restart: true }));
+      const answer = bytesOf({ schema: 1, restarted: ["app"], waiting: [] });
+      bus.core.connection.subscribe(restartSubject("d2"), {
+        max: 1,
+        callback: (_, message) => void message.respond(answer),
+      });
+      await bus.flush(30_000);
+      return "d2";
+    },
     async retiredDevice() {
       await run("device retire d1");
       return "d1";

@@ -1,5 +1,5 @@
 /** A person at `fleetctl`, the operator and the agent as processes, a real broker and a real Podman. */
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { OPERATOR, ProcessDevice } from "../../../testing/agent/agent_process.ts";
 import { fromBundle } from "../../../testing/builds/from_bundle.ts";
@@ -77,7 +77,7 @@ async function withFleet(
 }
 
 Deno.test({
-  name: `a deployment is applied, runs on the device, is changed and deleted${skipped}`,
+  name: `a deployment is applied, runs on the device, is restarted when frozen, is changed and deleted${skipped}`,
   ignore: missing !== undefined,
   fn: () =>
     withFleet(async (fleetctl, podman, fixture, configFile) => {
@@ -109,6 +109,29 @@ Deno.test({
           await fleetctl("deployment", "devices", "web", "--phase", "ready", "-o", "name"),
           `device/${DEVICE_ID}\n`,
         );
+
+        // A stopped process ignores SIGTERM, and Podman refuses to stop a paused container.
+        const inProcess = (line: string) => succeeds(`--config ${configFile} ${line}`);
+        const inspect = async (format: string) =>
+          (await podman.podman("inspect", `--format=${format}`, "web.app")).stdout.trim();
+        const report = async () => JSON.parse(await inProcess("deployment devices web -o json")).items[0].status;
+        const first = await report();
+        const digest = await podman.podman("image", "inspect", "--format={{.Digest}}", podman.image);
+        assertEquals([first.containers[0].image, first.containers[0].digest], [podman.image, digest.stdout.trim()]);
+        const frozenPid = await inspect("{{.State.Pid}}");
+        await podman.podman("kill", "--signal=STOP", "web.app");
+        assertEquals(await inProcess(`restart ${DEVICE_ID} web/app`), `web/app restarted on ${DEVICE_ID}\n`);
+        assertNotEquals(await inspect("{{.State.Pid}}"), frozenPid);
+        const startOf = (status: typeof first) => status.containers[0].startedAt;
+        await waitUntil("the new start", async () => startOf(await report()) !== startOf(first), 60_000, 250);
+        const { containers: [{ restarts }], phase, since } = await report();
+        assertEquals([phase, since, restarts], ["ready", first.since, undefined]);
+        assertStringIncludes(await inProcess("deployment history web"), "Restarted");
+        // Podman cannot pause a container without cgroups, which some test machines lack.
+        if (await podman.podman("pause", "web.app").then(({ code }) => code === 0, () => false)) {
+          await inProcess(`restart ${DEVICE_ID} web`);
+          assertEquals(await running(), "foreign running,web.app running");
+        }
 
         // Changed while no operator runs, which was killed.
         await operator.end("SIGKILL");

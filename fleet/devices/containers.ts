@@ -1,0 +1,117 @@
+/**
+ * The containers that devices report, as columns of a device list and as a table of their own.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { type CellValue, type Column, numberColumn, toned } from "../display/blocks.ts";
+import { age, joined, withDetail } from "../display/format.ts";
+import type { ReceivedStatus } from "../fleet_access.ts";
+import type { ResourceRow } from "../kind.ts";
+
+type Row = ResourceRow<Device>;
+
+/** A container on a device. `fleetctl get devices --containers -o json` prints it as it is. */
+export type DeviceContainer = DeploymentStatus["containers"][number] & {
+  readonly device: string;
+  readonly deployment: string;
+  /** If not, all the rest is what the device last reported. */
+  readonly isOnline: boolean;
+  /** Absent unless it runs and its device is online. */
+  readonly uptimeMs?: number | undefined;
+};
+
+const STATE_TONES = {
+  pending: "busy",
+  pulling: "busy",
+  running: "good",
+  restarting: "bad",
+  completed: "faint",
+  failed: "bad",
+} as const;
+/** How much of a digest a table shows: `sha256:` and 12 digits. */
+const DIGEST_SHOWN_CHARS = 19;
+
+export function containersOf({ deployments = [], metadata, status }: Row, nowMs: number): DeviceContainer[] {
+  const isOnline = status?.liveness === "Online";
+  return deployments.flatMap((report) =>
+    report.containers.map((container) => ({
+      device: metadata.name,
+      deployment: report.name ?? report.deploymentId,
+      ...container,
+      isOnline,
+      uptimeMs: isOnline ? uptimeMs(container.startedAt, report, nowMs) : undefined,
+    }))
+  );
+}
+
+/** The device's clock may be wrong, so it only measures the time from the start to the report. */
+function uptimeMs(startedAt: string | undefined, { receivedAtMs, updatedAt }: ReceivedStatus, nowMs: number) {
+  if (startedAt === undefined) return undefined;
+  return Math.max(0, Date.parse(updatedAt) - Date.parse(startedAt)) + Math.max(0, nowMs - receivedAtMs);
+}
+
+/** Such as `web: ImageUnavailable`. A retired device is nobody's concern. */
+export function deploymentFailures({ deployments = [], spec }: Row): string[] {
+  if (spec.retired !== undefined) return [];
+  return deployments.filter(({ phase }) => phase === "failed")
+    .map(({ deploymentId, name = deploymentId, reason = "failed" }) => `${name}: ${reason}`);
+}
+
+export const CONTAINER_COLUMNS: readonly Column<DeviceContainer>[] = [
+  { title: "CONTAINER", cell: ({ deployment, name }) => `${deployment}/${name}` },
+  {
+    title: "IMAGE",
+    cuttable: true,
+    cell: ({ image, nextImage }) => nextImage ? `${image ?? "unknown"} -> ${nextImage}` : image,
+  },
+  { title: "DIGEST", cell: ({ digest }) => digest && shortDigest(digest) },
+  { title: "STATE", cell: stateCell },
+  { title: "UPTIME", cell: ({ uptimeMs }) => uptimeMs === undefined ? undefined : age(uptimeMs) },
+  numberColumn("RESTARTS", ({ restarts = 0 }) => restarts, "busy"),
+];
+
+function stateCell({ isOnline, reason, state }: DeviceContainer): CellValue {
+  return isOnline ? toned(withDetail(state, reason), STATE_TONES[state]) : toned(`${state} (last known)`, "faint");
+}
+
+export function shortDigest(digest: string): string {
+  return digest.slice(0, DIGEST_SHOWN_CHARS);
+}
+
+function reportedContainers({ deployments = [] }: Row) {
+  return deployments.flatMap(({ containers }) => containers);
+}
+
+/** What a device runs, in one line. */
+export const APPLICATION_COLUMNS: readonly Column<Row>[] = [
+  { title: "CONTAINERS", cell: countCell },
+  {
+    title: "IMAGES",
+    cuttable: true,
+    cell: (row) => joined([...new Set(reportedContainers(row).map(({ image }) => image && shortImage(image)))], ","),
+  },
+];
+
+export const RESTARTS_COLUMN: Column<Row> = numberColumn("RESTARTS", (row) => {
+  const containers = reportedContainers(row);
+  return containers.length === 0 ? undefined : containers.reduce((sum, { restarts = 0 }) => sum + restarts, 0);
+}, "busy");
+
+/** How many containers are as desired, of how many. */
+function countCell(row: Row): CellValue {
+  if (!row.deployments?.length) return undefined;
+  const containers = reportedContainers(row);
+  const well = containers.filter(({ state }) => state === "running" || state === "completed");
+  const text = `${well.length}/${containers.length}`;
+  if (deploymentFailures(row).length > 0) return toned(text, "bad");
+  if (row.status?.liveness !== "Online") return toned(text, "faint");
+  return toned(text, well.length === containers.length ? "good" : "busy");
+}
+
+/** `app:1.4` for `registry.example/shop/app:1.4`. */
+function shortImage(image: string): string {
+  const [name = "", digest] = image.slice(image.lastIndexOf("/") + 1).split("@");
+  return digest === undefined ? name : `${name}@${shortDigest(digest)}`;
+}

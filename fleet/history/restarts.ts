@@ -1,0 +1,37 @@
+/**
+ * Who has restarted containers, and how it went.
+ *
+ * @module
+ */
+import type { RestartRecord, RestartTarget } from "../../contracts/restart.ts";
+import { type Block, section, tableBlock, toned } from "../display/blocks.ts";
+import { instantWithAge, joined, withDetail } from "../display/format.ts";
+
+/** How many restarts a section lists. JSON has all that are kept. */
+const RESTARTS_LISTED_MAX = 10;
+
+const OUTCOME_TONES = { Restarted: "good", Refused: "faint", Unanswered: "busy", Failed: "bad" } as const;
+
+/** `web` or `web/app` */
+export function restartTargetText({ container, deployment }: RestartTarget): string {
+  return container === undefined ? deployment : `${deployment}/${container}`;
+}
+
+/** @param records Newest first */
+export function restartsSection(records: readonly RestartRecord[], nowMs: number): Block {
+  const table = tableBlock(records.slice(0, RESTARTS_LISTED_MAX), [
+    { title: "AT", cell: ({ at }) => instantWithAge(at, nowMs) },
+    { title: "DEVICE", cell: ({ deviceId }) => deviceId },
+    { title: "TARGET", cell: restartTargetText },
+    { title: "BY", cell: ({ author: { login, name } }) => joined([name, login && `(login ${login})`], " ") },
+    {
+      title: "OUTCOME",
+      cuttable: true,
+      cell: ({ message, outcome }) => toned(withDetail(outcome, message), OUTCOME_TONES[outcome]),
+    },
+  ]);
+  const hidden = records.length - RESTARTS_LISTED_MAX;
+  return section("Requested restarts", table, {
+    lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [],
+  });
+}

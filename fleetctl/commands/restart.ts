@@ -1,0 +1,136 @@
+/**
+ * `fleetctl restart`
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError } from "commander";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { decodeBytes } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { type ChangeAuthor, HISTORY_SCHEMA } from "../../contracts/history.ts";
+import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
+import { containerName } from "../../contracts/podman_workload.ts";
+import {
+  RESTART_ANSWER_MAX_BYTES,
+  RESTART_BEGINS_WITHIN_MS,
+  RESTART_SCHEMA,
+  restartAnswer,
+  restartKey,
+  type RestartRecord,
+  type RestartTarget,
+} from "../../contracts/restart.ts";
+import { restartSubject } from "../../contracts/subjects.ts";
+import { restartTargetText } from "../../fleet/history/restarts.ts";
+import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { checked, checkedName } from "../arguments.ts";
+import { DeviceRequests } from "../connection/device_requests.ts";
+import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import type { CommandRunner } from "../runner.ts";
+
+/** How long a device may need to begin, and to stop a frozen container, in ms. `--timeout` is added for the rest. */
+const RESTART_WAIT_MS = RESTART_BEGINS_WITHIN_MS + CONTAINER_STOP_MAX_S * 1_000;
+
+const PROBLEM_CODES = { NotFound: "E_NOT_FOUND", Busy: "E_STATE", Failed: "E_RESTART" } as const;
+
+const HELP = `
+The device must be online: it restarts the containers now or not at all. The restart does not
+count as a crash, and is recorded in the history. 'fleetctl describe device NAME' lists its containers.
+
+Examples:
+  fleetctl restart device-1 web/nginx  one container, even if it is frozen
+  fleetctl restart device-1 web        all containers of the deployment, except jobs that have ended`;
+
+interface Restart {
+  readonly deviceId: string;
+  readonly target: RestartTarget;
+  readonly author: ChangeAuthor;
+  readonly timeoutMs: number;
+}
+
+export function addRestart(root: Command, runner: CommandRunner): void {
+  root.command("restart").description("restart a deployment's containers on one device")
+    .argument("<device>", "device name", (name) => checkedName(root, "Device", name))
+    .argument("<deployment[/container]>", "what to restart", (text) => parseTarget(root, text))
+    .addHelpText("after", HELP)
+    .action((deviceId: string, target: RestartTarget) =>
+      runner.onServer((core, settings) => {
+        const { timeoutMs } = settings;
+        return restart({ deviceId, target, timeoutMs, author: runner.author(settings) }, core, runner.world.terminal);
+      })
+    );
+}
+
+function parseTarget(command: Command, text: string): RestartTarget {
+  const [name = "", container, ...more] = text.split("/");
+  if (more.length > 0) throw new InvalidArgumentError("Expected one or two names, such as web or web/nginx.");
+  const deployment = checkedName(command, "FleetDeployment", name);
+  if (container === undefined) return { deployment };
+  return { deployment, container: checked(command, () => containerName(container, JSON.stringify(container))) };
+}
+
+async function restart({ author, deviceId, target, timeoutMs }: Restart, core: BusCore, terminal: Terminal) {
+  const what = `${restartTargetText(target)} on ${deviceId}`;
+  const requests = new DeviceRequests(core, deviceId, `restart ${what}`);
+  await requireRestarts(requests);
+  const id = crypto.randomUUID();
+  const at = new Date(await requests.brokerNowMs()).toISOString();
+  const record = (outcome: RestartRecord["outcome"], message?: string) =>
+    writeRecord(
+      defined({ schema: HISTORY_SCHEMA, id, deviceId, ...target, at, author, outcome, message }),
+      core,
+      terminal,
+    );
+  // First, so that an interrupt or a lost connection leaves no restart without a record.
+  await record("Unanswered");
+  const expiresAt = new Date(await requests.brokerNowMs() + RESTART_BEGINS_WITHIN_MS).toISOString();
+  const bytes = await withProgress(terminal, `restarting ${what}`, () =>
+    requests.send({
+      subject: restartSubject(deviceId),
+      body: { schema: RESTART_SCHEMA, ...target, expiresAt },
+      id,
+      timeoutMs: RESTART_WAIT_MS + timeoutMs,
+      ifSilent: `it will not begin now, but may have done so: ${shell`fleetctl describe device ${deviceId}`}`,
+    }));
+  if (bytes === null) {
+    const message = "it is offline, or its agent is still starting";
+    await record("Refused", message);
+    throw requests.error("E_DEVICE_OFFLINE", message);
+  }
+  const { problem, restarted, waiting } = decodeBytes(restartAnswer, bytes, RESTART_ANSWER_MAX_BYTES);
+  if (problem === undefined) await record("Restarted");
+  else await record(problem.reason === "Failed" ? "Failed" : "Refused", problem.message);
+  const lines = [
+    ...restarted.map((name) => `${target.deployment}/${name} restarted on ${deviceId}\n`),
+    ...waiting.map((name) =>
+      `${target.deployment}/${name} stopped on ${deviceId}; it starts once its dependencies are ready\n`
+    ),
+  ];
+  await terminal.out(lines.join(""));
+  if (problem !== undefined) throw requests.error(PROBLEM_CODES[problem.reason], problem.message);
+}
+
+async function requireRestarts(requests: DeviceRequests): Promise<void> {
+  const { agentVersion, restart } = await requests.info();
+  if (restart === undefined) {
+    throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for that; upgrade it`);
+  }
+  if (!restart) throw requests.error("E_NOT_FOUND", "it runs no containers, because Podman is not enabled");
+  await requests.requireReachable("E_RESTART");
+}
+
+/** A history that is full must not keep a frozen container frozen. */
+async function writeRecord(record: RestartRecord, core: BusCore, terminal: Terminal): Promise<void> {
+  try {
+    await new NatsBucket(core, BUCKETS.taskHistory).put(
+      restartKey(record),
+      new TextEncoder().encode(JSON.stringify(record)),
+    );
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    const missing = record.outcome === "Unanswered" ? "this request" : "how it ended";
+    await note(terminal, `warning: the history will not show ${missing}: ${error.message}`);
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * Sends a request to a device. Whatever rules out an answer is found out first, so that nobody waits for a timeout.
+ *
+ * @module
+ */
+import { BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes } from "../../contracts/codec.ts";
+import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { answerPrefix, ANSWERS_PROBE_SUBJECT, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
+import { heardIn } from "../../fleet/access/read_buckets.ts";
+import { CLOCK_STEP_KEY } from "../../fleet/clock_step.ts";
+import { age } from "../../fleet/display/format.ts";
+import { staleAtMs } from "../../fleet/liveness.ts";
+import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
+import { measureClockSkewMs } from "../../lib/bus/nats_bus.ts";
+import { ReadOnlyError, readOnlyUser } from "../../lib/bus/read_only.ts";
+import { ACCOUNTS } from "../nats/accounts.ts";
+
+interface DeviceRequest {
+  readonly subject: string;
+  readonly body: unknown;
+  /** Names the reply subject. */
+  readonly id: string;
+  readonly timeoutMs: number;
+  /** What to tell the user if no answer comes. */
+  readonly ifSilent: string;
+}
+
+export class DeviceRequests {
+  readonly #core: BusCore;
+  readonly #device: string;
+  readonly #what: string;
+
+  /** @param what Completes "Cannot …" */
+  constructor(core: BusCore, device: string, what: string) {
+    this.#core = core;
+    this.#device = device;
+    this.#what = what;
+  }
+
+  error(code: string, problem: string): FleetError {
+    return new FleetError(`Cannot ${this.#what}: ${problem}`, { code, failureClass: "environment" });
+  }
+
+  /** What the device says that it supports. @throws {FleetError} for a read-only login, and for an unknown device */
+  async info(): Promise<DeviceInfo> {
+    const viewer = readOnlyUser(this.#core.options.auth);
+    if (viewer !== undefined) throw new ReadOnlyError(this.#what, viewer);
+    const entry = await new NatsBucket(this.#core, BUCKETS.deviceInfo).get(deviceKey(this.#device));
+    if (entry === null) throw this.error("E_NOT_FOUND", "no agent has reported under this name");
+    return decodeBytes(deviceInfo, entry.value, documentMaxBytes(BUCKETS.deviceInfo));
+  }
+
+  /** @throws {FleetError} `E_DEVICE_OFFLINE`, or `code` if the server cannot carry an answer */
+  async requireReachable(code: string): Promise<void> {
+    if (!await this.#carriesAnswers()) {
+      throw this.error(code, "an earlier release configured the NATS server; run 'install.sh --control-plane' again");
+    }
+    // The server takes minutes to notice that a device has lost its power.
+    const heartbeats = new NatsBucket(this.#core, BUCKETS.deviceHeartbeat);
+    const heartbeat = await heartbeats.get(deviceKey(this.#device)).catch(ifNobodyListens);
+    // None is on record after a restart of the server.
+    if (heartbeat === null) return;
+    const nowMs = await this.brokerNowMs();
+    if (nowMs <= staleAtMs(heardIn(heartbeat, await heartbeats.get(CLOCK_STEP_KEY)))) return;
+    throw this.error(
+      "E_DEVICE_OFFLINE",
+      `it is offline; its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago`,
+    );
+  }
+
+  async brokerNowMs(): Promise<number> {
+    const skewMs = await measureClockSkewMs(this.#core) ?? 0;
+    return Date.now() - skewMs;
+  }
+
+  async #carriesAnswers(): Promise<boolean> {
+    const what = this.#what;
+    if (await this.#core.request({ subject: ANSWERS_PROBE_SUBJECT, what }).catch(ifNobodyListens)) return true;
+    // A development server has no accounts that an answer would have to cross.
+    const user = await this.#core.apiCall(USER_INFO_SUBJECT, null, what).catch(ifNobodyListens);
+    return (user?.data as { account?: string } | undefined)?.account !== ACCOUNTS.fleet;
+  }
+
+  /**
+   * Sends the request once.
+   *
+   * @returns null if the device is not connected, and so has not got it
+   * @throws {FleetError} `E_DEVICE_OFFLINE` if no answer comes; `E_BUS_*`
+   */
+  async send({ body, id, ifSilent, subject, timeoutMs }: DeviceRequest): Promise<Uint8Array | null> {
+    const options = { timeout: timeoutMs, noMux: true, reply: `${answerPrefix(this.#device)}.${id}` };
+    const send = () => this.#core.connection.request(subject, JSON.stringify(body), options);
+    const message = await this.#core.call(this.#what, send).catch((error) => {
+      if (!isFleetError(error, "E_BUS_TIMEOUT")) return ifNobodyListens(error);
+      throw this.error("E_DEVICE_OFFLINE", `no answer in ${timeoutMs / 1_000} s; ${ifSilent}`);
+    });
+    return message?.data ?? null;
+  }
+}
+
+/** The bus reports any request without a responder as a missing bucket. */
+function ifNobodyListens(error: unknown): null {
+  if (isFleetError(error, "E_BUS_NO_BUCKET")) return null;
+  throw error;
+}
