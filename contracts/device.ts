@@ -75,6 +75,7 @@ const capabilities = list(shortText, CAPABILITIES_MAX);
 export const workloadSupport: Decoder<WorkloadSupport> = object({
   enabled: described("Whether Podman is enabled. If not, the device runs no deployments.", flag),
   schema: described("The newest version of desired-state entries that the agent understands.", integer(1)),
+  windows: described("Whether the agent downloads before a change window, and keeps to its end.", optional(flag)),
   allowedDevices: described(
     "The hardware that root has granted to containers.",
     optional(list(allowedDevice, ALLOWED_DEVICES_MAX)),
@@ -90,6 +91,8 @@ export const workloadSupport: Decoder<WorkloadSupport> = object({
 export type WorkloadSupport = {
   readonly schema: number;
   readonly enabled: boolean;
+  /** Whether the agent downloads images before a change window, and starts no change after its end. */
+  readonly windows?: boolean;
   /** The paths below `/dev` that root has granted to containers; a final `*` stands for any ending. */
   readonly allowedDevices?: string[];
   /** The lowest port that containers can publish; absent if unknown. */

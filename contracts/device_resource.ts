@@ -146,6 +146,9 @@ export type EarlierFailure = {
   readonly blocking?: boolean;
 };
 
+/** How many absences a status lists: the nights of a week, and one more. */
+export const ABSENCES_MAX = 8;
+
 /** Decodes the status of a device; it is written on transitions only. */
 export const deviceStatus: Decoder<DeviceStatus> = object({
   agentVersion: described("The version of the running agent.", optional(version)),
@@ -178,6 +181,13 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
   blocked: described("What is blocking that startup step.", optional(detail)),
   liveness: described("Whether heartbeats are arriving.", oneOf(LIVENESS)),
   livenessSince: described("When the liveness last changed.", instant),
+  absences: described(
+    "The last times that it was offline for half an hour or more, newest last.",
+    optional(list(
+      object({ from: described("When it was found silent.", instant), until: described("When it was back.", instant) }),
+      ABSENCES_MAX,
+    )),
+  ),
   heartbeatIntervalMs: described("The interval that its last heartbeat announced, if any.", optional(integer(1))),
   credentialsExpireAt: described("When the first of its credentials and certificates expires.", optional(instant)),
   fullDisks: described(
@@ -244,6 +254,7 @@ export type DeviceStatus = {
   readonly blocked?: string;
   readonly liveness: Liveness;
   readonly livenessSince: string;
+  readonly absences?: { readonly from: string; readonly until: string }[];
   readonly heartbeatIntervalMs?: number;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];

@@ -33,6 +33,7 @@ pure("a device's spec and status validate every field", () => {
     schema: 4,
     allowedDevices: ["/dev/ttyS*"],
     lowestPort: 80,
+    windows: true,
     missingPackages: ["a"],
     missingFeatures: ["sharedNetwork"],
   };
@@ -43,6 +44,7 @@ pure("a device's spec and status validate every field", () => {
     workloads,
     tiedReleases: ["a", "b"],
     metered: true,
+    absences: [{ from: "2026-11-29T20:00:00.000Z", until: "2026-11-30T07:00:00.000Z" }],
     heartbeatIntervalMs: 900_000,
     systemUpgradedAt: time,
     sharedIdSince: time,

@@ -13,6 +13,7 @@ pure("a device info validates every field", () => {
     schema: 4,
     allowedDevices: ["/dev/ttyS*"],
     lowestPort: 80,
+    windows: true,
     missingPackages: ["a"],
     missingFeatures: ["sharedNetwork"],
   };

@@ -6,12 +6,13 @@
  *
  * @module
  */
+import { changeWindow, windowStatus } from "./change_window.ts";
 import { type Decoder, flag, integer, list, object, oneOf, optional, text } from "./codec.ts";
 import { needsLaterAgent, needsSchema5, usesSettings } from "./container_content.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from "./formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, IMAGE_MAX_CHARS, IN_FLIGHT_MAX, SOAK_MAX_S } from "./limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
-import { containerName, type PodmanV0, podmanV0 } from "./podman_workload.ts";
+import { containerName, type PodmanV0, podmanV0, PULL_POLICIES } from "./podman_workload.ts";
 import { type AppliedPlacement, appliedPlacement, type RetainedDevices, retainedDevices } from "./removal.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { type RolloutStatus, rolloutStatus } from "./rollout.ts";
@@ -40,6 +41,11 @@ export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
     optional(flag),
   ),
   waitForOffline,
+  window: described("The hours in which a device may start a change. By default, at any time.", optional(changeWindow)),
+  skipWindowFor: described(
+    "The digest of one workload that does not wait for the window, as 'fleetctl deployment skip-window' sets it.",
+    optional(shortText),
+  ),
   acknowledgedHold: described(
     "Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. " +
       "The id in the Stalled condition, such as removal-7, confirms a removal that waits.",
@@ -57,6 +63,13 @@ export type FleetDeploymentSpec = {
   readonly maxInFlight?: number;
   readonly rollBack?: boolean;
   readonly waitForOffline?: boolean;
+  readonly window?: {
+    readonly days?: ("Sun" | "Mon" | "Tue" | "Wed" | "Thu" | "Fri" | "Sat")[];
+    readonly start: string;
+    readonly end: string;
+    readonly timeZone?: string;
+  };
+  readonly skipWindowFor?: string;
   readonly acknowledgedHold?: string;
 };
 
@@ -79,6 +92,7 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
     optional(valueChange),
   ),
   secretProblems: described("Why targets may not have the secrets that you expect.", optional(secretProblems)),
+  window: described("The targets that wait for their change window.", optional(windowStatus)),
   placement: described(
     "The groups and labels by which devices were last added and removed.",
     optional(appliedPlacement),
@@ -103,6 +117,21 @@ export type FleetDeploymentStatus = {
   readonly lastGoodGeneration?: number;
   readonly valueChange?: ValueChange;
   readonly secretProblems?: SecretProblem[];
+  readonly window?: {
+    readonly waiting: number;
+    readonly downloaded: number;
+    readonly openings: {
+      readonly timeZone: string;
+      readonly devices: number;
+      readonly opensAt: string;
+      readonly closesAt: string;
+    }[];
+    readonly absent?: { readonly devices: number; readonly names: string[] };
+    readonly noTimeZone?: { readonly devices: number; readonly names: string[] };
+    readonly tooOld?: { readonly devices: number; readonly names: string[] };
+    readonly downloadFailed?: { readonly devices: number; readonly names: string[] };
+    readonly downloadError?: string;
+  };
   readonly placement?: AppliedPlacement;
   readonly retained?: RetainedDevices;
   readonly conditions?: Condition[];
@@ -166,6 +195,11 @@ const header = {
   version: optional(shortText),
   revision: optional(integer(1)),
   rollBack: optional(flag),
+  startBy: optional(instant),
+  next: optional(object({
+    version: shortText,
+    images: list(object({ image: detail, pullPolicy: optional(oneOf(PULL_POLICIES)) }), DEPLOYMENT_CONTAINERS_MAX),
+  })),
 };
 
 /** Decodes the header common to all desired-state entries. */
@@ -184,6 +218,13 @@ export type DesiredEntry = {
   readonly revision?: number;
   /** Whether a workload that keeps crashing soon after a change is taken back. Default: unless it writes to a volume. */
   readonly rollBack?: boolean;
+  /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
+  readonly startBy?: string;
+  /** The workload that waits for the change window, and the images to download for it meanwhile. */
+  readonly next?: {
+    readonly version: string;
+    readonly images: { readonly image: string; readonly pullPolicy?: "missing" | "always" | "never" }[];
+  };
 };
 
 /**
@@ -210,6 +251,13 @@ export type DesiredDeployment = {
   readonly revision?: number;
   /** Whether a workload that keeps crashing soon after a change is taken back. Default: unless it writes to a volume. */
   readonly rollBack?: boolean;
+  /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
+  readonly startBy?: string;
+  /** The workload that waits for the change window, and the images to download for it meanwhile. */
+  readonly next?: {
+    readonly version: string;
+    readonly images: { readonly image: string; readonly pullPolicy?: "missing" | "always" | "never" }[];
+  };
   readonly podmanV0: PodmanV0;
   /** This device's labels and delivered secrets. Requires schema 4. */
   readonly values?: DeviceValues;
@@ -236,6 +284,7 @@ export type ContainerState = (typeof CONTAINER_STATES)[number];
 /** The deployment and container reasons that this version reports; newer devices may report others. */
 export const DEPLOYMENT_REASONS = [
   "Waiting",
+  "WaitingForWindow",
   "Pulling",
   "Changing",
   "Removing",
@@ -288,6 +337,10 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   phase: oneOf(DEPLOYMENT_PHASES),
   reason: optional(reason),
   error: optional(detail),
+  missed: optional(instant),
+  download: optional(
+    object({ version: shortText, state: oneOf(["pulling", "done", "failed"]), error: optional(detail) }),
+  ),
   containers: list(
     object({
       name: containerName,
@@ -326,6 +379,14 @@ export type DeploymentStatus = {
   readonly reason?: string;
   /** Latest error, with the container's name. */
   readonly error?: string;
+  /** The entry's `startBy`, if the device was too late for it and has kept its containers. */
+  readonly missed?: string;
+  /** How far the device is with the images in the entry's `next`. */
+  readonly download?: {
+    readonly version: string;
+    readonly state: "pulling" | "done" | "failed";
+    readonly error?: string;
+  };
   /** In the order of the deployment. */
   readonly containers: {
     readonly name: string;

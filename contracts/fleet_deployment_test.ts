@@ -51,6 +51,12 @@ import { pure } from "../testing/pure.ts";
 
 const sizeBytes = (document: unknown) => new TextEncoder().encode(JSON.stringify(document)).byteLength;
 
+const CLOSES_AT = "2026-11-30T05:00:00.000Z";
+const WINDOWED = {
+  startBy: CLOSES_AT,
+  next: { version: "0123456789ab", images: [{ image: "registry.example/shop/app:1.5", pullPolicy: "always" }] },
+};
+
 pure("FleetDeployment validates every field", () => {
   const { spec } = deployment;
   const selector = { ...spec.targetSelector, matchExpressions: [] };
@@ -63,6 +69,8 @@ pure("FleetDeployment validates every field", () => {
     maxInFlight: 5,
     rollBack: true,
     acknowledgedHold: "id",
+    window: { days: ["Sat"], start: "22:00", end: "02:00", timeZone: "Europe/Berlin" },
+    skipWindowFor: "0123456789ab",
   };
   assertStrictDecoder(
     fleetDeploymentSpec,
@@ -74,10 +82,21 @@ pure("FleetDeployment validates every field", () => {
   const waves = [{ cohort: "x86_64", number: 1, size: 10, started: 2, soaking: 1, succeeded: 1 }];
   const progress = { startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold, waves, soaking: 1, dying: 1 };
   const rollout = { identity: "a".repeat(64), phase: "Waves", rule: "CanariesFirst", ...progress };
+  const named = { devices: 1, names: ["device-1"] };
   assertStrictDecoder(fleetDeploymentStatus, {
     ...deployment.status,
     waiting: 1,
     rollout,
+    window: {
+      waiting: 1,
+      downloaded: 0,
+      openings: [{ timeZone: "UTC", devices: 1, opensAt: at, closesAt: CLOSES_AT }],
+      absent: named,
+      noTimeZone: named,
+      tooOld: named,
+      downloadFailed: named,
+      downloadError: "not found",
+    },
     workloadGeneration: 3,
     lastGoodGeneration: 1,
     valueChange: { type: "secret", name: "key", group: "edge", device: "device-1", action: "removed" },
@@ -98,7 +117,7 @@ pure("a desired deployment validates every field, and is also a valid entry", ()
     values: { labels: { site: "basel" }, secrets: { password: version } },
     logins: { "r.example": version },
   };
-  assertStrictDecoder(desiredDeployment, { ...desiredWeb, ...own, podmanV0: WHOLE_WORKLOAD }, {
+  assertStrictDecoder(desiredDeployment, { ...desiredWeb, ...own, ...WINDOWED, podmanV0: WHOLE_WORKLOAD }, {
     neededByRule: neededByRule("podmanV0."),
   });
   const { podmanV0: _, ...header } = desiredWeb;
@@ -115,7 +134,8 @@ pure("a deployment status validates every field", () => {
     startedAt: "2026-11-30T07:30:00.000Z",
   };
   const containers = [{ name: "app", state: "failed", reason: "ImageUnavailable", restarts: 1, pull, ...running }];
-  assertStrictDecoder(deploymentStatus, { ...deploymentFailed, values: "0123456789ab", containers });
+  const windowed = { missed: CLOSES_AT, download: { version: "0123456789ab", state: "failed", error: "not found" } };
+  assertStrictDecoder(deploymentStatus, { ...deploymentFailed, ...windowed, values: "0123456789ab", containers });
   for (const phase of DEPLOYMENT_PHASES) deploymentStatus({ ...deploymentFailed, phase }, "");
   for (const reason of DEPLOYMENT_REASONS) deploymentStatus({ ...deploymentFailed, reason }, "");
   for (const state of CONTAINER_STATES) {
@@ -196,7 +216,13 @@ pure("a desired generation validates every field", () => {
 
 pure("a desired entry validates every field, whatever else its workload contains", () => {
   const document = sample("desired_entry");
-  assertStrictDecoder(desiredEntry, { ...document, version: "5f1c0a9e37b2", revision: 2, rollBack: false });
+  assertStrictDecoder(desiredEntry, {
+    ...document,
+    ...WINDOWED,
+    version: "5f1c0a9e37b2",
+    revision: 2,
+    rollBack: false,
+  });
   desiredEntry({ ...document, podmanV0: { containers: [] } }, "");
 });
 

@@ -315,6 +315,7 @@ export class Session {
       ...deviceOptions(config, ports, ports.engine, facts.bootId),
       gate: this.gate,
       held: () => this.#plain,
+      serverNowMs: () => this.#clockSkew.serverNowMs(),
       readDelivered: async (version) => {
         secrets ??= await bus.bucket(BUCKETS.deviceSecrets);
         return (await secrets.get(deviceSecretKey(config.deviceId, version)))?.value ?? null;

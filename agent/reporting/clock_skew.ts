@@ -29,6 +29,17 @@ export class ClockSkew {
     this.#options = options;
   }
 
+  /**
+   * The server's time, without asking it. Since the last answer, the device's clock may have stepped or the machine may
+   * have been suspended. Each misleads one of its two clocks, so this goes by the one that says it is later.
+   */
+  serverNowMs(): number {
+    const { clock } = this.#options;
+    if (this.#last === null) return clock.nowMs();
+    const { monotonicMs, nowMs, skewMs } = this.#last;
+    return Math.max(clock.nowMs(), nowMs + clock.monotonicMs() - monotonicMs) - skewMs;
+  }
+
   /** Device clock minus server clock; null if the server cannot be asked. */
   async readMs(): Promise<number | null> {
     const { bus, clock, rereads } = this.#options;

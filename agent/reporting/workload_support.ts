@@ -50,7 +50,7 @@ export class SupportProbe {
   async read(): Promise<WorkloadSupport> {
     const support = { enabled: this.#engine !== null, schema: DESIRED_ENTRY_SCHEMA_NEWEST };
     if (!support.enabled) return support;
-    const granted = defined({ ...support, allowedDevices: nonEmpty(this.#allowedDevices()) });
+    const granted = defined({ ...support, windows: true, allowedDevices: nonEmpty(this.#allowedDevices()) });
     // Another socket may lead to a Podman with other rights than the agent's.
     if (this.#config.podman === null || this.#config.podman.socket !== undefined) return granted;
     if (this.#lacksMemoryController === undefined && !this.#isAsking) {

@@ -19,7 +19,7 @@ Deno.test("the agent reports grants, the lowest port and missing packages as the
       { version: () => Promise.resolve(version), lacksMemoryController: () => Promise.resolve(false) },
       (port) => port >= limit && taken.push(port) > 0,
     );
-  const [old, base] = [probe("4.3.1"), { enabled: true, schema: 5 }];
+  const [old, base] = [probe("4.3.1"), { enabled: true, schema: 5, windows: true }];
   assertEquals((await probe("5.4.2").read()).missingPackages, ["aardvark-dns", "nftables"]);
   await write("/usr/sbin/nft");
   assertEquals(await old.read(), { ...base, lowestPort: 1_024, missingPackages: ["aardvark-dns", "iptables"] });

@@ -45,6 +45,8 @@ export interface ChangeOptions extends ApplyOptions {
   readonly clock: Clock;
   /** How long the new containers must run. */
   readonly provenMs: number;
+  /** Whether the change window has closed. It is asked once the images are there, which may take hours. */
+  readonly isTooLate?: () => boolean;
   /** Records that the switch begins. @returns whether the next agent would know what to restore */
   begin(): Promise<boolean>;
   /** Records the new workload as the one in service. */
@@ -72,6 +74,7 @@ export function applyChange(change: ChangePlan, options: ChangeOptions): Promise
     const spared = new Set<Outgoing>();
     if (!change.isResumed) {
       if (!await fetchImages(change.incoming, options, pullKeyOf)) return { kind: "waiting" };
+      if (options.isTooLate?.()) return { kind: "waiting", hasImages: true };
       for (const slot of change.incoming) {
         if (!(await gate.run(() => blaming(slot.key, () => rehearse(slot, options)))).admitted) {
           return { kind: "closed" };

@@ -42,8 +42,8 @@ interface Failure {
 
 export type Applied =
   | { readonly kind: "done" }
-  /** An image is being pulled. */
-  | { readonly kind: "waiting" }
+  /** An image is being pulled, or the change has its images and waits for its next window. */
+  | { readonly kind: "waiting"; readonly hasImages?: true }
   /** The gate closed or the signal aborted. Finished steps stay; an unfinished switch was undone or left to the next loop. */
   | { readonly kind: "closed" }
   /** A new container failed, and the old workload is running again unless it failed too. */

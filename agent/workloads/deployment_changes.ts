@@ -194,10 +194,13 @@ export class DeploymentChanges {
     return await this.#options.save() && (this.kept.deployments ?? []).some((one) => one.deploymentId === deploymentId);
   }
 
-  #remember({ slots }: ChangePlan, applied: Applied): void {
+  #remember({ incoming, slots }: ChangePlan, applied: Applied): void {
     const { clock, log } = this.#options;
     const nowMs = clock.monotonicMs();
     const fieldsOf = ({ container, deployment }: Ownership) => ({ deployment, container });
+    if (applied.kind === "waiting" && applied.hasImages) {
+      this.attempts.pullsProgressed(incoming, new Set(incoming.map(({ wanted }) => wanted.image)));
+    }
     if (applied.kind === "done") {
       this.attempts.retryStarts(nowMs);
       for (const { key, owner, wanted } of slots) {

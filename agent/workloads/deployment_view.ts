@@ -21,7 +21,7 @@ import type { ContainerPlan, Problem } from "./plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan } from "./plan_slots.ts";
 
 /** A deployment status without the device ID and timestamps. */
-export interface DeploymentView {
+export interface DeploymentView extends Pick<DeploymentStatus, "download" | "missed"> {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;

@@ -230,6 +230,8 @@ type PullState =
 
 interface PullRequest {
   readonly image: string;
+  /** Whether no container waits for it yet. */
+  readonly isBackground: boolean;
   state: PullState;
 }
 
@@ -256,9 +258,9 @@ export class ImagePuller {
     return request?.image === image ? request.state : undefined;
   }
 
-  want(key: string, image: string): void {
+  want(key: string, image: string, { isBackground = false } = {}): void {
     if (this.state(key, image)?.kind === "pulling") return;
-    this.#requests.set(key, { image, state: { kind: "pulling" } });
+    this.#requests.set(key, { image, isBackground, state: { kind: "pulling" } });
     this.#requested.resolve();
     this.#abortUnwanted();
   }
@@ -280,7 +282,14 @@ export class ImagePuller {
   }
 
   #abortUnwanted(): void {
-    if (this.#running !== null && this.#waitingFor(this.#running.image).length === 0) this.#running.stop.abort();
+    if (!this.#due().some(({ image }) => image === this.#running?.image)) this.#running?.stop.abort();
+  }
+
+  /** A background pull gives way to any other, and goes on afterwards. */
+  #due(): PullRequest[] {
+    const open = [...this.#requests.values()].filter(({ state }) => state.kind === "pulling");
+    const urgent = open.filter(({ isBackground }) => !isBackground);
+    return urgent.length > 0 ? urgent : open;
   }
 
   #waitingFor(image: string): PullRequest[] {
@@ -291,7 +300,7 @@ export class ImagePuller {
     using _ = onAbort(signal, () => this.#requested.resolve());
     while (!signal.aborted) {
       this.#requested = Promise.withResolvers();
-      const next = [...this.#requests.values()].find(({ state }) => state.kind === "pulling");
+      const [next] = this.#due();
       if (next === undefined) await this.#requested.promise;
       else await this.#pull(next.image, signal);
     }

@@ -54,9 +54,9 @@ export class StatusPublisher {
     this.#wakeUp = new WakeUp(options.clock);
   }
 
-  /** Whether a deployment is neither ready nor failed yet. */
+  /** Whether a deployment is neither ready nor failed yet, and does not merely wait for its next window. */
   get isAnyUnderWay(): boolean {
-    return this.#views?.some(({ phase }) => phase !== "ready" && phase !== "failed") ?? false;
+    return this.#views?.some(({ missed, phase }) => phase !== "ready" && phase !== "failed" && !missed) ?? false;
   }
 
   /**

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { RestartAnswer, RestartTarget } from "../../contracts/restart.ts";
@@ -40,10 +41,12 @@ import type { MutationGate } from "./mutation_gate.ts";
 import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
 import { type ContainerPlan, planContainers } from "./plan_containers.ts";
 import type { SlotPlan } from "./plan_slots.ts";
+import { Prefetch } from "./prefetch.ts";
 import { PullReports } from "./pull_reports.ts";
 import { RequestedRestarts } from "./requested_restarts.ts";
 import { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
+import { hasMissedWindow, missedView } from "./start_deadline.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
 interface WorkloadLoopOptions {
@@ -55,6 +58,8 @@ interface WorkloadLoopOptions {
   readonly gate: MutationGate;
   readonly held: () => HeldState;
   readonly readDelivered?: ReadDelivered;
+  /** Change windows end by the server's clock. Default: the device's. */
+  readonly serverNowMs?: () => number;
   readonly statuses: Pick<StatusPublisher, "show">;
   readonly blockers: Blockers;
   readonly clock: Clock;
@@ -79,6 +84,7 @@ export class WorkloadLoop {
   readonly #images: FetchedImages;
   readonly #puller: ImagePuller;
   readonly #pullReports: PullReports;
+  readonly #prefetch: Prefetch;
   readonly #secrets: DeliveredSecrets;
   readonly #survey: ContainerSurvey;
   readonly #wakeUp: WakeUp;
@@ -107,6 +113,7 @@ export class WorkloadLoop {
     this.#pullReports = new PullReports(clock, () => this.wake());
     this.#images = new FetchedImages(engine, unusedImages, clock, (of) => secrets.loginFor(of), this.#pullReports);
     this.#puller = new ImagePuller(this.#images, () => this.wake());
+    this.#prefetch = new Prefetch(engine, this.#puller, clock);
     this.#survey = new ContainerSurvey(options.engine, options.deviceId);
     this.#changes = new DeploymentChanges({
       ...options,
@@ -220,18 +227,23 @@ export class WorkloadLoop {
     if (this.#changes.observe(desired, plan, trials, this.#restarts)) return true;
     const changes = changesOf(plan, trials);
     const incoming = changes.flatMap((change) => change.incoming);
-    this.#puller.keep(new Set([...slots.map(({ key }) => key), ...incoming.map(pullKeyOf)]));
+    this.#prefetch.follow(desired);
+    this.#puller.keep(new Set([...slots.map(({ key }) => key), ...incoming.map(pullKeyOf), ...this.#prefetch.keys]));
     const arriving = this.#pullReports.takeNews();
     this.#history.pullsProgressed(slots, arriving);
     this.#changes.attempts.pullsProgressed(incoming, arriving);
     const isAllKnown = desired.whole && plan.leftAlone.size === 0;
     this.#images.reserve({
       isAllKnown,
-      wanted: new Map(
-        [...slots, ...incoming].flatMap(({ owner, wanted }) => wanted ? [[wanted.image, owner.generation]] : []),
-      ),
+      wanted: new Map([
+        ...this.#prefetch.wanted,
+        ...[...slots, ...incoming].flatMap(({ owner, wanted }) =>
+          wanted ? [[wanted.image, owner.generation] as const] : []
+        ),
+      ]),
       kept: keptImages([...this.#changes.records.values()]),
     });
+    await this.#prefetch.advance();
     this.#survey.spare(slots);
     if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
     this.#show(desired, plan, trials);
@@ -298,11 +310,18 @@ export class WorkloadLoop {
         changed = true;
         continue;
       }
-      const applied = await this.#changes.apply(change, { ...options, signal, replan });
+      const isTooLate = () => this.#isTooLate(desired, change);
+      const applied = await this.#changes.apply(change, { ...options, signal, replan, isTooLate });
       if (applied !== null) this.#note(applied);
       changed ||= applied?.kind === "done" || applied?.kind === "rolled-back" || applied?.kind === "failed";
     }
     return isStale() ? null : changed;
+  }
+
+  #isTooLate({ entries }: HeldState, change: ChangePlan): boolean {
+    const { clock, serverNowMs } = this.#options;
+    const [entry, record] = [entries.get(change.deploymentId), this.#changes.records.get(change.deploymentId)];
+    return hasMissedWindow(change, entry, record, serverNowMs?.() ?? clock.nowMs());
   }
 
   #plan(desired: HeldState, containers: readonly EngineContainer[], mayRepair: boolean): ContainerPlan {
@@ -423,6 +442,14 @@ export class WorkloadLoop {
       pullOf: ({ wanted }) => wanted && this.#pullReports.of(wanted.image),
       digestOf: ({ id }) => this.#survey.digestOf(id),
     });
-    this.#options.statuses.show(this.#requested.steadied(views), desired.whole);
+    const withWindows = this.#requested.steadied(views).map((view) => {
+      const [entry, change] = [desired.entries.get(view.deploymentId), plan.deployments.get(view.deploymentId)?.change];
+      const isMissed = change !== undefined && !trials.has(view.deploymentId) && this.#isTooLate(desired, change);
+      return defined({
+        ...isMissed ? missedView(view, entry?.startBy) : view,
+        download: this.#prefetch.reportOn(entry),
+      });
+    });
+    this.#options.statuses.show(withWindows, desired.whole);
   }
 }

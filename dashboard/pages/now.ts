@@ -165,7 +165,7 @@ function sitesPanel({ sites }: Report): Content {
 function nextPanel({ nowMs }: Visit, { upcoming }: Report): Content {
   const items = upcoming.slice(0, SHOWN_MAX.upcoming).map(({ at, event, subject }) => {
     const { name, path } = parseSubject(subject);
-    const what = event === "tick" ? "starts a run" : "deadline";
+    const what = { tick: "starts a run", deadline: "deadline", window: "window opens" }[event];
     return h`<li>${link(path, name)} ${time(at, nowMs)}<small>${what} in ${age(Date.parse(at) - nowMs)}</small></li>`;
   });
   return panel(

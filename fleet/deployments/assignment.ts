@@ -49,14 +49,14 @@ interface Candidate extends WorkloadView {
 
 type Move = Assignment | undefined;
 
-export function assignEntry(deployment: StagedDeployment, view: WorkloadView): Assignment {
+export function assignEntry(deployment: StagedDeployment, view: WorkloadView, given?: DeploymentStanding): Assignment {
   const { device: { metadata, status }, entry, isOnHold, source, unknown } = view;
   if (isOnHold) return {};
-  const standing = standingOf(deployment, view);
+  const standing = given ?? standingOf(deployment, view);
   const turnOf = (part: Part): Turn => {
     const target = standing[part];
     const gate = target && gateOf(deployment.records[part], deployment.resource.spec, metadata.name, target);
-    if (gate === undefined || deployment.resource.spec.paused) return "closed";
+    if (gate === undefined || deployment.resource.spec.paused || target?.isOutsideWindow) return "closed";
     return gate === "open" || gate === "undecided" ? gate : "closed";
   };
   const turns = { version: turnOf("version"), values: turnOf("values") };

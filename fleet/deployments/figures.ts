@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { WindowStatus } from "../../contracts/change_window.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/value_change.ts";
@@ -30,6 +31,7 @@ export interface DeploymentSurvey {
   readonly tally: RolloutCount["tally"];
   readonly lastError?: string;
   readonly secretProblems?: SecretProblem[];
+  readonly window?: WindowStatus | undefined;
   /** Whether an online target has started and not finished. */
   readonly isUnderWay: boolean;
   /** Whether a device that is no target any more is about to lose its entry. */

@@ -27,6 +27,7 @@ import {
 } from "../display/blocks.ts";
 import { ageOf, byteSize, counted, joined, withDetail } from "../display/format.ts";
 import { stateCell } from "../display/rollout_state.ts";
+import { downloadText, windowAdvice, windowFields } from "../display/window_text.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
 import { workloadText } from "../history/content.ts";
 import { offersUndo } from "../history/way_back.ts";
@@ -142,6 +143,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
     ["Rolling out", status?.valueChange && secretText(status.valueChange)],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
+    ...windowFields(deployment),
     ["Last error", toned(status?.lastError, "bad")],
   ];
   const counts: Count[] = status === undefined ? [] : [
@@ -181,6 +183,7 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
     ["Rolling out", deployment.status?.valueChange && secretText(deployment.status.valueChange)],
     ["Devices", counts],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
+    ...windowFields(deployment),
   ];
   return { data: { deployment, state }, blocks: [{ fields }], advice: deploymentAdvice(deployment, canUndo) };
 }
@@ -206,7 +209,7 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
       ...canUndo && !hasSucceeded(rollout) ? [`or go back: ${shell`fleetctl deployment undo ${name}`}`] : [],
     ],
   }];
-  const troubles = [...values, ...hold, ...failures];
+  const troubles = [...values, ...hold, ...failures, ...windowAdvice(deployment.status?.window)];
   switch (deploymentState(deployment)) {
     case "New":
       return [NO_STATUS_ADVICE];
@@ -223,6 +226,7 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
     case "Paused":
       return [...troubles, pausedAdvice("deployment", name)];
     case "Pending":
+      if (deployment.status?.window?.waiting === pending) return troubles;
       // Devices that only wait for the wave before theirs need nobody.
       if (waiting === pending && rollout?.waves?.some(({ soaking }) => soaking)) return [];
       return [{
@@ -263,7 +267,11 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
         return isOfOtherSpec ? toned(`${phase} (other spec)`, "faint") : deploymentPhaseCell(phase);
       },
     },
-    { title: "REASON", cell: ({ status }) => status.kind === "value" ? reasonText(status.value) : undefined },
+    {
+      title: "REASON",
+      cell: ({ status }) =>
+        status.kind === "value" ? reasonText(status.value) ?? downloadText(status.value) : undefined,
+    },
     { title: "SINCE", cell: ({ status }) => ageOf(reportedValue(status)?.since, nowMs) },
     { title: "OK", align: "right", cell: ({ status }) => status.kind === "value" ? okText(status.value) : undefined },
     {

@@ -16,7 +16,7 @@ export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
 export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 
 /** A device's report on a deployment. */
-export interface Report {
+export interface Report extends Pick<DeploymentStatus, "download" | "missed"> {
   /** Absent if the device cannot read its entry. */
   readonly generation?: number;
   /** Absent if the agent or its entry is older than these fields. */
@@ -34,9 +34,21 @@ export interface Report {
 }
 
 export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report {
-  const { error, generation, phase, reason, revision: specRevision, since, values, version } = status;
+  const { download, error, generation, missed, phase, reason, revision: specRevision, since, values, version } = status;
   const spell = Math.max(0, Date.parse(since));
-  return defined({ generation, version, specRevision, values, phase, reason, error, spell, receivedAtMs });
+  return defined({
+    generation,
+    version,
+    specRevision,
+    values,
+    phase,
+    reason,
+    error,
+    spell,
+    receivedAtMs,
+    download,
+    missed,
+  });
 }
 
 /** The same, from what `fleetctl` reads. */
@@ -110,7 +122,7 @@ export function hasCrashed(report: Report | undefined): boolean {
 
 /** When the device's containers changed to what it reports. Undefined if they have not. */
 export function changedAtMs(entry: DeviceEntry | undefined, report: Report): number | undefined {
-  if (report.phase === "failed" && !isBroken(report)) return undefined;
+  if (report.missed !== undefined || (report.phase === "failed" && !isBroken(report))) return undefined;
   // A container can take the network down before the device has reported that its download is over.
   if (report.reason === "Pulling") return report.receivedAtMs;
   // An entry that is younger than its report was only written again, or has yet to be answered.

@@ -240,7 +240,7 @@ export function isSuspectUnproven(deployment: StagedDeployment, view: WorkloadVi
   return view.entry !== undefined && isUnproven(deployment, view, suspectOf(deployment, view.entry));
 }
 
-function contentName(version: string, values: string | undefined): string {
+export function contentName(version: string, values: string | undefined): string {
   return values === undefined ? version : `${version}.${values}`;
 }
 

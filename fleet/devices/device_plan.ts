@@ -25,6 +25,7 @@ import { type DesiredRelease, releaseTarget, selectRelease } from "../releases/d
 import { entrantOf } from "../releases/rollout.ts";
 import type { Entrant, Gate } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
+import { withAbsences } from "./absences.ts";
 import {
   type DesiredReport,
   type InfoMembers,
@@ -171,7 +172,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     sharedIdSince,
     conditions: deviceConditions(facts, desired, { sharedIdSince, hold, isReplaced: replacedAtMs !== null }),
   });
-  const status = withMetered(withGoodBinaries(withEarlierFailures(reported, previous, release), previous), facts);
+  const withPast = withAbsences(previous, withEarlierFailures(reported, previous, release));
+  const status = withMetered(withGoodBinaries(withPast, previous), facts);
   return {
     status,
     statusChanged: previous === undefined || !sameJson(previous, status),

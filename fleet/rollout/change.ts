@@ -58,7 +58,9 @@ export function judgedContent({ content: name }: Change, sinceMs: number) {
   return { name, since: new Date(Math.max(0, sinceMs)).toISOString() };
 }
 
-export function soakMsOf({ change: { defaultSoakFactor = 1, settings }, overdueMs }: RolloutFacts): number {
+export function soakMsOf(
+  { change: { defaultSoakFactor = 1, settings }, overdueMs }: Pick<RolloutFacts, "change" | "overdueMs">,
+): number {
   return settings.soakSeconds === undefined ? overdueMs * defaultSoakFactor : settings.soakSeconds * 1_000;
 }
 

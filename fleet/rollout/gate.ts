@@ -14,7 +14,7 @@ export type ClosedGate = "WaitingForCanaries" | "WaitingForWave" | "ReleaseHeld"
 export type Gate = "open" | "undecided" | ClosedGate;
 
 /** What a device's gate depends on, besides the record. */
-export type Entrant = Pick<Target, "cohort" | "prior">;
+export type Entrant = Pick<Target, "cohort" | "prior" | "skipsCanaries">;
 
 /** The devices that count against the cohort's wave. */
 export function placesOf({ leaving = [], offered, started, succeeded }: Cohort): string[] {
@@ -32,7 +32,7 @@ export function gateOf(
   record: RolloutRecord | undefined,
   { maxInFlight }: { readonly maxInFlight?: number },
   deviceId: string,
-  { cohort, prior }: Entrant,
+  { cohort, prior, skipsCanaries }: Entrant,
 ): Gate {
   if (record === undefined) return "undecided";
   const stops = holdRule(record.hold)?.stops;
@@ -42,7 +42,7 @@ export function gateOf(
     if (stops === "all") return "ReleaseHeld";
   } else {
     // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
-    if (!isTurnOf(record, deviceId)) return "WaitingForCanaries";
+    if (!isTurnOf(record, deviceId, skipsCanaries)) return "WaitingForCanaries";
     if (stops === "all" || stops === "waves") return "ReleaseHeld";
     if (!isPastWaves(record, cohort) && !admitted.has(deviceId)) return "WaitingForWave";
   }
@@ -55,6 +55,6 @@ export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean
 }
 
 /** False for a device that must wait for the canaries. */
-export function isTurnOf(record: RolloutRecord, deviceId: string): boolean {
-  return record.openedAt !== undefined || listedIn(record).members.has(deviceId);
+export function isTurnOf(record: RolloutRecord, deviceId: string, skipsCanaries = false): boolean {
+  return skipsCanaries || record.openedAt !== undefined || listedIn(record).members.has(deviceId);
 }

@@ -79,7 +79,7 @@ function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: W
   const keepsOffer = (id: string) => {
     const target = targets.get(id);
     const needsPlace = target?.cohort === cohort.name && target.prior !== "ranWell" && target.stage !== "incapable";
-    return needsPlace && isTurnOf(record, id) && !isLeaving.has(id);
+    return needsPlace && !target.isOutsideWindow && isTurnOf(record, id, target.skipsCanaries) && !isLeaving.has(id);
   };
   const { started = [], staying = [], going = [] } = Object.groupBy([...offered, ...leaving], (id) => {
     if (hasBegun(targets.get(id), sinceMs)) return "started";
@@ -90,7 +90,7 @@ function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: W
     ...cohort,
     offered: staying,
     leaving: stillTold.length === 0 ? undefined : stillTold,
-    started: cohort.started.concat(started),
+    started: cohort.started.filter((id) => !targets.get(id)?.hasMissedWindow).concat(started),
   });
 }
 

@@ -50,6 +50,10 @@ export interface Target {
   readonly labels: Readonly<Record<string, string>>;
   readonly isOnline: boolean;
   readonly isOnHold: boolean;
+  /** Set only under a change window. `fleet/windows/waiting.ts` says when. */
+  readonly isOutsideWindow?: boolean;
+  readonly hasMissedWindow?: boolean;
+  readonly skipsCanaries?: boolean;
   /** Set once it has been sent this rollout's attempt: the last time that anything happened to it. */
   readonly toldAtMs: number | undefined;
   /** When it installed the change, failed to, or may do so without a word. A device without this belongs to the baseline. */

@@ -77,7 +77,7 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   const names = cohorts.map(({ name }) => name);
   const waits = ([id, target]: Member) =>
     target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
-    !listed.has(id) && isTurnOf(record, id) &&
+    !listed.has(id) && isTurnOf(record, id, target.skipsCanaries) &&
     // An impaired device may start by itself later, so only a few may be left with a change that has worked nowhere.
     (hasPass || all.length < size || !isImpaired(target));
   return {

@@ -51,6 +51,7 @@ export const FINDING_CODES = [
   "ClocksWrong",
   "UpgradesStalled",
   "DeploymentStuck",
+  "WindowProblem",
   "UpdaterPackageFailed",
   "ReleaseStuck",
   "ReleasePaused",

@@ -196,7 +196,7 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
     const device = view.devices.get(deviceId);
     tally.add(deviceId, { device, outcome });
     const isWaiting = outcome === undefined && desired.kind === "value" && device !== undefined;
-    if (!isWaiting) continue;
+    if (!isWaiting || report?.missed !== undefined) continue;
     // A device reports the figures of a pull only when more has arrived.
     const pulledAtMs = report?.containers.some(({ pull }) => pull !== undefined) ? report.receivedAtMs : 0;
     if (isStuck(device, Math.max(desired.receivedAtMs, pulledAtMs), fleet.nowMs())) tally.stuck.push(deviceId);

@@ -52,7 +52,7 @@ export interface Activity {
 export interface Upcoming {
   readonly at: string;
   readonly subject: string;
-  readonly event: "deadline" | "tick";
+  readonly event: "deadline" | "tick" | "window";
 }
 
 export interface StatusReport {
@@ -87,6 +87,12 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
     ...Array.from(
       view.schedules,
       ([name, { status }]) => ({ at: status?.nextTick ?? "", subject: `schedule/${name}`, event: "tick" as const }),
+    ),
+    ...deployments.flatMap(({ metadata: { name }, status }) =>
+      Array.from(
+        new Set(status?.window?.openings.map(({ opensAt }) => opensAt)),
+        (at) => ({ at, subject: `deployment/${name}`, event: "window" as const }),
+      )
     ),
   ].filter(({ at }) => Date.parse(at) > nowMs);
   const rank = ({ code, urgent }: Finding) => FINDING_CODES.indexOf(code) - (urgent ? FINDING_CODES.length : 0);
@@ -136,6 +142,7 @@ export function deploymentActivity(view: FleetView, deployment: FleetDeployment,
   const { failed = 0, pending = 0, ready: succeeded = 0, rollout, targets = 0 } = status ?? {};
   const { openedAt, rule, startedAt = metadata.creationTimestamp } = rollout ?? {};
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid) ?? new Tally();
+  const keepsPace = !isStopped(deployment) && !isWithCanaries(rollout) && status?.window === undefined;
   return {
     subject: `deployment/${metadata.name}`,
     state: deploymentState(deployment),
@@ -143,7 +150,7 @@ export function deploymentActivity(view: FleetView, deployment: FleetDeployment,
     succeeded,
     failed,
     canariesDoneAt: rule === "CanariesFirst" ? openedAt : undefined,
-    ...course(tally, startedAt, isStopped(deployment) || isWithCanaries(rollout) ? 0 : pending, nowMs),
+    ...course(tally, startedAt, keepsPace ? pending : 0, nowMs),
   };
 }
 

@@ -10,6 +10,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, kebab, someNames } from "../display/format.ts";
+import { windowAdvice } from "../display/window_text.ts";
 import { logsCommand } from "../logs_command.ts";
 import { problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
@@ -254,6 +255,18 @@ function* deploymentObstacles(deployment: FleetDeployment, view: FleetView): Gen
       since: undefined,
       next: "Their containers keep running",
       command: shell`fleetctl secret list`,
+    };
+  }
+  const advice = windowAdvice(status?.window);
+  if (advice.length > 0) {
+    yield {
+      ...common,
+      code: "WindowProblem",
+      what: "Some devices may not change in their window",
+      why: advice.map(({ problem }) => problem),
+      since: undefined,
+      next: "They keep their containers meanwhile, and the other devices go on",
+      command: shell`fleetctl deployment status ${metadata.name}`,
     };
   }
   if (spec.paused && status?.waiting) {

@@ -17,7 +17,8 @@ import { shell } from "../../lib/shell_command.ts";
 import type { Paint } from "../render/terminal.ts";
 import type { DeviceChange } from "./outlook.ts";
 import { type FleetState, isEdited, keyOf } from "./plan.ts";
-import { isStableIn, type RolloutSources, runsAlready, targetsOf } from "./rollout_targets.ts";
+import { isStableIn, type PredictedTarget, type RolloutSources, runsAlready, targetsOf } from "./rollout_targets.ts";
+import { windowLines, type WindowPreview, windowPreview } from "./window_preview.ts";
 
 /** How a rollout would go on. `apply --dry-run -o json` prints it. */
 export interface RolloutStart {
@@ -40,6 +41,8 @@ export interface RolloutStart {
   readonly hasCanaries: boolean;
   readonly paused: boolean;
   readonly hold?: RolloutHold;
+  /** The devices that may change only in their window. */
+  readonly window?: WindowPreview;
 }
 
 /** A rollout before and after a change. */
@@ -73,7 +76,7 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
     const [source, was] = [sources.get(keyOf(resource)), former.get(keyOf(resource))];
     if (source === undefined) continue;
     let isShown = isEdited(was, resource) || itemized.some((item) => item.kind === kind && item.name === name);
-    const targets = new Map<string, Target>();
+    const targets = new Map<string, PredictedTarget>();
     const others: Silence[] = [];
     const targetOf = targetsOf(resource, source, nowMs);
     for (const change of changes) {
@@ -91,6 +94,7 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
       resource,
       targets,
       previewRollout(source.record, { change, targets, nowMs, others: () => others }),
+      windowPreview(resource, targets, nowMs),
     );
     courses.set(keyOf(resource), {
       start,
@@ -98,7 +102,8 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
       isRenewed: was?.spec.paused === true || was?.status?.rollout?.hold !== undefined ||
         (kind === "FleetDeployment" && was?.spec.revision !== resource.spec.revision),
       isStopped: whyStopped(start) !== undefined,
-      isAltered: (id) => targets.get(id)?.stage === "due" && !runsAlready(resource, source, id),
+      isAltered: (id) =>
+        (targets.get(id)?.stage === "due" || targets.get(id)?.wait !== undefined) && !runsAlready(resource, source, id),
     });
   }
   return courses;
@@ -108,6 +113,7 @@ function startOf(
   resource: StagedResource,
   targets: ReadonlyMap<string, Target>,
   { gates, record }: RolloutPreview,
+  window: WindowPreview | undefined,
 ): RolloutStart {
   const { paused = false } = resource.spec;
   const members = new Set(record.members.map(({ id }) => id));
@@ -135,6 +141,7 @@ function startOf(
     hasCanaries: record.canaries > 0,
     paused,
     hold: record.hold,
+    window,
   });
 }
 
@@ -153,7 +160,7 @@ export function whyStopped(start: RolloutStart): string | undefined {
 
 /** @param subject The qualified name that the reader has in mind. Lines about other resources begin with theirs */
 export function startLines(starts: readonly RolloutStart[], paint: Paint, subject?: string): string[] {
-  return starts.filter((start) => startingCount(start) + start.waiting > 0).flatMap((start) => {
+  return starts.filter((start) => startingCount(start) + start.waiting > 0 || start.window).flatMap((start) => {
     const key = qualifiedName(start.kind, start.name);
     return [...linesOf(start, paint)].map((line) => key === subject ? line : `${key}: ${line}`);
   });
@@ -184,4 +191,5 @@ function* linesOf(start: RolloutStart, paint: Paint): Iterable<string> {
     ? "the canaries have passed"
     : "";
   if (waiting > 0) yield `in later waves${until && `, once ${until}`}: ${counted(waiting, "device")}`;
+  if (start.window !== undefined) yield* windowLines(start.window, paint);
 }

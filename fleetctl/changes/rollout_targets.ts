@@ -8,10 +8,8 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import type { StableVersion } from "../../contracts/stable_versions.ts";
-import { recover } from "../../fleet/deployments/recovery.ts";
 import { foundReport } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, stableVersionOf, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
-import { standingOf } from "../../fleet/deployments/standing.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
@@ -23,6 +21,7 @@ import type { StagedResource } from "../../fleet/resource_store.ts";
 import { isRolloutOf } from "../../fleet/rollout/rollout.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/same_json.ts";
+import { recoverInWindow, standingInWindow, type Wait } from "../../fleet/windows/waiting.ts";
 import type { DeviceChange } from "./outlook.ts";
 import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 
@@ -114,7 +113,9 @@ export const UNREPORTED: DeviceStatus = {
 };
 
 /** Undefined for a device that would be no target. A pause is ignored, so that those it keeps waiting are `due`. */
-type Predict = (change: DeviceChange) => Target | undefined;
+type Predict = (change: DeviceChange) => PredictedTarget | undefined;
+
+export type PredictedTarget = Target & { readonly wait?: Wait | undefined };
 
 export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs: number): Predict {
   if (resource.kind === "FleetDeployment") return deploymentTargets(resource, source, nowMs);
@@ -152,7 +153,9 @@ function deploymentTargets(
     const { heartbeatAtMs, process } = vitals.get(id) ?? assumed;
     const info = process && { boot: process.boot, receivedAtMs: process.sinceMs };
     const view = { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs, info, source: undefined };
-    return standingOf(staged, recover(staged, { ...view, isUncounted: entry === undefined })).version;
+    const recovered = recoverInWindow(staged, { ...view, isUncounted: entry === undefined });
+    const { version, wait } = standingInWindow(staged, recovered, nowMs);
+    return version && { ...version, wait };
   };
 }
 

@@ -23,6 +23,7 @@ import type { CommandContext, CommandRunner } from "../runner.ts";
 import { addFromCompose } from "./from_compose.ts";
 import { isSelected, notFound, printTargets } from "./listing.ts";
 import { addRolloutCommands } from "./rollout.ts";
+import { addSkipWindow } from "./skip_window.ts";
 
 const HELP = `
 Examples:
@@ -42,6 +43,7 @@ export function addDeployment(root: Command, runner: CommandRunner): void {
     .description("follow, pause, retry or undo a deployment, or convert a Compose file")
     .addHelpText("after", HELP);
   addRolloutCommands(deployment, "FleetDeployment", runner);
+  addSkipWindow(deployment, runner);
   addDevicesCommand(deployment, "FleetDeployment", DEPLOYMENT_PHASE_NAMES)
     .addHelpText("after", DEVICES_HELP)
     .action((name: string, options: DevicesOptions) =>

@@ -16,6 +16,7 @@ import { type TaskRunSpec, taskRunSpec } from "../../contracts/task_run.ts";
 import { type Recurrence, type TaskScheduleSpec, taskScheduleSpec } from "../../contracts/task_schedule.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { packedFileProblems } from "../packed_files.ts";
+import { timeZoneProblems } from "../window_times.ts";
 
 export interface KindRules<Spec> {
   readonly name: Decoder<string>;
@@ -66,9 +67,15 @@ export const KIND_RULES: { readonly [K in ResourceKind]: KindRules<SpecOf[K]> } 
     spec: fleetDeploymentSpec,
     // Without defaults, so that applying a manifest that was stored before these fields existed changes nothing.
     commandFields: (stored) =>
-      defined({ revision: stored?.revision, paused: stored?.paused, acknowledgedHold: stored?.acknowledgedHold }),
-    specProblems: ({ podmanV0 }, path) =>
-      [workloadProblems, packedFileProblems].flatMap((find) => find(podmanV0, `${path}.podmanV0`)),
+      defined({
+        revision: stored?.revision,
+        paused: stored?.paused,
+        acknowledgedHold: stored?.acknowledgedHold,
+        skipWindowFor: stored?.skipWindowFor,
+      }),
+    specProblems: ({ podmanV0, window }, path) =>
+      [workloadProblems, packedFileProblems].flatMap((find) => find(podmanV0, `${path}.podmanV0`))
+        .concat(timeZoneProblems(window, `${path}.window`)),
   },
   TaskRun: {
     name: resourceName,

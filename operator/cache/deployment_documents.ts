@@ -79,6 +79,8 @@ export function readReport(entry: BusEntry, id: string, uid: string, interner: I
   const { name, phase } = value;
   const failure = phase === "failed" ? value.error ?? value.reason : undefined;
   const error = failure && interner.text(bounded(failure, DEPLOYMENT_ERROR_KEPT_MAX_CHARS));
+  const downloadError = value.download?.error && bounded(value.download.error, DEPLOYMENT_ERROR_KEPT_MAX_CHARS);
+  const download = value.download && interner.json(defined({ ...value.download, error: downloadError }));
   const reason = value.reason && interner.text(value.reason);
   return {
     held: defined({
@@ -89,6 +91,7 @@ export function readReport(entry: BusEntry, id: string, uid: string, interner: I
       values: value.values && interner.text(value.values),
       reason,
       error,
+      download,
     }),
   };
 }

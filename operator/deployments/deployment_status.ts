@@ -37,6 +37,7 @@ export function nextDeploymentStatus(
     waiting: waiting || undefined,
     lastError,
     secretProblems: facts.secretProblems,
+    window: facts.window,
     ...facts.given,
     conditions: nextConditions(previous?.conditions, deploymentConditions(facts), nowMs, generation),
     observedGeneration: generation,

@@ -261,7 +261,7 @@ export class Deployments {
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
     const hasValues = values !== undefined || !this.#secrets.catalog.isEmpty;
-    if (generation === null || isOfEarlier || hasValues) this.#enqueueDeviceLater(id);
+    if (generation === null || isOfEarlier || hasValues || read?.held.missed) this.#enqueueDeviceLater(id);
   }
 
   #enqueueDeviceLater(id: string): void {

@@ -35,6 +35,7 @@ import { sameJson } from "../../fleet/same_json.ts";
 import { type Recipient, refsFor } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { getOrSalvage, isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
+import { soonest } from "../../lib/async.ts";
 import { BucketRoom } from "../../lib/bus/bucket_room.ts";
 import { BucketFullError } from "../../lib/bus/bus_error.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
@@ -100,11 +101,13 @@ export class DesiredStateReconciler {
     const { fleet, time } = this.#context;
     const device = fleet.device(id)?.device;
     const reliance = new Map<KnownDeployment, Reliance>();
+    let recheckMs: number | null = null;
     const plan = planEntries(subject, this.#cache, this.#cache.held(id), (deployment) => {
       if (!device) return {};
       this.#onChange(id, deployment.uid);
       const assignment = this.#staging.assign(deployment, device, subject?.groups ?? []);
       if (assignment.reliesOn !== undefined) reliance.set(deployment, assignment.reliesOn);
+      recheckMs = soonest(recheckMs, assignment.recheckMs ?? null);
       return assignment;
     });
     const [hold] = device ? activeHolds(device, time.nowMs()) : [];
@@ -124,7 +127,7 @@ export class DesiredStateReconciler {
       }
       const [full] = unfit.values();
       if (full !== undefined) throw full;
-      return null;
+      return recheckMs;
     } catch (error) {
       if (error === LOST_RACE) return LOST_RACE_PAUSE_MS;
       throw error;

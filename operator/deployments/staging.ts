@@ -15,10 +15,8 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
-import { assignEntry, type Assignment } from "../../fleet/deployments/assignment.ts";
 import { storedEntry } from "../../fleet/deployments/entries.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
-import { recover } from "../../fleet/deployments/recovery.ts";
 import { areValuesHeld, rememberedGeneration } from "../../fleet/deployments/migration.ts";
 import {
   deploymentChange,
@@ -28,7 +26,7 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "../../fleet/deployments/rollout.ts";
-import { type DeploymentStanding, standingOf, workloadStanding } from "../../fleet/deployments/standing.ts";
+import { type DeploymentStanding, workloadStanding } from "../../fleet/deployments/standing.ts";
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
@@ -39,6 +37,10 @@ import { isStable } from "../../fleet/rollout/transitions.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { refsFor } from "../../fleet/secrets/catalog.ts";
 import { sourceOf } from "../../fleet/secrets/device_values.ts";
+import { windowEpoch } from "../../lib/window_times.ts";
+import { assignInWindow, type WindowAssignment } from "../../fleet/windows/entry.ts";
+import { waitsOf, windowStatusOf } from "../../fleet/windows/outlook.ts";
+import { recoverInWindow, standingInWindow, type WindowStanding } from "../../fleet/windows/waiting.ts";
 import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cache/deployment_cache.ts";
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
 import { holdDocument } from "../cache/device_documents.ts";
@@ -49,6 +51,7 @@ import { type RolloutKind, Rollouts } from "../rollout/rollouts.ts";
 import { Standings } from "../rollout/standings.ts";
 import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
 import type { Secrets } from "../secrets/secrets.ts";
+import { Downloads } from "../windows/downloads.ts";
 import { migrate } from "./migration.ts";
 
 export interface StagingContext extends OperatorContext {
@@ -65,9 +68,10 @@ export interface StagingContext extends OperatorContext {
 
 export class Staging {
   readonly rollouts: Readonly<Record<Part, Rollouts<FleetDeployment>>>;
-  readonly standings: Standings<DeploymentStanding>;
+  readonly standings: Standings<WindowStanding>;
   readonly #context: StagingContext;
   readonly #cache: DeploymentCache;
+  readonly #downloads = new Downloads((id) => this.#context.enqueueDevice(id));
   /** The deployments whose documents have been migrated and loaded, by name. */
   readonly #loaded = new Set<string>();
 
@@ -118,12 +122,14 @@ export class Staging {
   }
 
   /** Decides for a device on which the deployment is placed. */
-  assign({ name, resource }: KnownDeployment, device: Device, groups: readonly string[]): Assignment {
+  assign({ name, resource }: KnownDeployment, device: Device, groups: readonly string[]): WindowAssignment {
     if (!this.#loaded.has(name) || this.rollouts.version.stableOf(resource) === undefined) return {};
     const deployment = this.staged(resource);
     const stored = this.#view(resource, device, groups);
-    const assignment = assignEntry(deployment, recover(deployment, stored));
-    return stored.entry !== undefined && sameJson(assignment.put, storedEntry(stored.entry)) ? {} : assignment;
+    const mayDownload = this.#downloads.mayBegin(resource, device.metadata.name);
+    const assignment = assignInWindow(deployment, stored, this.#context.time.nowMs(), mayDownload);
+    const isStored = stored.entry !== undefined && sameJson(assignment.put, storedEntry(stored.entry));
+    return isStored ? { recheckMs: assignment.recheckMs } : assignment;
   }
 
   /** Advances the rollouts. See {@link Reconcile}. */
@@ -136,7 +142,9 @@ export class Staging {
       const valuesMs = await this.#stageEdits(resource) ? await values.step(resource) : LOST_RACE_PAUSE_MS;
       const standings = this.standings.of(name);
       const shown = showsValues(this.staged(resource), [...standings.values()]) ? "values" : "version";
-      this.#cache.surveys.set(name, { ...surveyOf(standings), shown });
+      const waits = waitsOf(standings);
+      this.#downloads.admit(resource, waits, this.#context.time.nowMs());
+      this.#cache.surveys.set(name, { ...surveyOf(standings), shown, window: windowStatusOf(waits) });
       return valuesMs;
     });
   }
@@ -203,7 +211,8 @@ export class Staging {
     const digests = deployment.stable.map(({ digest }) => digest);
     const removal = this.#cache.removals.get(name)?.reason;
     const standings = await this.standings.refresh(name, {
-      basis: [uid, generation, digests, values?.identity, isStable(values), areValuesHeld(deployment), removal].join(),
+      basis: [uid, generation, digests, values?.identity, isStable(values), areValuesHeld(deployment), removal].join() +
+        windowEpoch(spec.window, time.nowMs()),
       polled,
       reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
       standingOf: (id) => {
@@ -224,7 +233,7 @@ export class Staging {
 
   #standing(deployment: StagedDeployment, stored: WorkloadView): DeploymentStanding {
     const { fleet, time } = this.#context;
-    const standing = standingOf(deployment, recover(deployment, stored));
+    const standing = standingInWindow(deployment, recoverInWindow(deployment, stored), time.nowMs());
     const restated = (target?: Target) =>
       target && targetAfterStep(target, stored.device.metadata.name, fleet, time.nowMs());
     return { ...standing, version: restated(standing.version), values: restated(standing.values) };

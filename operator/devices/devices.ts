@@ -369,9 +369,11 @@ export class Devices implements DeviceAccess {
     const { fleet, onPlacement, onPresence, releases } = this.#context;
     const { arch, liveness, localHold: holdBefore, workloads } = fleet.device(device.metadata.name)?.device?.status ??
       {};
+    const timeZone = fleet.device(device.metadata.name)?.device?.status?.inventory?.timeZone;
     const { change, releases: recounted } = fleet.putDevice(device);
     for (const name of recounted) releases.enqueue(name);
-    const isAltered = arch !== device.status?.arch || !sameJson(workloads, device.status?.workloads);
+    const isAltered = arch !== device.status?.arch || !sameJson(workloads, device.status?.workloads) ||
+      timeZone !== device.status?.inventory?.timeZone;
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
     else if (liveness !== device.status?.liveness || isAltered) onPresence?.(device.metadata.name);
     if (change !== "none") releases.onDevice(device.metadata.name, device.status?.desiredRelease);

@@ -318,6 +318,9 @@ spec:
                       format: int64
                       minimum: 1
                       maximum: 9007199254740991
+                    windows:
+                      description: Whether the agent downloads before a change window, and keeps to its end.
+                      type: boolean
                     allowedDevices:
                       description: "The hardware that root has granted to containers. Up to 32 items. Each item: a path below /dev, up to 128
                         characters."
@@ -395,6 +398,30 @@ spec:
                   maxLength: 24
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
+                absences:
+                  description: The last times that it was offline for half an hour or more, newest last. Up to 8 items.
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    required:
+                      - from
+                      - until
+                    properties:
+                      from:
+                        description: When it was found silent. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
+                      until:
+                        description: When it was back. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
                 heartbeatIntervalMs:
                   description: The interval that its last heartbeat announced, if any. At least 1.
                   type: integer

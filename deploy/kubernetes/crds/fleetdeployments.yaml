@@ -930,6 +930,57 @@ spec:
                 waitForOffline:
                   description: If false, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default they do.
                   type: boolean
+                window:
+                  description: The hours in which a device may start a change. By default, at any time. End must differ from start.
+                  type: object
+                  required:
+                    - start
+                    - end
+                  x-kubernetes-validations:
+                    - rule: self.start != self.end
+                      message: end must differ from start
+                  properties:
+                    days:
+                      description: The days on which the window opens. By default every day. 1 to 7 items.
+                      type: array
+                      minItems: 1
+                      maxItems: 7
+                      items:
+                        type: string
+                        enum:
+                          - Sun
+                          - Mon
+                          - Tue
+                          - Wed
+                          - Thu
+                          - Fri
+                          - Sat
+                    start:
+                      description: When it opens, such as 02:00. A time of day such as 02:30, up to 16 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 16
+                      pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
+                    end:
+                      description: When it closes, at the latest 24:00. A time before the start is on the next day. A time of day such as
+                        02:30, up to 16 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 16
+                      pattern: ^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$
+                    timeZone:
+                      description: An IANA name such as Europe/Berlin. By default each device's own. A time zone such as Europe/Berlin, up to
+                        64 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                      pattern: ^[A-Za-z][A-Za-z0-9_+/-]*$
+                skipWindowFor:
+                  description: The digest of one workload that does not wait for the window, as 'fleetctl deployment skip-window' sets it.
+                    One line of text, up to 128 characters.
+                  type: string
+                  maxLength: 128
+                  pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
                 acknowledgedHold:
                   description: Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. The id
                     in the Stalled condition, such as removal-7, confirms a removal that waits. One line of text, up to
@@ -1206,6 +1257,159 @@ spec:
                         format: int64
                         minimum: 1
                         maximum: 9007199254740991
+                window:
+                  description: The targets that wait for their change window.
+                  type: object
+                  required:
+                    - waiting
+                    - downloaded
+                    - openings
+                  properties:
+                    waiting:
+                      description: Targets that may take the change only in their window. At least 1.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 9007199254740991
+                    downloaded:
+                      description: Those of them that have downloaded its images.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    openings:
+                      description: The present or next window of the first few time zones, soonest first. Up to 5 items.
+                      type: array
+                      maxItems: 5
+                      items:
+                        type: object
+                        required:
+                          - timeZone
+                          - devices
+                          - opensAt
+                          - closesAt
+                        properties:
+                          timeZone:
+                            description: The time zone. One line of text, up to 128 characters.
+                            type: string
+                            maxLength: 128
+                            pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                          devices:
+                            description: How many waiting devices it has. At least 1.
+                            type: integer
+                            format: int64
+                            minimum: 1
+                            maximum: 9007199254740991
+                          opensAt:
+                            description: When the window opens. A UTC time such as 2026-01-31T12:00:00.000Z.
+                            type: string
+                            minLength: 1
+                            maxLength: 24
+                            pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                            format: date-time
+                          closesAt:
+                            description: When the window closes. A UTC time such as 2026-01-31T12:00:00.000Z.
+                            type: string
+                            minLength: 1
+                            maxLength: 24
+                            pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                            format: date-time
+                    absent:
+                      description: Waiting devices that were offline throughout their last window.
+                      type: object
+                      required:
+                        - devices
+                        - names
+                      properties:
+                        devices:
+                          description: How many there are. At least 1.
+                          type: integer
+                          format: int64
+                          minimum: 1
+                          maximum: 9007199254740991
+                        names:
+                          description: "The first few, by name. Up to 5 items. Each item: a device id (lower-case letters, digits and inner
+                            hyphens), up to 63 characters."
+                          type: array
+                          maxItems: 5
+                          items:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    noTimeZone:
+                      description: Waiting devices whose time zone is unknown. They never change.
+                      type: object
+                      required:
+                        - devices
+                        - names
+                      properties:
+                        devices:
+                          description: How many there are. At least 1.
+                          type: integer
+                          format: int64
+                          minimum: 1
+                          maximum: 9007199254740991
+                        names:
+                          description: "The first few, by name. Up to 5 items. Each item: a device id (lower-case letters, digits and inner
+                            hyphens), up to 63 characters."
+                          type: array
+                          maxItems: 5
+                          items:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    tooOld:
+                      description: Waiting devices whose agent cannot download beforehand.
+                      type: object
+                      required:
+                        - devices
+                        - names
+                      properties:
+                        devices:
+                          description: How many there are. At least 1.
+                          type: integer
+                          format: int64
+                          minimum: 1
+                          maximum: 9007199254740991
+                        names:
+                          description: "The first few, by name. Up to 5 items. Each item: a device id (lower-case letters, digits and inner
+                            hyphens), up to 63 characters."
+                          type: array
+                          maxItems: 5
+                          items:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    downloadFailed:
+                      description: Waiting devices that could not download an image.
+                      type: object
+                      required:
+                        - devices
+                        - names
+                      properties:
+                        devices:
+                          description: How many there are. At least 1.
+                          type: integer
+                          format: int64
+                          minimum: 1
+                          maximum: 9007199254740991
+                        names:
+                          description: "The first few, by name. Up to 5 items. Each item: a device id (lower-case letters, digits and inner
+                            hyphens), up to 63 characters."
+                          type: array
+                          maxItems: 5
+                          items:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    downloadError:
+                      description: The error of the first of those. Text, up to 1024 characters.
+                      type: string
+                      maxLength: 1024
                 placement:
                   description: The groups and labels by which devices were last added and removed.
                   type: object

@@ -100,6 +100,7 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "deployment pause": { harmless: "web" },
   "deployment resume": { harmless: "web" },
   "deployment retry": { harmless: "web" },
+  "deployment skip-window": { harmless: (shop) => shop.deploymentWithWindow() },
   "deployment status": "reads",
   "deployment proceed": [{ args: (shop) => shop.removalWaits({ allowedGroups: ["Edge"] }), says: FROM_BOTH }],
   // A device that has become a target while the removal waited is none of the earlier ones.
@@ -281,6 +282,12 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
       const counts = { targets: 0, ready: 0, failed: 0, pending: 0, observedGeneration: 2, workloadGeneration: 1 };
       const waiting = { ...counts, placement: placementOf(created.resource), retained };
       await store.replaceStatus("FleetDeployment", "web", waiting, edited.resource.metadata.resourceVersion);
+      return "web";
+    },
+    async deploymentWithWindow() {
+      const { resourceVersion = "" } = (await store.get("FleetDeployment", "web"))?.metadata ?? {};
+      const window = { start: "02:00", end: "05:00" };
+      assert((await store.changeSpec("FleetDeployment", "web", { window }, resourceVersion)).ok);
       return "web";
     },
     async loginInUse() {

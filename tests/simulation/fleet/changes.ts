@@ -39,6 +39,8 @@ export interface Traits {
   /** The values of its labels `site` and `model`. */
   readonly site?: string;
   readonly model?: string;
+  /** Only the stories of change windows set it. A current agent then reports it, and that it supports windows. */
+  readonly timeZone?: string;
 }
 
 export interface Flaw {

@@ -39,7 +39,10 @@ const PLOTS: readonly (readonly Subject[])[] = [
 const CIRCUMSTANCES = ["none", "none", "none", "broken", "firewall", "unhealthy", "night", "restless", "metered"];
 
 /** The diary of a seed, and what went wrong, if anything. Stories share globals, so tell only one at a time. */
-export async function tellStory(seed: number): Promise<{ diary: readonly string[]; failure?: Error }> {
+export async function tellStory(
+  seed: number,
+  tell = (stage: Stage) => new Story(stage).tell(),
+): Promise<{ diary: readonly string[]; failure?: Error }> {
   const [{ random }, { now }] = [Math, performance];
   // The operator's retries have jitter.
   Math.random = seededRandom(seed);
@@ -47,7 +50,7 @@ export async function tellStory(seed: number): Promise<{ diary: readonly string[
   performance.now = () => 0;
   const stage = new Stage(new Dice(seed));
   try {
-    await new Story(stage).tell();
+    await tell(stage);
     return { diary: stage.world.diary };
   } catch (failure) {
     stage.world.note("FAILED");

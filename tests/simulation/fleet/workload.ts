@@ -59,6 +59,13 @@ export class Workload {
   secret: string | undefined;
   /** Whether the container was failing when that secret came. */
   wasFailingBeforeSecret = false;
+  /** When it last stopped a running container for a new one, and whether that was a fix. */
+  lastSwitch: { readonly atMs: number; readonly isFix: boolean } | undefined;
+  /** The images that it has downloaded before a window, or is downloading. */
+  download: { readonly version: string; readonly endsAtMs: number; state: "pulling" | "done" } | undefined;
+  /** The `startBy` that it was too late for. */
+  #missed: string | undefined;
+  #isFix = false;
   readonly #machine: Host;
   readonly #world: Mailbox;
   #held = NOTHING_HELD;
@@ -88,6 +95,11 @@ export class Workload {
   tick(): void {
     const nowMs = this.#world.nowMs();
     if (nowMs >= (this.#pullEndsAtMs ?? this.#triesAgainAtMs ?? Infinity)) this.#replace();
+    if (this.isPulling && this.#isTooLate()) this.#miss();
+    if (this.download?.state === "pulling" && nowMs >= this.download.endsAtMs) {
+      this.download.state = "done";
+      this.#report(this.#outcome);
+    }
     const container = this.#machine.runs.deployment;
     const followsHealth = this.#outcome.phase === "ready" || this.#outcome.reason === "ContainerUnhealthy";
     if (container === undefined || !followsHealth || this.#triesAgainAtMs !== undefined) return;
@@ -102,6 +114,8 @@ export class Workload {
     if (before !== undefined && before.deploymentId !== entry?.deploymentId) this.#remove(before);
     if (entry === undefined || JSON.stringify(entry) === JSON.stringify(before)) return;
     machine.pace.onChange(this.#world.nowMs());
+    const isDownloaded = this.download?.state === "done" && this.download.version === entry.version;
+    this.#followNext(entry);
     const isRekeyed = entry.values?.secrets?.key !== before?.values?.secrets?.key;
     if (isRekeyed) this.#takeSecret(entry.values?.secrets?.key);
     const content = contentOf(entry);
@@ -109,16 +123,40 @@ export class Workload {
     // What the agent has taken back waits for a new revision. Any other failure is tried again at a new generation.
     const stamp = this.#outcome.reason === "RolledBack" ? "revision" : "generation";
     const isRetried = this.isFailing && entry[stamp] !== before?.[stamp];
-    if (isSame && (this.isPulling || !isRekeyed && !isRetried)) return this.#report(this.#outcome);
-    this.#pullEndsAtMs = this.#triesAgainAtMs = undefined;
+    const isRenewed = this.#missed !== undefined && entry.startBy !== this.#missed;
+    if (isSame && (this.isPulling || !isRekeyed && !isRetried && !isRenewed)) return this.#report(this.#outcome);
+    this.#pullEndsAtMs = this.#triesAgainAtMs = this.#missed = undefined;
+    this.#isFix = this.isFailing;
     const container = machine.runs.deployment;
     // Nobody else knows which container it has gone back to, or has kept.
     if (!isSame) machine.changed.deployment = { fromMs: this.#world.nowMs(), untilMs: this.#world.nowMs() };
     if (container?.content !== content) {
+      if (this.#isTooLate()) return this.#miss();
       this.#pullEndsAtMs = machine.begin("deployment", content, entry.revision);
+      if (isDownloaded || isRenewed) this.#pullEndsAtMs = this.#world.nowMs();
       this.#report({ phase: "progressing", reason: "Pulling" });
     } else if (this.#runningSecret === this.secret) this.#reportRunning(container);
     else this.#replace();
+  }
+
+  #followNext({ next }: HeldEntry): void {
+    if (this.#machine.traits.isOld || next?.version === this.download?.version) return;
+    const endsAtMs = this.#world.nowMs() + this.#machine.traits.installS * 1_000;
+    this.download = next && { version: next.version, endsAtMs, state: "pulling" };
+  }
+
+  #isTooLate(): boolean {
+    const { harmedSinceMs, runs, traits } = this.#machine;
+    const isServing = runs.deployment !== undefined && harmedSinceMs.deployment === undefined;
+    return !traits.isOld && isServing && this.#world.nowMs() >= Date.parse(this.#entry?.startBy ?? "");
+  }
+
+  /** The failure of an earlier try stays in view. */
+  #miss(): void {
+    this.#pullEndsAtMs = undefined;
+    if (this.#triesAgainAtMs !== undefined) return;
+    this.#missed = this.#entry?.startBy;
+    this.#report({ phase: "pending", reason: "WaitingForWindow" });
   }
 
   onCrash(container: Program): void {
@@ -161,10 +199,12 @@ export class Workload {
     const [content, running] = [contentOf(this.#entry), machine.runs.deployment];
     const symptom = machine.flawOf(content)?.symptom;
     const isNew = running?.content !== content;
+    if (this.#isTooLate()) return this.#miss();
     this.#pullEndsAtMs = this.#triesAgainAtMs = undefined;
     if (isNew && (!machine.canDownload || symptom === "unavailable")) {
       return this.#fail("ImageUnavailable", WORKLOAD_RETRY_MAX_MS);
     }
+    if (running !== undefined) this.lastSwitch = { atMs: this.#world.nowMs(), isFix: this.#isFix };
     if (symptom === "neverStarts" || isTypo(this.secret)) return this.#fail("ContainerFailed", REPLACE_RETRY_MS);
     // The first container has no trial, as there is nothing to go back to.
     if (machine.isUnhealthy && running !== undefined) return this.#fail("ContainerUnhealthy", REPLACE_RETRY_MS);
@@ -198,6 +238,8 @@ export class Workload {
     this.#machine.say(BUCKETS.deploymentStatus, deploymentStatusKey(id, identity.deploymentId), {
       ...{ schema: 1, deviceId: id, ...identity, phase, reason },
       ...isOld && { version: undefined, revision: undefined },
+      missed: this.#missed,
+      download: this.download && { version: this.download.version, state: this.download.state },
       error: this.isFailing ? `app: ${reason}` : undefined,
       containers: [{ name: "app", state: reason === "ContainerRestarts" ? "restarting" : states[phase], restarts }],
       since: this.#outcomeSince,

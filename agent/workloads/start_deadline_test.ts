@@ -1,0 +1,48 @@
+import { assert, assertEquals } from "@std/assert";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
+
+const NEW_IMAGE = "registry.example/app:2";
+const OLD = entryOf(1, [containerOf("app")]);
+const NEW = { ...entryOf(1, [containerOf("app", { image: NEW_IMAGE })]), generation: OLD.generation + 1 };
+const NEXT = { version: "next", images: [{ image: NEW_IMAGE }] };
+
+const viewOf = (world: WorkloadWorld) => world.life.views[0];
+const inMs = (world: WorkloadWorld, ms: number) => new Date(world.clock.nowMs() + ms).toISOString();
+
+/** Its window has closed, which does not keep a first install waiting. */
+async function install(world: WorkloadWorld): Promise<void> {
+  world.desire([{ ...OLD, startBy: inMs(world, -1) }]);
+  world.begin();
+  await world.until("it is ready", () => viewOf(world)?.phase === "ready");
+}
+
+Deno.test("the next images are downloaded, also after a failure, while no container changes", () =>
+  WorkloadWorld.use(async (world) => {
+    await install(world);
+    const before = world.changes();
+    world.desire([{ ...OLD, next: NEXT }]);
+    await world.until("the download fails", () => viewOf(world)?.download?.state === "failed");
+    world.engine.registry.set(NEW_IMAGE, "image");
+    await world.until("the download is over", () => viewOf(world)?.download?.state === "done");
+    assert(world.engine.images.has(NEW_IMAGE));
+    assertEquals([viewOf(world)?.phase, world.changes()], ["ready", before]);
+  }));
+
+Deno.test("a change whose download ends after the window waits for the next one, also through a restart", () =>
+  WorkloadWorld.use(async (world) => {
+    await install(world);
+    const [before, startBy, link] = [world.changes(), inMs(world, 30_000), Promise.withResolvers<void>()];
+    world.engine.registry.set(NEW_IMAGE, "image");
+    world.engine.before = (_, what) => what.startsWith("pull") ? link.promise : undefined;
+    world.desire([{ ...NEW, startBy }]);
+    await world.until("it is too late", () => viewOf(world)?.missed === startBy).finally(link.resolve);
+    await world.until("the image is there", () => world.engine.images.has(NEW_IMAGE));
+    await world.end();
+    world.begin();
+    await world.clock.advance(120_000);
+    assertEquals([viewOf(world)?.reason, world.changes()], ["WaitingForWindow", before]);
+    world.desire([{ ...NEW, startBy: inMs(world, 30_000) }]);
+    await world.until("it has switched", () => viewOf(world)?.phase === "ready");
+    assertEquals(viewOf(world)?.missed, undefined);
+  }));

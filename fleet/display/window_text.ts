@@ -1,0 +1,79 @@
+/**
+ * Change windows in words, the same in previews, descriptions and findings.
+ *
+ * @module
+ */
+import type { NamedDevices, WindowStatus } from "../../contracts/change_window.ts";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import type { DeploymentStatus, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { localTimeText } from "../../lib/window_times.ts";
+import type { Advice, Field } from "./blocks.ts";
+import { counted, joined, partialList, withCause } from "./format.ts";
+
+export function windowFields({ spec, status }: FleetDeployment): Field[] {
+  if (spec.window === undefined) return [];
+  const { days, end, start, timeZone = "each device's time zone" } = spec.window;
+  const skipped = spec.skipWindowFor === workloadVersion(spec.podmanV0) ? "; skipped for this workload" : "";
+  const waits = status?.window;
+  return [
+    ["Window", `${days?.join(", ") ?? "daily"} ${start} to ${end} in ${timeZone}${skipped}`],
+    ["Next window", waits && joined(openingLines(waits), "; ")],
+    [
+      "Downloaded",
+      waits?.downloaded ? `${waits.downloaded} of ${counted(waits.waiting, "waiting device")}` : undefined,
+    ],
+  ];
+}
+
+/** Such as `12 devices from Tue 2026-06-02 02:00 to 05:00 Europe/Berlin`. */
+export function openingLines({ noTimeZone, openings, waiting }: WindowStatus): string[] {
+  const lines = openings.map(({ closesAt, devices, opensAt, timeZone }) => {
+    const from = localTimeText(timeZone, Date.parse(opensAt));
+    const to = localTimeText(timeZone, Date.parse(closesAt)).slice(-"00:00".length);
+    return `${counted(devices, "device")} from ${from} to ${to} ${timeZone}`;
+  });
+  const others = openings.reduce((rest, { devices }) => rest - devices, waiting - (noTimeZone?.devices ?? 0));
+  return others > 0 ? [...lines, `${counted(others, "device")} in other time zones`] : lines;
+}
+
+/** The waiting devices that need a person. */
+export function windowAdvice(status: WindowStatus | undefined): Advice[] {
+  const advice = (code: string, named: NamedDevices | undefined, problem: string, step: string): Advice[] => {
+    if (named === undefined) return [];
+    const devices = `${counted(named.devices, "device")} (${partialList(named.names, named.devices)})`;
+    return [{ code, problem: `${devices} ${problem}`, steps: [step] }];
+  };
+  return [
+    ...advice(
+      "NoTimeZone",
+      status?.noTimeZone,
+      "will not change: the time zone is unknown, or the agent is too old to report it",
+      "set spec.window.timeZone to a known zone, or upgrade the agent",
+    ),
+    ...advice(
+      "OfflineInWindow",
+      status?.absent,
+      "stayed offline throughout the last window",
+      "leave the power on, move the window, or use 'fleetctl deployment skip-window'",
+    ),
+    ...advice(
+      "DownloadFailed",
+      status?.downloadFailed,
+      withCause("could not download the new images", status?.downloadError),
+      "fix the image, the registry or the device before the window opens; the agent retries",
+    ),
+    ...advice(
+      "AgentTooOld",
+      status?.tooOld,
+      "may switch after the window closes: the agent is too old to download beforehand",
+      "upgrade the agent",
+    ),
+  ];
+}
+
+const DOWNLOAD_TEXTS = { pulling: "downloading", done: "downloaded", failed: "cannot download" };
+
+/** Such as `downloaded the next images`. */
+export function downloadText({ download }: DeploymentStatus): string | undefined {
+  return download && `${DOWNLOAD_TEXTS[download.state]} the next images`;
+}

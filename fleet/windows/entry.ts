@@ -1,0 +1,184 @@
+/**
+ * Applies a deployment's window to the entry that the rollouts would give a device. It withholds a change outside the
+ * window, sets the time by which the device must start it, and names the images to download meanwhile.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { StagedEntry } from "../../contracts/deployment_rollout.ts";
+import { sha256Hex } from "../../contracts/digest.ts";
+import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { assignEntry, type Assignment } from "../deployments/assignment.ts";
+import { entryContent, storedEntry } from "../deployments/entries.ts";
+import { changedAtMs, entryState, hasAnswered } from "../deployments/reports.ts";
+import { deploymentChange, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
+import { isSuspectUnproven } from "../deployments/standing.ts";
+import { gateOf } from "../rollout/gate.ts";
+import { sameJson } from "../same_json.ts";
+import { latestLogins } from "../secrets/device_values.ts";
+import type { Opening } from "../../lib/window_times.ts";
+import {
+  canStart,
+  EXPIRED,
+  isFirstInstall,
+  missedPart,
+  needsWindow,
+  recoverInWindow,
+  standingInWindow,
+  windowOf,
+  type WindowStanding,
+} from "./waiting.ts";
+
+/** Devices start within this time after their window opens, in ms, so that they do not all stop in the same second. */
+export const SPREAD_MAX_MS = 120_000;
+/** The spread takes at most one part in this many of a short window. */
+const SPREAD_ONE_IN = 10;
+
+export interface WindowAssignment extends Assignment {
+  /** How soon time alone changes it. */
+  readonly recheckMs?: number | undefined;
+}
+
+interface Situation {
+  readonly deployment: StagedDeployment;
+  readonly view: WorkloadView;
+  readonly standing: WindowStanding;
+  /** The end of the device's window, if it may start a change now. */
+  readonly openUntil: string | undefined;
+  readonly nowMs: number;
+}
+
+/**
+ * {@link assignEntry}, for a deployment that may have a window.
+ *
+ * @param mayDownload False while `maxInFlight` other devices are downloading
+ */
+export function assignInWindow(
+  deployment: StagedDeployment,
+  stored: WorkloadView,
+  nowMs: number,
+  mayDownload: boolean,
+): WindowAssignment {
+  const { spec } = deployment.resource;
+  const view = recoverInWindow(deployment, stored);
+  const { next, startBy } = view.entry?.document ?? {};
+  if (view.isOnHold || (spec.window ?? next ?? startBy) === undefined) return assignEntry(deployment, view);
+
+  const standing = standingInWindow(deployment, view, nowMs);
+  const window = windowOf(spec, view.device, nowMs);
+  const startsMs = window && window.opensMs + delayMs(view.device.metadata.name, window);
+  const mayStart = window !== undefined && canStart(deployment, view, nowMs) && nowMs >= (startsMs ?? 0);
+  const openUntil = mayStart ? new Date(window.closesMs).toISOString() : undefined;
+  const situation = { deployment, view, standing, openUntil, nowMs };
+  const given = assignEntry(deployment, view, standing);
+  const { put, ...rest } = changed(given, situation) ?? kept(given, situation);
+
+  const isSettled = standing.wait === undefined && standing.outcome?.kind === "succeeded" && !standing.isWaiting;
+  const edgeMs = [window?.opensMs, startsMs, window?.closesMs].find((atMs) => atMs !== undefined && atMs > nowMs);
+  const recheckMs = edgeMs === undefined || isSettled ? undefined : edgeMs - nowMs;
+  const entry = put && withTimeOfChange(withDownload(put, situation, mayDownload), view);
+  return { ...rest, ...entry && { put: entry }, recheckMs };
+}
+
+function delayMs(deviceId: string, { closesMs, opensMs }: Opening): number {
+  const share = Number.parseInt(sha256Hex(deviceId).slice(0, 4), 16) / 0x10000;
+  return Math.floor(share * Math.min(SPREAD_MAX_MS, (closesMs - opensMs) / SPREAD_ONE_IN));
+}
+
+/** The assignment, if it gives the device other content and may do so now. */
+function changed(given: Assignment, { deployment, openUntil, view }: Situation): Assignment | undefined {
+  const { entry } = view;
+  if (given.put === undefined) return given.withdraw && given;
+  const content = entryContent(given.put);
+  const isSame = entry?.version === content.version && entry.values === content.values;
+  const missed = missedPart(deployment, view);
+  // New values must not start a workload that has lost its place.
+  if (entry?.identity === content.identity && (isSame || missed === "version")) return undefined;
+  // A retry leaves a device that is still downloading with the time that it was given.
+  if (isSame && missed === undefined && view.report?.phase !== "failed") {
+    return { ...given, put: defined({ ...given.put, startBy: entry.document.startBy }) };
+  }
+  const mustWait = needsWindow(deployment, view, content);
+  if (mustWait && openUntil === undefined) return undefined;
+  // After a data loss, what looks like a first install may replace containers. The agent knows which it is.
+  const { skipWindowFor, window } = deployment.resource.spec;
+  const mayReplace = isFirstInstall(view) && window !== undefined && skipWindowFor !== content.version;
+  const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED : undefined;
+  return { ...given, put: defined({ ...given.put, startBy }) };
+}
+
+/** The device keeps the content of its entry. Only its settings and the time by which it must start may change. */
+function kept({ put: offered }: Assignment, situation: Situation): Assignment {
+  const { deployment, view, view: { device, entry, unknown } } = situation;
+  if (entry === undefined || unknown !== undefined) return {};
+  const { identity, values } = offered === undefined ? { identity: undefined } : entryContent(offered);
+  const settings = identity === entry.identity && values === entry.values ? offered : undefined;
+  // A rewritten entry would look as if the device had gone before it could take it.
+  if (device.status?.liveness !== "Online") return defined({ put: settings });
+  const startBy = nextStartBy(situation);
+  const put = defined({ ...settings ?? storedEntry(entry), startBy });
+  const missed = missedPart(deployment, view);
+  const needsTurn = missed !== undefined && startBy !== entry.document.startBy;
+  return needsTurn ? { put, reliesOn: [missed, "open"] } : { put };
+}
+
+/** Follows edits of the window while the device is at work, and gives it the next window if it was too late. */
+function nextStartBy(situation: Situation): string | undefined {
+  const { deployment, nowMs, openUntil, view, view: { device, entry, report } } = situation;
+  const { spec } = deployment.resource;
+  const startBy = entry?.document.startBy;
+  if (entry === undefined || startBy === undefined) return undefined;
+  if (missedPart(deployment, view) !== undefined) {
+    if (!hasTurnAgain(situation)) return startBy;
+    return needsWindow(deployment, view, entry) ? openUntil ?? startBy : undefined;
+  }
+  const state = entryState(entry, report);
+  if (state === "ready") return startBy;
+  const isExpired = Date.parse(startBy) <= nowMs;
+  // The device is about to report whether it was in time.
+  if (state === "pending" && isExpired) return startBy;
+  if (spec.window === undefined || spec.skipWindowFor === entry.version) return undefined;
+  const isClosed = (windowOf(spec, device, nowMs)?.opensMs ?? Infinity) > nowMs;
+  return openUntil ?? (isClosed && !isExpired ? EXPIRED : startBy);
+}
+
+function hasTurnAgain({ deployment, standing, view }: Situation): boolean {
+  const { records, resource: { spec } } = deployment;
+  const part = missedPart(deployment, view) ?? "version";
+  const target = standing[part];
+  if (spec.paused) return false;
+  // What it has missed is no longer the change that is being rolled out.
+  if (!target?.hasMissedWindow) return !isSuspectUnproven(deployment, view);
+  return gateOf(records[part], spec, view.device.metadata.name, target) === "open";
+}
+
+/** Inside the window a download would race with the device's turn, so one begins only while the window is closed. */
+function withDownload(put: StagedEntry, situation: Situation, mayDownload: boolean): StagedEntry {
+  const { deployment: { resource, resource: { spec } }, nowMs, standing: { wait }, view: { entry, source } } =
+    situation;
+  const { content: version } = deploymentChange(resource);
+  const isClosed = wait?.window !== undefined && wait.window.opensMs > nowMs;
+  const begins = wait?.download === "due" && wait.isOnline && isClosed && mayDownload && !spec.paused;
+  const goesOn = entry?.document.next?.version === version;
+  if (entryContent(put).version === version || !(begins || goesOn)) return defined({ ...put, next: undefined });
+  const images = spec.podmanV0.containers.filter(({ pullPolicy }) => pullPolicy !== "never")
+    .map(({ image, pullPolicy }) => defined({ image, pullPolicy }));
+  // The new images may come from a registry that the present workload does not use.
+  const logins = [put.podmanV0, spec.podmanV0]
+    .flatMap((workload) => Object.entries((source && latestLogins(workload, source, entry?.document)) ?? {}));
+  const distinct = [...new Map(logins)].slice(0, DEPLOYMENT_CONTAINERS_MAX);
+  return defined({
+    ...put,
+    next: { version, images },
+    logins: distinct.length === 0 ? undefined : Object.fromEntries(distinct),
+  });
+}
+
+/** Announcing a download or a window changes no container, so trouble on the device must not be blamed on that write. */
+function withTimeOfChange(put: StagedEntry, { entry, report }: WorkloadView): StagedEntry {
+  if (entry === undefined || !hasAnswered(entry, report) || entryState(entry, report) === "pending") return put;
+  const { identity, values } = entryContent(put);
+  const isAnnouncement = put.startBy !== entry.document.startBy || !sameJson(put.next, entry.document.next);
+  if (!isAnnouncement || identity !== entry.identity || values !== entry.values) return put;
+  return defined({ ...put, changedAtMs: changedAtMs(entry, report) });
+}

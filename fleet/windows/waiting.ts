@@ -1,0 +1,202 @@
+/**
+ * Which changes wait for a device's window, and where a device that waits stands in the rollouts.
+ *
+ * The operator gives a device a change only while its window is open, and writes the window's end into the entry as
+ * `startBy`. An agent that is too late for that keeps its containers and reports the time as `missed`. The change then
+ * counts as never sent, and needs a new place in the next window.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import { valuesDigest } from "../../contracts/secrets.ts";
+import { recover } from "../deployments/recovery.ts";
+import { type Report, reportedVersion } from "../deployments/reports.ts";
+import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
+import {
+  contentName,
+  type DeploymentStanding,
+  isFailing,
+  ranWell,
+  standingOf,
+  suspectOf,
+} from "../deployments/standing.ts";
+import { valuesFor, valuesWith } from "../deployments/values.ts";
+import { wasAbsentDuring } from "../devices/absences.ts";
+import { isCanary, type Target } from "../rollout/target.ts";
+import { isTimeZone, type Opening, openingAt, openingBefore } from "../../lib/window_times.ts";
+
+/** A `startBy` that has always passed: the device may install the entry, but replaces no containers for it. */
+export const EXPIRED = new Date(0).toISOString();
+
+/** A device that may take a change only in its window. */
+export interface Wait {
+  /** Undefined if its time zone is unknown. */
+  readonly window: (Opening & { readonly timeZone: string }) | undefined;
+  readonly isCanary: boolean;
+  readonly isOnline: boolean;
+  /** Whether it was offline throughout its last window. */
+  readonly wasAbsent: boolean;
+  readonly isTooOld: boolean;
+  /** `due` if it has yet to be told of the images. Undefined if it downloads nothing beforehand. */
+  readonly download: "due" | NonNullable<Report["download"]>["state"] | undefined;
+  readonly downloadError: string | undefined;
+}
+
+export interface WindowStanding extends DeploymentStanding {
+  readonly wait?: Wait | undefined;
+}
+
+/** The digests of a workload and its values. */
+export interface Content {
+  readonly version: string;
+  readonly values?: string | undefined;
+}
+
+/** The device's present or next window. Undefined without a window, or a known time zone. */
+export function windowOf({ window }: FleetDeploymentSpec, { status }: Device, nowMs: number): Wait["window"] {
+  const timeZone = window?.timeZone ?? status?.inventory?.timeZone;
+  if (window === undefined || timeZone === undefined || !isTimeZone(timeZone)) return undefined;
+  const opening = openingAt(window, timeZone, nowMs);
+  return opening && { ...opening, timeZone };
+}
+
+/** A restore loses the `startBy` of each entry. A rebuilt one must not let the device finish a change at any hour. */
+export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadView): WorkloadView {
+  const view = recover(deployment, stored);
+  const { entry, report } = view;
+  if (entry === undefined || stored.entry !== undefined) return view;
+  const startBy = report?.missed ?? (deployment.resource.spec.window && EXPIRED);
+  return startBy === undefined ? view : { ...view, entry: { ...entry, document: { ...entry.document, startBy } } };
+}
+
+/** The part of its entry that the device was too late for. Only the device can tell: a silent one may have switched. */
+export function missedPart(deployment: StagedDeployment, { entry, report }: WorkloadView): Part | undefined {
+  if (entry === undefined || report?.missed === undefined || report.missed !== entry.document.startBy) return undefined;
+  return suspectOf(deployment, entry) === "values" ? "values" : "version";
+}
+
+export function isFirstInstall({ entry, unknown }: WorkloadView): boolean {
+  return entry === undefined && unknown === undefined;
+}
+
+function hasFailed(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return view.report?.phase === "failed" || isFailing(deployment, view);
+}
+
+/** Whether the device may switch to this content only in its window. */
+export function needsWindow(deployment: StagedDeployment, view: WorkloadView, { values, version }: Content): boolean {
+  const { skipWindowFor, window } = deployment.resource.spec;
+  const { entry, report } = view;
+  if (window === undefined || isFirstInstall(view) || hasFailed(deployment, view)) return false;
+  const isRunning = report?.phase === "ready" && reportedVersion(report, [entry]) === version;
+  if (isRunning && report.values === values) return false;
+  const missed = missedPart(deployment, view);
+  if (entry?.version !== version || missed === "version") {
+    return skipWindowFor !== version && !isReturn(deployment, view, version);
+  }
+  if (missed === undefined && entry.values === values) return false;
+  return !ranWell(deployment, view).includes(contentName(version, values));
+}
+
+/** A version that has become stable in another time zone is still new to the devices that run an earlier one. */
+function isReturn(deployment: StagedDeployment, view: WorkloadView, version: string): boolean {
+  const { resource, stable, workloadGeneration } = deployment;
+  const { entry } = view;
+  const at = stable.findIndex(({ digest }) => digest === version);
+  const known = stable[at];
+  if (known === undefined || entry === undefined || version !== deploymentChange(resource).content) return false;
+  if (stable.slice(at).some(({ digest }) => digest === entry.version)) return false;
+  const hasRunIt = ranWell(deployment, view).some((name) => name.startsWith(version));
+  return hasRunIt || known.generation < Math.min(entry.generation, workloadGeneration);
+}
+
+/** Whether the device can be given a change that needs its window. One that is still downloading would only block a place. */
+export function canStart(deployment: StagedDeployment, view: WorkloadView, nowMs: number): boolean {
+  const window = windowOf(deployment.resource.spec, view.device, nowMs);
+  const isOpen = window !== undefined && window.opensMs <= nowMs;
+  return isOpen && view.device.status?.liveness === "Online" && downloadOf(deployment, view) !== "pulling";
+}
+
+function downloadOf({ resource }: StagedDeployment, { device, entry, report }: WorkloadView): Wait["download"] {
+  const { content } = deploymentChange(resource);
+  if (entry === undefined || entry.version === content || !device.status?.workloads?.windows) return undefined;
+  if (entry.document.next?.version !== content) return "due";
+  return report?.download?.version === content ? report.download.state : "pulling";
+}
+
+/** {@link standingOf}, for a deployment that may have a window. */
+export function standingInWindow(deployment: StagedDeployment, view: WorkloadView, nowMs: number): WindowStanding {
+  const standing = standingOf(deployment, view);
+  const { spec } = deployment.resource;
+  const missed = missedPart(deployment, view);
+  if (spec.window === undefined && missed === undefined) return standing;
+  const needs = partsNeedingWindow(deployment, view, standing);
+  const isInside = canStart(deployment, view, nowMs);
+  const hasZone = windowOf(spec, view.device, nowMs) !== undefined;
+  // Closing the gate takes back an entry that an offline device never got. An older agent would start it at any hour.
+  const hasDeadline = (view.entry?.document.startBy ?? EXPIRED) !== EXPIRED;
+
+  const restated = (part: Part): Target | undefined => {
+    const sent = standing[part];
+    if (sent === undefined) return undefined;
+    const isMissed = missed !== undefined && sent.toldAtMs !== undefined;
+    const target = isMissed ? unsent(sent, part === missed && !spec.paused) : sent;
+    if (target.toldAtMs !== undefined) {
+      return target.stage === "due" && hasDeadline && !isInside ? { ...target, isOutsideWindow: true } : target;
+    }
+    // The canaries may have to wait for their window, and a fix must not.
+    if (hasFailed(deployment, view)) return { ...target, skipsCanaries: true };
+    if (!needs[part] || isInside) return target;
+    const outside = { ...target, isOutsideWindow: true, slot: undefined };
+    if (hasZone) return { ...outside, stage: "waiting" };
+    return { ...outside, stage: "incapable", problem: "has no known time zone for its change window" };
+  };
+  return {
+    ...standing,
+    isWaiting: standing.isWaiting || missed !== undefined,
+    version: restated("version"),
+    values: restated("values"),
+    wait: needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined,
+  };
+}
+
+function partsNeedingWindow(
+  deployment: StagedDeployment,
+  view: WorkloadView,
+  standing: DeploymentStanding,
+): Record<Part, boolean> {
+  const { entry, source } = view;
+  const { resource } = deployment;
+  const missed = missedPart(deployment, view);
+  const needs = (version: string, values: string | undefined) => needsWindow(deployment, view, { version, values });
+  const isUnsent = standing.version?.toldAtMs === undefined || missed === "version";
+  const interim = valuesDigest(valuesWith(deployment, view, resource.spec.podmanV0));
+  const latest = entry && valuesFor(deployment, source, entry.document.podmanV0, entry.document).latest;
+  return {
+    version: isUnsent && needs(deploymentChange(resource).content, interim),
+    values: entry !== undefined && needs(entry.version, valuesDigest(latest)),
+  };
+}
+
+function unsent(target: Target, isDue: boolean): Target {
+  const slot = isDue && target.slot !== undefined ? "wants" : undefined;
+  return { ...target, stage: isDue ? "due" : "waiting", slot, toldAtMs: undefined, hasMissedWindow: true };
+}
+
+function waitOf(deployment: StagedDeployment, view: WorkloadView, nowMs: number): Wait {
+  const { spec } = deployment.resource;
+  const { device, device: { metadata, status }, isOnHold, report } = view;
+  const window = windowOf(spec, device, nowMs);
+  const last = spec.window && window && openingBefore(spec.window, window.timeZone, nowMs);
+  const download = downloadOf(deployment, view);
+  return {
+    window,
+    isCanary: isCanary(metadata),
+    isOnline: status?.liveness === "Online" && !isOnHold,
+    wasAbsent: last !== undefined && wasAbsentDuring(status, last),
+    isTooOld: status?.workloads?.windows !== true,
+    download,
+    downloadError: download === "failed" ? report?.download?.error : undefined,
+  };
+}

@@ -1,0 +1,43 @@
+/**
+ * The part of a preview that says when devices change under a window, and which ones may not.
+ *
+ * @module
+ */
+import type { WindowStatus } from "../../contracts/change_window.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { deploymentChange } from "../../fleet/deployments/rollout.ts";
+import { counted } from "../../fleet/display/format.ts";
+import { openingLines, windowAdvice } from "../../fleet/display/window_text.ts";
+import type { StagedResource } from "../../fleet/resource_store.ts";
+import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
+import { soakMsOf } from "../../fleet/rollout/change.ts";
+import { localTimeText } from "../../lib/window_times.ts";
+import { type Forecast, forecast, waitsOf, windowStatusOf } from "../../fleet/windows/outlook.ts";
+import { printable } from "../../lib/printable.ts";
+import type { Paint } from "../render/terminal.ts";
+import type { PredictedTarget } from "./rollout_targets.ts";
+
+export type WindowPreview = WindowStatus & Partial<Forecast>;
+
+/** Undefined if no device would wait for a window. */
+export function windowPreview(
+  resource: StagedResource,
+  targets: ReadonlyMap<string, PredictedTarget>,
+  nowMs: number,
+): WindowPreview | undefined {
+  if (resource.kind !== "FleetDeployment") return undefined;
+  const waits = waitsOf(targets);
+  const status = windowStatusOf(waits);
+  const soakMs = soakMsOf({ change: deploymentChange(resource), overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS) });
+  return status && { ...status, ...forecast(waits, resource.spec, soakMs, nowMs) };
+}
+
+export function* windowLines(preview: WindowPreview, paint: Paint): Iterable<string> {
+  const { lastStartAt, windows } = preview;
+  for (const line of openingLines(preview)) yield `in their window: ${printable(line)}`;
+  if (windows !== undefined && lastStartAt !== undefined) {
+    const last = `the last device starts at about ${localTimeText("UTC", Date.parse(lastStartAt))} UTC`;
+    yield `with its waves and soak, it needs ${counted(windows, "window")}; ${last}`;
+  }
+  for (const { problem } of windowAdvice(preview)) yield paint(printable(problem), "busy");
+}

@@ -1,0 +1,57 @@
+/**
+ * `fleetctl deployment skip-window`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { checkedName } from "../arguments.ts";
+import { reviewChange, withSpec } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
+import { changeFields } from "../changes/write.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
+import { notFound } from "./listing.ts";
+
+const KIND = "FleetDeployment";
+
+const HELP = `
+Apply the hotfix first. Canaries and waves still apply. The next workload, and a changed secret or
+label, wait for the window again.
+
+Examples:
+  fleetctl deployment skip-window web --dry-run  show which devices would change now
+  fleetctl deployment skip-window web`;
+
+export function addSkipWindow(parent: Command, runner: CommandRunner): void {
+  addChangeOptions(parent.command("skip-window"))
+    .description("let the present workload start outside the change window")
+    .argument("<name>", "deployment name", (name) => checkedName(parent, KIND, name))
+    .addHelpText("after", HELP)
+    .action((name: string, options: ChangeOptions) => runner.connected(skipWindowCommand, { ...options, name }));
+}
+
+async function skipWindowCommand(
+  options: ChangeOptions & { readonly name: string },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const { dryRun, name } = options;
+  const report = (text: string) => terminal.out(`${qualifiedName(KIND, name)} ${text}\n`).then(() => EXIT.ok);
+  const seen = await store.get(KIND, name);
+  if (seen === null) return await notFound(KIND, name, context);
+  if (seen.spec.window === undefined) return await report("unchanged (it has no window)");
+  const version = workloadVersion(seen.spec.podmanV0);
+  const fields = { skipWindowFor: version };
+  const target = { ...options, kind: KIND, names: [name], neverRemoves: true } as const;
+  await reviewChange("Skip the window of", target, (resource) => withSpec(resource, fields), context);
+  if (dryRun) return EXIT.ok;
+  const result = await changeFields("skip the window of", store, KIND, name, ({ spec }) => {
+    if (workloadVersion(spec.podmanV0) === version) return spec.skipWindowFor === version ? null : fields;
+    throw conflictError("skip the window of", KIND, name, "its workload has just been edited");
+  });
+  if (result === null) return await notFound(KIND, name, context);
+  return await report(result.changed ? `skips its window for workload ${version}` : "unchanged (already skipped)");
+}

@@ -1,0 +1,114 @@
+/**
+ * When a change window opens and closes in a time zone. It uses `Intl`, because compiled programs may run on a runtime
+ * without `Temporal`.
+ *
+ * @module
+ */
+import { type ChangeWindow, WEEKDAYS } from "../contracts/change_window.ts";
+import { decodeError } from "../contracts/codec.ts";
+import type { FleetError } from "../contracts/errors.ts";
+
+const MINUTE_MS = 60_000;
+const DAY_MS = 86_400_000;
+/** The offset of every time zone is a multiple of this, in ms. */
+const OFFSET_STEP_MS = 15 * MINUTE_MS;
+/** How far away a window can be, in days: two weeks, if daylight saving time skips a weekly one. */
+const SEARCHED_DAYS = 16;
+/** How many answers of `Intl`, which is slow, are remembered. Devices choose the zones, so there must be a limit. */
+const REMEMBERED_MAX = 4_096;
+
+/** One occurrence of a window. */
+export interface Opening {
+  readonly opensMs: number;
+  readonly closesMs: number;
+}
+
+const formats = new Map<string, Intl.DateTimeFormat | null>();
+const instants = new Map<string, number>();
+
+function remembered<V>(known: Map<string, V>, key: string, find: () => V): V {
+  if (known.size >= REMEMBERED_MAX) known.clear();
+  if (!known.has(key)) known.set(key, find());
+  return known.get(key) as V;
+}
+
+function formatOf(timeZone: string): Intl.DateTimeFormat | null {
+  return remembered(formats, timeZone, () => {
+    try {
+      return new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error;
+      return null;
+    }
+  });
+}
+
+export function isTimeZone(name: string): boolean {
+  return formatOf(name) !== null;
+}
+
+function offsetMs(timeZone: string, atMs: number): number {
+  const [, sign, time = "00:00"] = /GMT([+-])(\d\d:\d\d)/.exec(formatOf(timeZone)?.format(atMs) ?? "") ?? [];
+  return sign === "-" ? -sinceMidnightMs(time) : sinceMidnightMs(time);
+}
+
+function sinceMidnightMs(time: string): number {
+  return (Number(time.slice(0, 2)) * 60 + Number(time.slice(3))) * MINUTE_MS;
+}
+
+/**
+ * The first moment at which the zone's clocks show this time or a later one. That also settles the times that daylight
+ * saving skips or repeats.
+ *
+ * @param localMs The local date and time, read as if it were UTC
+ */
+function instantOf(timeZone: string, localMs: number): number {
+  return remembered(instants, `${timeZone} ${localMs}`, () => {
+    let atMs = localMs - Math.max(offsetMs(timeZone, localMs - DAY_MS), offsetMs(timeZone, localMs + DAY_MS));
+    while (atMs + offsetMs(timeZone, atMs) < localMs) atMs += MINUTE_MS;
+    return atMs;
+  });
+}
+
+/** Day by day, from just before `atMs` forwards, or from just after it backwards. */
+function* openingsFrom(window: ChangeWindow, timeZone: string, atMs: number, step: 1 | -1): Generator<Opening> {
+  const [startMs, endMs] = [sinceMidnightMs(window.start), sinceMidnightMs(window.end)];
+  for (let days = -2; days <= SEARCHED_DAYS; days++) {
+    const midnightMs = (Math.floor(atMs / DAY_MS) + step * days) * DAY_MS;
+    const weekday = WEEKDAYS[new Date(midnightMs).getUTCDay()];
+    if (window.days?.every((day) => day !== weekday)) continue;
+    const opensMs = instantOf(timeZone, midnightMs + startMs);
+    const closesMs = instantOf(timeZone, midnightMs + endMs + (endMs < startMs ? DAY_MS : 0));
+    if (opensMs < closesMs) yield { opensMs, closesMs };
+  }
+}
+
+/** The window that is open at this time, or else the next one. */
+export function openingAt(window: ChangeWindow, timeZone: string, atMs: number): Opening | undefined {
+  return openingsFrom(window, timeZone, atMs, 1).find(({ closesMs }) => closesMs > atMs);
+}
+
+/** The latest window that had closed by this time. */
+export function openingBefore(window: ChangeWindow, timeZone: string, atMs: number): Opening | undefined {
+  return openingsFrom(window, timeZone, atMs, -1).find(({ closesMs }) => closesMs <= atMs);
+}
+
+/** Changes whenever the window may have opened or closed in some time zone. */
+export function windowEpoch(window: ChangeWindow | undefined, atMs: number): string {
+  const edges = window === undefined ? [] : [window.start, window.end];
+  return edges.map((time) => Math.floor((atMs - sinceMidnightMs(time)) / OFFSET_STEP_MS)).join();
+}
+
+/** Such as `Tue 2026-06-02 02:00`. */
+export function localTimeText(timeZone: string, atMs: number): string {
+  const local = new Date(atMs + offsetMs(timeZone, atMs));
+  return `${WEEKDAYS[local.getUTCDay()]} ${local.toISOString().slice(0, 16).replace("T", " ")}`;
+}
+
+/** What the decoder cannot know without the runtime's list of zones. */
+export function timeZoneProblems(window: ChangeWindow | undefined, path: string): FleetError[] {
+  const name = window?.timeZone;
+  // A fixed offset is an hour off for half of the year, and the sign of Etc/GMT+2 is the opposite of the usual one.
+  if (name === undefined || (isTimeZone(name) && !/^EST$|^MST$|[+-]\d/i.test(name))) return [];
+  return [decodeError(`${path}.timeZone`, "must be UTC or the time zone of a place, such as Europe/Berlin")];
+}

@@ -1,0 +1,31 @@
+/**
+ * Keeps the downloads before a window within `maxInFlight`, which is there to protect the network.
+ *
+ * @module
+ */
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { nextDownloads } from "../../fleet/windows/outlook.ts";
+import type { Wait } from "../../fleet/windows/waiting.ts";
+
+export class Downloads {
+  readonly #enqueueDevice: (id: string) => void;
+  /** The devices that may begin, by the deployment's name. */
+  readonly #admitted = new Map<string, ReadonlySet<string>>();
+
+  constructor(enqueueDevice: (id: string) => void) {
+    this.#enqueueDevice = enqueueDevice;
+  }
+
+  mayBegin({ metadata, spec }: FleetDeployment, deviceId: string): boolean {
+    return spec.maxInFlight === undefined || this.#admitted.get(metadata.name)?.has(deviceId) === true;
+  }
+
+  /** Call it after each step of the deployment's rollout. */
+  admit({ metadata: { name }, spec }: FleetDeployment, waits: ReadonlyMap<string, Wait>, nowMs: number): void {
+    const before = this.#admitted.get(name);
+    const ids = spec.maxInFlight === undefined ? [] : nextDownloads(waits, spec.maxInFlight, nowMs);
+    if (ids.length === 0) this.#admitted.delete(name);
+    else this.#admitted.set(name, new Set(ids));
+    for (const id of ids) if (!before?.has(id)) this.#enqueueDevice(id);
+  }
+}

@@ -1,0 +1,35 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { BUILDS, specOf } from "./changes.ts";
+import { World } from "./world.ts";
+
+const apply = async (world: World, spec: object, flags = "") =>
+  await world.command(`apply -f - ${flags}`.trim(), await world.edited("deployment", spec));
+const contents = (world: World) => [...world.machines.values()].map(({ runs }) => runs.deployment?.content);
+
+Deno.test("an older agent is named and waits for a time zone, and an edited window applies to a waiting change", async () => {
+  await using world = new World(100);
+  for (const id of ["new", "old"]) {
+    await world.add(id, { build: BUILDS[0], isOld: id === "old", installS: 10, timeZone: "Asia/Tokyo" });
+  }
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  await apply(world, { ...specOf("deployment", 1), soakSeconds: 0, window: { start: "02:00", end: "03:00" } });
+  await world.run(60);
+  assertStringIncludes(await apply(world, specOf("deployment", 2), "--dry-run"), "1 device (old) will not change");
+  await apply(world, specOf("deployment", 2));
+  await world.run(60);
+  assertEquals(contents(world), [1, 1]);
+  assertStringIncludes((await world.fleetctl("deployment status web")).out, "1 of 2 waiting devices");
+
+  // The world begins at midnight UTC, which is 09:00 in Tokyo.
+  await apply(world, { window: { start: "09:00", end: "10:00" } });
+  await world.run(60);
+  assertEquals(contents(world), [2, 1]);
+  await apply(world, { window: { start: "00:10", end: "00:11", timeZone: "UTC" } });
+  await world.run(30);
+  assertStringIncludes((await world.fleetctl("status")).out, "1 device (old) may switch after the window closes");
+  assertEquals(contents(world), [2, 1]);
+  await world.run(420);
+  assertEquals(contents(world), [2, 2]);
+});
