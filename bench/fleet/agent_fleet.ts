@@ -12,6 +12,7 @@ import { forgetPeak } from "../measure/process_memory.ts";
 import { cpuS, deviceMessages, liveMib, memoryOf, nowS, serverCounts, sum } from "./meters.ts";
 import {
   areWatchesCurrent,
+  askHosts,
   type FleetRun,
   type Operator,
   registerDevices,
@@ -108,14 +109,18 @@ async function meter(read: () => number | Promise<number>): Promise<() => Promis
   };
 }
 
-async function measureRest({ operator, restS, server, size }: Fleet): Promise<Readings> {
+async function measureRest({ hostPids, hosts, operator, restS, server, size }: Fleet): Promise<Readings> {
+  // Otherwise a host may collect the garbage of 2,500 starts during a later phase, which stalls all its agents at once.
+  for (const host of hosts) await askHosts([host], "collect");
   // Nested, so that the cost of reading the outer meters is not counted as CPU at rest.
   const messages = await meter(() => deviceMessages(server));
   const heartbeats = await meter(async () => (await serverCounts(server)).heartbeats);
   const serverCpu = await meter(() => cpuS(server.pid));
   const operatorCpu = await meter(() => cpuS(operator.pid));
+  const agentsCpu = await meter(() => sum(hostPids.map(cpuS)));
   await systemClock.sleep(restS * 1_000);
   return {
+    "rest: agents' CPU per device and hour, ms": (await agentsCpu()).perS * 1_000 * HOUR_S / size,
     "rest: server CPU per device and hour, ms": (await serverCpu()).perS * 1_000 * HOUR_S / size,
     "rest: operator CPU per device and hour, ms": (await operatorCpu()).perS * 1_000 * HOUR_S / size,
     "rest: heartbeats per device and hour": (await heartbeats()).perS * HOUR_S / size,
@@ -177,9 +182,7 @@ async function peakCores(pid: number, work: Promise<unknown>): Promise<number> {
 
 /** Leaves out the heartbeats that succeeded, since routine ones go on meanwhile. */
 async function requestsSinceRestart(hosts: readonly LineServer[]): Promise<number> {
-  return sum(
-    await Promise.all(hosts.map((host) => host.writeLine("requests").then(() => host.readLine()).then(Number))),
-  );
+  return sum(await askHosts(hosts, "requests"));
 }
 
 async function measureRestart({ hostPids, hosts, operator, restS, server, size }: Fleet): Promise<Readings> {
@@ -211,6 +214,7 @@ async function measureRestart({ hostPids, hosts, operator, restS, server, size }
     "restart: requests per reconnect (aim: 5)": requestsWhenBack / size + 1,
     "restart: requests per device afterwards": (await requestsSinceRestart(hosts) - requestsWhenBack) / size,
     "restart: agents' CPU, s": agentsCpuS,
+    "restart: agents' longest stall, s": Math.max(...await askHosts(hosts, "stall")) / 1_000,
     "restart: server CPU, s": serverCpuS,
     "restart: server peak load, cores": peak,
     "restart: server peak load afterwards, cores": laterPeak,

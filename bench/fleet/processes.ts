@@ -29,7 +29,9 @@ const POLL_MS = 200;
  * many devices, and its pauses make their requests time out.
  */
 const HOST_V8_FLAGS = "--v8-flags=--single-threaded-gc,--min-semi-space-size=256,--max-semi-space-size=256," +
-  "--initial-old-space-size=2048,--max-old-space-size=4096,--no-memory-reducer,--stack-trace-limit=0";
+  "--initial-old-space-size=2048,--max-old-space-size=4096,--no-memory-reducer,--stack-trace-limit=0,--expose-gc";
+/** Lets `malloc` use huge pages. A host touches hundreds of times as much memory as one agent does. */
+const HOST_MALLOC_SETTING = "GLIBC_TUNABLES=glibc.malloc.hugetlb=1";
 const RELEASE = release({ name: "next" });
 
 export function until<T>(what: string, condition: () => Promise<T>): Promise<Exclude<T, false | null | undefined>> {
@@ -162,7 +164,8 @@ export function startHost(name: string, caFile: string, args: readonly string[])
   // Each connection parses the whole trust store, so it holds one certificate.
   const trust = ["DENO_TLS_CA_STORE=system", `SSL_CERT_FILE=${caFile}`, "SSL_CERT_DIR="];
   const program = fileURLToPath(new URL(name, import.meta.url));
-  return startLineServer("env", [...trust, Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, program, ...args]);
+  const command = [Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, program, ...args];
+  return startLineServer("env", [...trust, HOST_MALLOC_SETTING, ...command]);
 }
 
 /** The folders whose free space heartbeats report. All devices share them. */
@@ -193,10 +196,17 @@ export async function startHosts(
   return hosts;
 }
 
+/** Each host's answer to a question of `device_host.ts`. @throws {Error} if a host has ended */
+export function askHosts(
+  hosts: readonly LineServer[],
+  question: "behind" | "requests" | "collect" | "stall",
+): Promise<number[]> {
+  return Promise.all(hosts.map((host) => host.writeLine(question).then(() => host.readLine()).then(Number)));
+}
+
 /** @throws {Error} if a host has ended */
 export async function areWatchesCurrent(hosts: readonly LineServer[]): Promise<boolean> {
-  const behind = await Promise.all(hosts.map((host) => host.writeLine("behind").then(() => host.readLine())));
-  return behind.every((count) => count === "0");
+  return (await askHosts(hosts, "behind")).every((count) => count === 0);
 }
 
 /** How often the agents have logged each warning since the last call. */
