@@ -13,11 +13,13 @@ import type { PoolServer } from "./server_pool.ts";
 import { Timeouts } from "./timeouts.ts";
 import type { BusTransport } from "./transport.ts";
 
-/**
- * How many timeouts a device waits where a second request could not overtake the first: on a link that has stalled, or at a
- * single server. Such a server loses no request, but when a whole fleet reconnects, it answers pings long before reads.
- */
+/** How many timeouts a device waits on a link that has stalled, where a second request could not overtake the first. */
 const DEVICE_TIMEOUTS = 5;
+/**
+ * How many timeouts a device waits for a single server that answers its pings. Such a server loses no request, but when a
+ * whole fleet reconnects, it answers reads only after the handshakes. So the wait outlasts the spread of the reconnects.
+ */
+const SINGLE_SERVER_TIMEOUTS = 12;
 
 export interface LoggedIn {
   readonly server: PoolServer;
@@ -142,7 +144,7 @@ export class Connection implements LoggedIn {
   /** In a cluster, a request may have gone to a server that has died, and only a second one can reach another. */
   #answerMs(timeoutMs: number): number {
     const isSingleServer = this.info?.jetstream === true && !this.info.cluster;
-    return this.#isDevice && isSingleServer ? timeoutMs * DEVICE_TIMEOUTS : timeoutMs;
+    return this.#isDevice && isSingleServer ? timeoutMs * SINGLE_SERVER_TIMEOUTS : timeoutMs;
   }
 
   #patience(timeoutMs: number, waitedMs: number): Patience {
