@@ -386,7 +386,7 @@ Deno.test("a device that has just joined does not get a resource without groups 
   const world = await World.open();
   await new ScriptedDevice(world.bus, "d1").publishInfo();
   await world.see("d1");
-  const joins = { isJoining: () => Promise.resolve(true), retirementOf: () => undefined };
+  const joins = { isJoining: () => Promise.resolve(true), joinOf: () => undefined, retirementOf: () => undefined };
   await new Devices({ ...world.options, joins }).reconcile("d1");
   assertEquals(world.order, []);
 });
@@ -396,7 +396,7 @@ Deno.test("a revoked device whose resource is missing gets a retired one", async
   await new ScriptedDevice(world.bus, "d1").publishInfo();
   await world.see("d1");
   const retired = { at: "2026-06-01T12:00:00.000Z", revokedAt: "2026-06-01T12:00:00.000Z" };
-  const joins = { isJoining: () => Promise.resolve(false), retirementOf: () => retired };
+  const joins = { isJoining: () => Promise.resolve(false), joinOf: () => undefined, retirementOf: () => retired };
   await new Devices({ ...world.options, joins }).reconcile("d1");
   assertEquals((await world.store.get("Device", "d1"))?.spec, { groups: [], retired });
 });

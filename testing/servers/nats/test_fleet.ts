@@ -9,6 +9,7 @@ import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { type NatsServer, startNatsServer } from "./nats_server.ts";
 import { fleetAccountsConfig } from "./server_config.ts";
 import { openTestBus, type TestBus } from "./test_bus.ts";
+import { CALLOUT_HEARTBEAT_KEY } from "../../../fleet/logins/records.ts";
 
 const FLEET_SIZE = 10_000;
 
@@ -65,6 +66,8 @@ export async function allEntries(operator: TestBus, buckets: BucketName[] = Obje
   const lines: string[] = [];
   for (const name of buckets) {
     for (const [key, entry] of await snapshotMap(await operator.bucket(name), ">")) {
+      // The auth callout rewrites this key by itself, on a timer.
+      if (name === BUCKETS.logins && key === CALLOUT_HEARTBEAT_KEY) continue;
       lines.push(`${name}/${key}@${entry.revision}=${new TextDecoder().decode(entry.value)}`);
     }
   }

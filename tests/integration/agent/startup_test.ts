@@ -274,6 +274,7 @@ Deno.test("an agent exits when one of its loops hits a bug", () =>
         status: () => polls++ === 0 ? Promise.resolve(fixture.updater.state) : Promise.reject(new RangeError("defect")),
         upgrade: () => Promise.reject(new RangeError("defect")),
         systemUpgrade: () => Promise.reject(new RangeError("defect")),
+        reboot: () => Promise.reject(new RangeError("defect")),
         untilChange: () => Promise.resolve(),
       },
     });

@@ -76,7 +76,14 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
           assertEquals(features?.includes("limits.memoryMiB") ?? false, isLacking === "yes");
         },
       }),
+    async inventory(inventory) {
+      assertEquals(inventory?.hostName, await device.sh("cat /etc/hostname 2>/dev/null || uname -n"));
+      // The updater reads the memory, so this also shows that its part arrives.
+      const memoryKib = Number(await device.sh("awk '/^MemTotal/ { print $2 }' /proc/meminfo"));
+      near(1_024 * memoryKib, 64 * MIB)(inventory?.memoryBytes);
+    },
     logs: is(true),
+    hostLogs: is(true),
     restart: is(true),
     binarySha256: prints(`sha256sum <${paths.agentLink} | cut -c 1-64`),
     hold: (hold) => assertEquals([hold, hold?.reason], [state?.hold, "inventory"]),
