@@ -21,6 +21,15 @@ const DEVICE_TIMEOUTS = 5;
  */
 const SINGLE_SERVER_TIMEOUTS = 12;
 
+/**
+ * How long a device gives a server that answers its pings. In a cluster, a request may have gone to a server that has died,
+ * and only a second one can reach another.
+ */
+export function deviceAnswerMs(timeoutMs: number, info: Pick<ServerInfo, "cluster" | "jetstream"> | undefined): number {
+  const isSingleServer = info?.jetstream === true && !info.cluster;
+  return isSingleServer ? timeoutMs * SINGLE_SERVER_TIMEOUTS : timeoutMs;
+}
+
 export interface LoggedIn {
   readonly server: PoolServer;
   readonly transport: BusTransport;
@@ -116,11 +125,8 @@ export class Connection implements LoggedIn {
     const onOverdue = async () => {
       overdue = new AbortController();
       this.#overdueRequests++;
-      await this.#backlog.untilLost(
-        this.#answerMs(timeoutMs) - firstPingMs,
-        this.#patience(timeoutMs, firstPingMs),
-        overdue.signal,
-      );
+      const answerMs = this.#isDevice ? deviceAnswerMs(timeoutMs, this.info) : timeoutMs;
+      await this.#backlog.untilLost(answerMs - firstPingMs, this.#patience(timeoutMs, firstPingMs), overdue.signal);
       this.#overdueRequests--;
       outcome.reject(new errors.TimeoutError());
     };
@@ -139,12 +145,6 @@ export class Connection implements LoggedIn {
   /** Waits until what the server has sent so far has arrived, or it has been silent for longer than `timeoutMs` allows. */
   async untilBacklogArrived(timeoutMs: number): Promise<void> {
     await this.#backlog.untilArrived(this.#patience(timeoutMs, timeoutMs));
-  }
-
-  /** In a cluster, a request may have gone to a server that has died, and only a second one can reach another. */
-  #answerMs(timeoutMs: number): number {
-    const isSingleServer = this.info?.jetstream === true && !this.info.cluster;
-    return this.#isDevice && isSingleServer ? timeoutMs * SINGLE_SERVER_TIMEOUTS : timeoutMs;
   }
 
   #patience(timeoutMs: number, waitedMs: number): Patience {
