@@ -49,7 +49,10 @@ function kindSchema(kind: ResourceKind): JsonSchema {
   const manifest = withFields(resource, {
     metadata: withFields(metadata, {
       namespace: { description: "Must be the fleet's namespace on Kubernetes.", ...schemaOf(namespaceName) },
-      annotations: { description: "Annotations of other tools are accepted, and ignored.", type: "object" },
+      annotations: {
+        description: "Notes for people and tools. Those that a manifest omits stay, and null removes one.",
+        type: "object",
+      },
       resourceVersion: { description: "Set by the store.", type: "string" },
       creationTimestamp: { description: "Set by the store.", type: "string" },
     }),

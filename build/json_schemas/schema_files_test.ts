@@ -162,6 +162,14 @@ Deno.test("the schemas accept the spellings that fleetctl apply corrects, and wh
   assertEquals(accepted.filter(({ apply, schema }) => (apply ?? schema) !== undefined), []);
 });
 
+Deno.test("the schemas check a change window", () => {
+  const window = { days: ["Sat"], start: "22:00", end: "04:00", timeZone: "Europe/Berlin" };
+  const windows = [window, { ...window, days: ["Saturday"] }, { ...window, start: "24:00" }];
+  const accepted = verdicts([["FleetDeployment", "spec.window", windows]])
+    .map(({ apply, schema }) => [apply === undefined, schema === undefined]);
+  assertEquals(accepted, [[true, true], [false, false], [false, false]]);
+});
+
 Deno.test("manifest.schema.json checks each kind, also within a list", () => {
   const items = RESOURCE_KINDS.map(sampleOf);
   const good = [...items, { apiVersion: "v1", kind: "List", items }, { kind: "DeviceList", items: [] }];
