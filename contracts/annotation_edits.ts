@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { boundedJson, decodeError, type Decoder, map } from "./codec.ts";
+import { boundedJson, decodeError, type Decoder, map, refined } from "./codec.ts";
 import { defined } from "./defined.ts";
 import { labelKey } from "./formats.ts";
 import { type Annotations, annotations } from "./resource.ts";
@@ -31,12 +31,12 @@ function annotationValue(value: unknown, path: string): string | null {
 
 const anyEdits = map(annotationKey, annotationValue, Number.MAX_SAFE_INTEGER);
 
-export const annotationEdits: Decoder<AnnotationEdits> = (value, path) => {
-  const edits = Object.entries(anyEdits(value, path));
+export const annotationEdits: Decoder<AnnotationEdits> = refined(anyEdits, (written, path) => {
+  const edits = Object.entries(written);
   const removals = edits.filter(([, text]) => text === null);
   const additions = limited(Object.fromEntries(edits.filter(([, text]) => text !== null)), path);
   return { ...Object.fromEntries(removals), ...additions };
-};
+});
 
 /** @throws {FleetError} `E_DECODE` if an edit leaves too much */
 export function withEdits(stored: Annotations = {}, edits: AnnotationEdits = {}): Annotations {

@@ -21,7 +21,7 @@ const STRUCTURE = Symbol("structure");
 export type Structure =
   | { readonly kind: "object"; readonly members: Readonly<Record<string, Decoder<unknown>>> }
   | { readonly kind: "list"; readonly item: Decoder<unknown> }
-  | { readonly kind: "map"; readonly item: Decoder<unknown> };
+  | { readonly kind: "map"; readonly item: Decoder<unknown>; readonly key?: Decoder<string> };
 
 /**
  * The shape that a decoder accepts; undefined for scalars and custom decoders.
@@ -206,7 +206,7 @@ function memberPath(path: string, name: string): string {
 }
 
 /** Path of a member whose name is untrusted: escaped and truncated so that it is safe to log. */
-function dataPath(path: string, name: string): string {
+export function dataPath(path: string, name: string): string {
   const shown = name.slice(0, 64);
   return memberPath(path, /^[\w./:-]+$/.test(shown) ? shown : JSON.stringify(shown));
 }
@@ -236,7 +236,7 @@ export function map<T>(key: Decoder<string>, item: Decoder<T>, maxItems: number)
     }));
   };
   const parts = { propertyNames: schemaOf(key), additionalProperties: schemaOf(item) };
-  return structured(decoder, { kind: "map", item }, { type: "object", maxProperties: maxItems, ...parts });
+  return structured(decoder, { kind: "map", item, key }, { type: "object", maxProperties: maxItems, ...parts });
 }
 
 /** Marks the decoder of a member that may be absent. */

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { decodeError, type Decoder, isOptional, structureOf } from "./codec.ts";
+import { dataPath, decodeError, type Decoder, isOptional, structureOf } from "./codec.ts";
 import { type FleetError, isFleetError } from "./errors.ts";
 
 /**
@@ -73,7 +73,10 @@ export function knownProblems(decoder: Decoder<unknown>, value: unknown, path: s
     if (names.length > 0) return [decodeError(path, `must be an object with ${names.join(", ")}, not a string`)];
   }
   const parts = partProblems(decoder, value, path);
-  return parts.length > 0 ? parts : whole;
+  if (parts.length === 0) return whole;
+  // A list or a map may be too long, and have wrong items too.
+  const own = whole.filter(({ field }) => field === (path || "document"));
+  return [...own, ...parts];
 }
 
 function partProblems(decoder: Decoder<unknown>, value: unknown, path: string): FleetError[] {
@@ -86,7 +89,11 @@ function partProblems(decoder: Decoder<unknown>, value: unknown, path: string): 
   if (Array.isArray(value)) return [];
   const at = (name: string) => path === "" ? name : `${path}.${name}`;
   if (structure.kind === "map") {
-    return Object.entries(value).flatMap(([name, entry]) => knownProblems(structure.item, entry, at(name)));
+    const { key, item } = structure;
+    return Object.entries(value).flatMap(([name, entry]) => [
+      ...key === undefined ? [] : problemOf(key, name, dataPath(path, name)),
+      ...knownProblems(item, entry, at(name)),
+    ]);
   }
   return Object.entries(structure.members).flatMap(([name, member]) => {
     const entry: unknown = Object.hasOwn(value, name) ? Reflect.get(value, name) : undefined;

@@ -33,6 +33,18 @@ Deno.test("decodeProblems() looks into lists and maps", () => {
   ]);
 });
 
+Deno.test("decodeProblems() names every wrong key of a map, and a wrong length beside wrong items", () => {
+  const decoder = object({ l: list(flag, 1), m: map(groupName, flag, 2) });
+  assertEquals(messages(decoder, { l: [true, 1], m: { "a b": true, "-": true, c: 1 } }), [
+    "l: has 2 items, at most 1",
+    "l[1]: must be true or false, not a number",
+    "m: has 3 members, at most 2",
+    'm."a b": is not a group name (letters, digits and . _ : / -)',
+    "m.-: is not a group name (letters, digits and . _ : / -)",
+    "m.c: must be true or false, not a number",
+  ]);
+});
+
 Deno.test("decodeProblems() reports a document-level problem when every member is valid", () => {
   const pair = refined(object({ a: integer(0), b: integer(0) }), (value) => {
     if (value.a > value.b) throw decodeError("a", "must not be above b");

@@ -7,7 +7,7 @@
 import { decodeError, type Decoder, list, object, optional, refined } from "./codec.ts";
 import { groupName, labels } from "./formats.ts";
 import { GROUPS_MAX } from "./limits.ts";
-import { described, schemaOf, setSchema, withRules, withSchema } from "./schema.ts";
+import { described, schemaOf, withRules, withSchema } from "./schema.ts";
 
 const anything: Decoder<unknown> = (value) => value;
 
@@ -50,7 +50,8 @@ const describedGroups = withRules(
 /** Decodes `allowedGroups`, which requires at least one group. */
 export const allowedGroups: Decoder<string[]> = (value: unknown, path: string): string[] =>
   describedGroups(value, path);
-setSchema(allowedGroups, schemaOf(describedGroups));
+// Copies the schema, and the structure by which `decodeProblems` finds every wrong group.
+Object.assign(allowedGroups, describedGroups);
 
 /** The placement fields of a release, deployment or run. */
 export interface PlacementRule {

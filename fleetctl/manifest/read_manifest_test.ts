@@ -180,7 +180,8 @@ Deno.test("readManifest() names the invisible character that came along with cop
 Deno.test("readManifest() names the first of thousands of mistakes with their lines, and counts the others", () => {
   const groups = Array.from({ length: 60_000 }, () => "- {}").join("\n  ");
   const { problems } = read(DEVICE.replace("groups: [production]", `groups:\n  ${groups}`));
-  assertEquals(problems.length, 60_000);
+  // One more says that the list is too long.
+  assertEquals(problems.length, 60_001);
   assertEquals(problems.filter(({ line }) => line !== undefined).length, FLEETCTL_PROBLEMS_MAX);
 });
 
@@ -327,5 +328,5 @@ Deno.test("readManifest() reports more problems than a call can have arguments",
     metadata: { name: "a" },
     spec: { groups: Array(5_000).fill(1) },
   });
-  assertEquals(read(`kind: List\nitems:\n- &a ${item}\n${"- *a\n".repeat(29)}`).problems.length, 150_000);
+  assertEquals(read(`kind: List\nitems:\n- &a ${item}\n${"- *a\n".repeat(29)}`).problems.length, 30 * 5_001);
 });
