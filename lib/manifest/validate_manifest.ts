@@ -16,7 +16,10 @@ import { memberAt, replaceAt } from "./member_at.ts";
  * Like `apply`, it corrects a value whose meaning is clear, such as a port in quotes. The document is not changed. It
  * cannot check what depends on the fleet, such as an edit of a `TaskRun` that exists already.
  *
- * @param document One parsed YAML or JSON document. For a `List`, pass each of its `items`
+ * The document counts as the JSON that it would be sent as: a `Date` is its text, and an `undefined` member is absent.
+ *
+ * @param document One parsed YAML or JSON document. For a `List`, pass each of its `items`. `apply` resolves YAML's merge
+ * keys, so let your parser do that too: `parse(text, { merge: true })` with the npm package `yaml`
  * @example
  * ```ts
  * import { validateManifest } from "./validate_manifest.ts";
@@ -31,10 +34,23 @@ import { memberAt, replaceAt } from "./member_at.ts";
  * ```
  */
 export function validateManifest(document: unknown): ManifestResult {
-  return validateManifestAt(document, "");
+  let json: string;
+  try {
+    json = JSON.stringify(document, refuseCollections) ?? "null";
+  } catch {
+    const message = "document: is not JSON: it contains itself, a BigInt, a Map or a Set, or is nested too deeply";
+    return { ok: false, problems: [{ path: "", message }] };
+  }
+  return validateManifestAt(JSON.parse(json), "");
 }
 
-/** `base` is the document's dotted path within a list. */
+/** JSON would write a Map or a Set as `{}`, and an empty selector selects every device. */
+function refuseCollections(_name: string, value: unknown): unknown {
+  if (value instanceof Map || value instanceof Set) throw new TypeError("JSON has no Map or Set");
+  return value;
+}
+
+/** For a document that has only the types of JSON. `base` is its dotted path within a list. */
 export function validateManifestAt(document: unknown, base: string): ManifestResult {
   const unfit = sizeProblem(document);
   if (unfit !== undefined) return { ok: false, problems: [{ path: base, message: `${base || "document"}: ${unfit}` }] };
@@ -47,13 +63,7 @@ export function validateManifestAt(document: unknown, base: string): ManifestRes
 }
 
 function sizeProblem(document: unknown): string | undefined {
-  let json: string;
-  try {
-    json = JSON.stringify(document) ?? "";
-  } catch {
-    return "cannot be written as JSON: it contains itself or a BigInt, or is nested too deeply";
-  }
-  const sizeBytes = new TextEncoder().encode(json).byteLength;
+  const sizeBytes = new TextEncoder().encode(JSON.stringify(document)).byteLength;
   return sizeBytes > RESOURCE_MAX_BYTES ? `has ${sizeBytes} bytes as JSON, at most ${RESOURCE_MAX_BYTES}` : undefined;
 }
 

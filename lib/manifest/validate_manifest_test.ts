@@ -17,6 +17,17 @@ Deno.test("validateManifest() reports a typo together with the rules that the sp
   assertEquals(problems[0]?.hint, "did you mean matchLabels?");
 });
 
+Deno.test("validateManifest() reports every wrong label, annotation and group, and trims every group", () => {
+  const document = changed("TaskRun", "spec.allowedGroups", ["a b", "c d", "e ", "f "]);
+  document.metadata.labels = { "-a": "x", "-b": "x", c: "-" };
+  document.metadata.annotations = { "-a": "x", b: {} };
+  assertEquals(problemsOf(document).map(({ path }) => path), [
+    ...["metadata.labels.-a", "metadata.labels.-b", "metadata.labels.c"],
+    ...["metadata.annotations.-a", "metadata.annotations.b"],
+    ...["spec.allowedGroups[0]", "spec.allowedGroups[1]"],
+  ]);
+});
+
 Deno.test("validateManifest() corrects a clear value in its result, and leaves the document alone", () => {
   const document = changed("AgentRelease", "spec.priority", "5");
   const result = validateManifest(document);
@@ -39,4 +50,25 @@ Deno.test("validateManifest() returns a problem for whatever a parser can produc
   }
   const list = { apiVersion: "v1", kind: "List", items: [sampleOf("Device")] };
   assertStringIncludes(problemsOf(list)[0]?.hint ?? "", "each of its items");
+});
+
+Deno.test("validateManifest() takes an undefined member for absent, so the result resumes nothing", () => {
+  const release = changed("AgentRelease", "spec.paused", undefined);
+  const result = validateManifest({ ...release, spec: { ...release.spec, paused: undefined, other: undefined } });
+  assert(result.ok);
+  assertEquals("paused" in result.resource.spec, false);
+});
+
+Deno.test("validateManifest() accepts the Date that some YAML parsers make of a time", () => {
+  const device = sampleOf("Device");
+  const until = new Date(device.spec.hold.until);
+  const result = validateManifest({ ...device, spec: { ...device.spec, hold: { ...device.spec.hold, until } } });
+  assert(result.ok);
+  assertEquals(result, validateManifest(device));
+});
+
+Deno.test("validateManifest() refuses a Map, which as a selector would select every device", () => {
+  const task = sampleOf("TaskRun");
+  task.spec.targetSelector = { matchLabels: new Map([["site", "lab"]]) };
+  assertStringIncludes(problemsOf(task)[0]?.message ?? "", "a Map");
 });

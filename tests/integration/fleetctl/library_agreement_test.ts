@@ -16,12 +16,15 @@ Deno.test("validateManifest() and fleetctl apply find the same problems in the r
   for (const [kind, path, values] of [...GOOD, ...BAD, ...ONLY_SERVER_ACCEPTS, ...AS_TYPED]) {
     for (const value of values) {
       const document = changed(kind, path, value);
+      // Only the fleet's clock tells whether a new hold is too long.
+      delete document.spec?.hold;
       const readInput = () => Promise.resolve(new TextEncoder().encode(JSON.stringify(document)));
-      const { err } = await runLine(fleet, "apply -f - --dry-run", { readInput });
+      const { code, err } = await runLine(fleet, "apply -f - --dry-run", { readInput });
       const result = validateManifest(document);
       const problems = result.ok ? [] : result.problems;
       const count = Number(/Cannot apply: (\d+) problem/.exec(err)?.[1] ?? 0);
       assertEquals(count, problems.length, `${kind} ${path}: ${err}`);
+      assertEquals(code === 0, result.ok, `${kind} ${path}: ${err}`);
       for (const { message } of problems.slice(0, FLEETCTL_PROBLEMS_MAX)) assertStringIncludes(err, printable(message));
     }
   }
