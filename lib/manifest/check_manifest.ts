@@ -12,10 +12,9 @@ import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { labels, namespaceName, shortText, uuid } from "../../contracts/formats.ts";
+import type { TaskRunSpec, TaskScheduleSpec } from "../../contracts/library_tasks.ts";
 import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/limits.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
-import type { TaskRunSpec } from "../../contracts/task_run.ts";
-import type { TaskScheduleSpec } from "../../contracts/task_schedule.ts";
 import { KIND_RULES } from "./kind_rules.ts";
 import { nearestName } from "./nearest_name.ts";
 
@@ -45,8 +44,20 @@ export type Manifest =
       readonly spec: Omit<AgentReleaseSpec, "revision" | "paused"> & Partial<AgentReleaseSpec>;
     }
     | { readonly kind: "FleetDeployment"; readonly spec: FleetDeploymentSpec }
-    | { readonly kind: "TaskRun"; readonly spec: TaskRunSpec }
-    | { readonly kind: "TaskSchedule"; readonly spec: TaskScheduleSpec }
+    | {
+      readonly kind: "TaskRun";
+      /** It has exactly one of the two workloads. */
+      readonly spec: Omit<TaskRunSpec, "systemUpgradeV1"> & {
+        readonly systemUpgradeV1?: Readonly<Record<never, never>>;
+        readonly rebootV1?: Readonly<Record<never, never>>;
+      };
+    }
+    | {
+      readonly kind: "TaskSchedule";
+      readonly spec: Omit<TaskScheduleSpec, "template"> & {
+        readonly template: Extract<Manifest, { kind: "TaskRun" }>["spec"];
+      };
+    }
   );
 
 /** One thing that is wrong with a manifest. */

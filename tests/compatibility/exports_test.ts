@@ -45,15 +45,6 @@ const LISTS_THAT_GROW = new Set(["BUCKET_SPECS", "BucketName", "BucketSpec", "RE
 /** Decoders of what has such a code: their results differ by the new ones alone. */
 const DECODE_WHAT_MAY_GROW = new Set(["updaterRefusal", "updaterResponse"]);
 
-/**
- * What holds the spec of a run, whose `systemUpgradeV1` is absent from a reboot. Its only value is `{}`, so no program reads anything
- * from it. These are compared as if it were still always there.
- */
-const HOLDS_TASK_SPEC =
-  /^task(?:RunSpec|PlanManifest(?:Shape)?|HistoryRecord|ScheduleSpec)$|^Task(?:Run(?:Spec)?|PlanManifest|HistoryRecord|Schedule(?:Spec)?)$/;
-const AS_UPGRADE = `type AsUpgrade<T> = T extends (...args: infer A) => infer R ? (...args: A) => AsUpgrade<R>
-  : T extends { deadlineSeconds: number } ? T & { systemUpgradeV1: Record<never, never> } : { [K in keyof T]: AsUpgrade<T[K]> };`;
-
 /** What programs get from a function and never make themselves, with that function: it may have more members. */
 const MADE_BY: Readonly<Record<string, string>> = { ManagedPaths: "managedPaths", OsFileSystem: "osFileSystem" };
 
@@ -98,13 +89,6 @@ function checksOf({ kind, name }: Export): string[] {
   const type = `${name}${TYPE_ARGUMENTS[name] ?? ""}`;
   const written = `export const written_${name} = (value: earlier.${type}): today.${type} => value;`;
   const read = `export const read_${name} = (value: today.${type}): earlier.${type} => value;`;
-  if (HOLDS_TASK_SPEC.test(name)) {
-    const [now, before] = ["today", "earlier"].map((module) =>
-      `${kind === "variable" ? "typeof " : ""}${module}.${name}`
-    );
-    const fits = `export const read_${name} = (value: AsUpgrade<${now}>): ${before} => value;`;
-    return kind === "variable" ? [fits] : [fits, written];
-  }
   if (MAY_GROW.test(name) || LISTS_THAT_GROW.has(name)) {
     return kind === "variable"
       ? [`export const value_${name}: readonly (typeof today.${name})[number][] = earlier.${name};`]
@@ -130,7 +114,6 @@ async function checkTypes(): Promise<void> {
     const lines = [
       `import * as earlier from ${JSON.stringify(pathToFileURL(join(source, "mod.ts")).href)};`,
       `import * as today from ${JSON.stringify(pathToFileURL(join(REPOSITORY_ROOT, "mod.ts")).href)};`,
-      AS_UPGRADE,
       // A number may be another one: TypeScript need not know which.
       "type Value<T> = T extends number ? number : T;",
       ...(await earlierExports(new StoredRelease(name))).flatMap(checksOf),
