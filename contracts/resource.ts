@@ -7,7 +7,7 @@
 import { accepts, type Decoder, integer, list, object, oneOf, optional, type OptionalDecoder, text } from "./codec.ts";
 import { detail, instant, labels, reason, resourceName, shortText, uuid } from "./formats.ts";
 import { CONDITIONS_MAX, RESOURCE_NAME_MAX_CHARS } from "./limits.ts";
-import { described, keyedBy, setSchema } from "./schema.ts";
+import { described, keyedBy, withSchema } from "./schema.ts";
 
 /** The API group and version. */
 export const API_VERSION = "fleet.nationtech.io/v1alpha1";
@@ -33,12 +33,14 @@ const ownAnnotations = object({
 });
 
 /** Decodes stored annotations. It checks only the one that the fleet reads, so no other makes a resource unreadable. */
-export const annotations: Decoder<Annotations> = (value: unknown, path: string): Annotations => {
+export const annotations: Decoder<Annotations> = withSchema({
+  type: "object",
+  additionalProperties: { type: "string" },
+}, (value: unknown, path: string): Annotations => {
   ownAnnotations(value, path);
   const entries = Object.entries(value as object);
   return Object.fromEntries(entries.filter(([key, one]) => typeof one === "string" && key !== LAST_APPLIED_ANNOTATION));
-};
-setSchema(annotations, { type: "object", additionalProperties: { type: "string" } });
+});
 /** Notes on a resource, for people and tools. */
 export type Annotations = {
   readonly "fleet.nationtech.io/identity"?: string;
