@@ -6,6 +6,7 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { SYSTEM_INTENT_MAX_AGE_S } from "../../contracts/limits.ts";
+import { isReboot } from "../../contracts/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
   SYSTEM_UPGRADE_SCHEMA,
@@ -48,7 +49,9 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
     if (status.phase === "failed") {
       return { kind: "failed", ...ended, reason: status.reason, error: failureLine(status) };
     }
-    if (status.phase === "succeeded" && isBackOnline(status)) return { kind: "succeeded", ...ended };
+    // An agent that is downgraded after a reboot task takes its success for an upgrade's, and adds a heartbeat to it.
+    const isUpgraded = status.phase === "succeeded" && !isReboot(status);
+    if (isUpgraded && isBackOnline(status)) return { kind: "succeeded", ...ended };
     return { kind: "accepted", isRebooting: status.phase === "rebooting" };
   },
 };

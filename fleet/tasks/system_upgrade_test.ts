@@ -36,6 +36,10 @@ pure("system upgrade: a success counts only with a heartbeat from a new boot", (
   assertEquals(judge(bare).kind, "succeeded");
 });
 
+pure("system upgrade: a reboot is no success, even if an older agent has added a heartbeat to it", () => {
+  assertEquals(judge({ ...systemSucceeded, operation: "RebootV1" }).kind, "accepted");
+});
+
 pure("system upgrade: a status of another attempt, run or device is ignored", () => {
   const other = "7d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4e";
   for (const changes of [{ attemptId: other }, { runId: other }, { deviceId: "device-2" }]) {
