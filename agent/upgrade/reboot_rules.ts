@@ -37,6 +37,11 @@ function reject(
   return { kind: "reject", rejection: { reason, failureClass: "policy", error, ...more } };
 }
 
+/** After a restore, an intent that is written anew may name a later boot than the status that has survived. */
+function bootToEnd(attempt: RebootAttempt, published: SystemUpgradeStatus | null): string {
+  return published?.summary?.bootIdBefore ?? attempt.bootId;
+}
+
 /** The first check that applies decides. Times are the broker's, so a device with a wrong clock can be rebooted too. */
 export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): RebootDecision {
   const { bootId, clockSkewMs, deviceId, lastDeferral, nowMs, published, updater, uptimeMs } = facts;
@@ -47,7 +52,7 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
   if (attempt.bootId === UNKNOWN_BOOT || bootId === UNKNOWN_BOOT) {
     return reject("InvalidAttempt", "bootId: the device's boot was unknown, so the reboot could have happened twice");
   }
-  if (attempt.bootId !== bootId) return { kind: "booted" };
+  if (attempt.bootId !== bootId || bootToEnd(attempt, published) !== bootId) return { kind: "booted" };
   if (updater?.reboot?.attemptId === attempt.attemptId) {
     const { error } = updater.reboot;
     return error === undefined
@@ -103,6 +108,6 @@ export function rebootStatus(
     updatedAt: at,
     completedAt: isOver ? at : undefined,
     transitions,
-    summary: defined({ bootIdBefore: attempt.bootId, bootIdAfter: isOver ? bootId : undefined }),
+    summary: defined({ bootIdBefore: bootToEnd(attempt, published), bootIdAfter: isOver ? bootId : undefined }),
   });
 }

@@ -208,6 +208,18 @@ Deno.test("a device that has booted since the task was created is not rebooted, 
   }
 });
 
+Deno.test("an intent that is written anew beside the status rebooting does not reboot the device again", async () => {
+  await using machine = await Machine.start();
+  machine.device.beating = false;
+  await machine.order();
+  await machine.pass(30_000);
+  await machine.order("boot-2");
+  machine.device.beating = true;
+  await machine.pass(30_000);
+  assertEquals(await machine.outcome(), [1, "succeeded", "Rebooted"]);
+  assertEquals((await machine.device.status(1))?.summary, { bootIdBefore: "boot-1", bootIdAfter: "boot-2" });
+});
+
 Deno.test("the updater refuses to end another boot than the one that is named", async () => {
   await using machine = await Machine.start();
   const request = { protocol: 1, request: REBOOT_REQUEST, attemptId: runUid(1), bootId: "boot-0" } as const;
