@@ -30,6 +30,8 @@ interface Activity {
   readonly upgrade?: AgentUpgradeStatus | undefined;
   /** Whether a system upgrade is in progress. */
   readonly system?: boolean;
+  /** Whether a task is rebooting the device. */
+  readonly rebooting?: boolean;
 }
 
 /**
@@ -51,13 +53,14 @@ export async function idleCommand(
     print(printable(errorText(error)));
     return EXIT_CODES.configuration;
   }
-  const { active, quarantined, system = false, upgrade } = activity;
+  const { active, quarantined, rebooting = false, system = false, upgrade } = activity;
   const which = upgrade === undefined ? "" : ` to ${upgrade.targetVersion} (${upgrade.phase})`;
   const retrying = upgrade !== undefined && upgrade.phase === "rolling-back" && isRetrying(upgrade);
   if (quarantined) print(`quarantined: the upgrade${which} needs fleet-updater repair`);
   else if (retrying) {
     print(printable(`waiting: the upgrade${which} is still trying to restore the previous agent: ${upgrade.detail}`));
   } else if (system) print("busy: a system upgrade is under way");
+  else if (rebooting) print("busy: a reboot is under way");
   else if (active) print(`busy: an upgrade${which} is under way`);
   else print(upgrade === undefined ? "idle: no upgrade yet" : `idle: the upgrade${which} is over`);
   return quarantined || retrying ? EXIT_QUARANTINED : active ? EXIT_ACTIVE : EXIT_CODES.ok;
@@ -66,12 +69,13 @@ export async function idleCommand(
 async function liveActivity(paths: ManagedPaths, signal: AbortSignal): Promise<Activity | null> {
   const state = await ifRunning(readUpdaterStatus(paths.updaterSocket, { signal }));
   if (state === null) return null;
-  const { busy, quarantined, transaction, systemUpgrade } = state;
+  const { busy, quarantined, reboot, transaction, systemUpgrade } = state;
   return {
     active: busy || (transaction !== null && !isTerminalPhase(transaction.status.phase)),
     quarantined,
     upgrade: transaction?.status,
     system: systemUpgrade !== undefined && !isTerminalSystemPhase(systemUpgrade.phase),
+    rebooting: reboot !== undefined && reboot.error === undefined,
   };
 }
 

@@ -6,11 +6,14 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { type ProgramName, PROGRAMS } from "../../../build/programs.ts";
+import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { errorText } from "../../../contracts/errors.ts";
+import { REBOOT_V1 } from "../../../contracts/reboot.ts";
 import { newCalloutSeed } from "../../../lib/bus/callout_keys.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { serveEngine } from "../../../testing/fakes/engine_socket.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
+import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { containerOf, entryDocument, IMAGE } from "../../../testing/samples/workload_samples.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
@@ -112,6 +115,22 @@ async function pullsImage(fixture: ProcessDevice): Promise<string | null> {
   return agent.output.includes("cannot change the container") || engine.all.length === 0 ? agent.output : null;
 }
 
+/** Starts an agent and says why it does not answer a reboot task for an earlier boot; null when it does. */
+async function answersReboot(fixture: ProcessDevice): Promise<string | null> {
+  const runId = crypto.randomUUID();
+  const key = systemUpgradeKey(DEVICE_ID, runId);
+  const at = new Date().toISOString();
+  const ids = { attemptId: runId, runId, deviceId: DEVICE_ID, bootId: "earlier" };
+  const attempt = { schema: 1, ...ids, operation: REBOOT_V1, createdAt: at, expiresAt: at };
+  await fixture.put(BUCKETS.systemUpgradeIntent, key, attempt);
+  const agent = fixture.start();
+  const answered = () => agent.output.includes("system upgrade status published");
+  await waitUntil("the answer", () => agent.code !== undefined || answered(), 60_000);
+  await agent.stop();
+  await (await fixture.operator.bucket(BUCKETS.systemUpgradeIntent)).delete(key);
+  return answered() ? null : agent.output;
+}
+
 /** Starts an agent on a server that has no buckets, which only one who trusts it sees; null when it does. */
 async function trustsSystem(fixture: ProcessDevice): Promise<string | null> {
   const agent = fixture.start();
@@ -162,6 +181,7 @@ Deno.test("fleet-agent needs each of its permissions to become ready and report"
       [runWith({ bounds }, reports), /statfs|uname/],
       [runWith({ nats: { servers: [tls.url] }, bounds }, trustsSystem)],
       [runWith({ podman: { enabled: true } }, looksForPodman), /uid|HOME/],
+      [runWith({}, answersReboot), /osUptime/],
       [runWith({}, pullsImage), /sync/],
     ]);
     assert(remote.proxy.asked.length > 0);

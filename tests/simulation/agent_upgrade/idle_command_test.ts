@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import { isUpgrading } from "../../../contracts/ledger.ts";
-import type { DurablePhase } from "../../../contracts/updater_protocol.ts";
+import type { DurablePhase, UpdaterState } from "../../../contracts/updater_protocol.ts";
 import { silentLogger as log } from "../../../lib/log.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
@@ -14,6 +14,8 @@ import { FIRST_BOOT, NEXT_BOOT, SAMPLE_LEDGERS } from "../../../testing/samples/
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
 import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
+import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { serveUpdaterSocket, type UpdaterHandlers } from "../../../updater/socket/server.ts";
 
 const NO_SIGNAL = new AbortController().signal;
 
@@ -123,6 +125,21 @@ Deno.test("idle fails on a corrupt journal", () =>
     const [code, line] = await idle(fs, socket);
     assertEquals(code, EXIT_CODES.configuration);
     assertEquals(line.split("\n").length, 1);
+  }));
+
+Deno.test("idle names a reboot that is under way", () =>
+  withSocketPath(async (path) => {
+    const atRest = updaterStateOf({ transaction: null, history: [] }, { updaterVersion: "1.0.0", capabilities: [] });
+    const state: UpdaterState = { ...atRest, busy: true, reboot: { attemptId: crypto.randomUUID() } };
+    const handlers = { status: () => Promise.resolve(state) } as UpdaterHandlers;
+    const stop = new AbortController();
+    const { finished } = serveUpdaterSocket({ path, mode: 0o600, handlers, log, signal: stop.signal });
+    try {
+      assertEquals(await idle(new MemoryFileSystem(), path), [EXIT_ACTIVE, "busy: a reboot is under way"]);
+    } finally {
+      stop.abort();
+      await finished;
+    }
   }));
 
 Deno.test("idle asks a live updater, whatever the journal says", () =>

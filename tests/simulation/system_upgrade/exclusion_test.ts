@@ -1,9 +1,13 @@
 import { assert, assertEquals } from "@std/assert";
 import { EMPTY_RECORD } from "../../../contracts/journal.ts";
-import { EMPTY_LEDGER, type Ledger } from "../../../contracts/ledger.ts";
+import { EMPTY_LEDGER, type Ledger, upgradeFailure } from "../../../contracts/ledger.ts";
+import { REBOOT_REQUEST } from "../../../contracts/reboot.ts";
+import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { admit } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import type { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
+import { admit, UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";
+import { RebootService } from "../../../updater/reboot/reboot_service.ts";
 import type { StepContext } from "../../../updater/system_upgrade/machine.ts";
 import { SystemUpgradeService } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import {
@@ -13,14 +17,16 @@ import {
   runUid,
   sampleSystemAttempt,
 } from "../../../testing/samples/ledger_samples.ts";
-import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { SAMPLE_PATHS, sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 function never(): Promise<never> {
   return new Promise(() => {});
 }
 
 /** A part whose first step never ends. */
-function service(lock: Mutex, agentSide: { active: boolean; quarantined: boolean }) {
+function service(lock: Mutex, agentSide: { active: boolean; quarantined: boolean }, isRebooting = () => false) {
   const stored: Ledger[] = [];
   const context: StepContext = {
     packages: {
@@ -52,6 +58,7 @@ function service(lock: Mutex, agentSide: { active: boolean; quarantined: boolean
     onFatal,
     lock,
     agentSide: () => agentSide,
+    isRebooting,
     deviceId: "device-1",
     boot: FIRST_BOOT,
     clock,
@@ -99,4 +106,54 @@ Deno.test("a request waits while an attempt of the other kind is being admitted"
   const answer = await request;
   assert(!answer.ok);
   assertEquals(answer.refusal.code, "E_BUSY");
+});
+
+Deno.test("upgrades of both kinds wait for a reboot, and a reboot waits for a system upgrade", async () => {
+  const lock = new Mutex();
+  const refusal = Promise.withResolvers<void>();
+  const { upgrades: systemUpgrades } = service(lock, { active: false, quarantined: false }, () => reboots.active);
+  const failure = upgradeFailure("RebootRefused", "inhibited by backup");
+  const reboots: RebootService = new RebootService({
+    host: { reboot: () => refusal.promise.then(() => ({ ok: false, failure })) },
+    bootId: FIRST_BOOT.bootId,
+    lock,
+    upgrades: () => ({ agentUpgradeActive: false, systemUpgradeActive: systemUpgrades.active, quarantined: false }),
+    readHold: () => Promise.resolve(undefined),
+    clock: { ...systemClock, sleep: () => Promise.resolve() },
+    log: silentLogger,
+  });
+  const updater = new UpgradeService({
+    machine: { record: EMPTY_RECORD, stopping: false } as AgentUpgradeMachine,
+    journal: { reserveComplete: true, problem: undefined },
+    fs: new MemoryFileSystem(),
+    paths: SAMPLE_PATHS,
+    log: silentLogger,
+    deviceId: "device-1",
+    arch: "x86_64",
+    schemes: ["https"],
+    updaterVersion: "1.0.0",
+    lock,
+    systemUpgrades,
+    reboots,
+  });
+  const reboot = (index: number) =>
+    reboots.request({ protocol: 1, request: REBOOT_REQUEST, attemptId: runUid(index), bootId: FIRST_BOOT.bootId });
+  const [agent, system] = [sampleAttempt(), sampleSystemAttempt()];
+
+  const [refused, ...answers] = await Promise.all([
+    reboot(7),
+    updater.upgrade(agent, agent, new AbortController().signal),
+    updater.systemUpgrade(system, system),
+  ]);
+  assertEquals(refused, undefined);
+  for (const answer of answers) {
+    assert(!answer.ok);
+    assertEquals([answer.error.message, answer.error.retryable], ["a reboot is under way", true]);
+  }
+  assert((await updater.status()).busy);
+
+  refusal.resolve();
+  await waitUntil("the reboot to fail", () => !reboots.active);
+  assert((await updater.systemUpgrade(system, system)).ok);
+  assertEquals((await reboot(8))?.message, "a system upgrade is under way");
 });
