@@ -51,7 +51,8 @@ export class ClockSkew {
       if (ageMs < holdsMs && Math.abs(nowMs - this.#last.nowMs - ageMs) < CLOCK_JUMP_MS) return skewMs;
     }
     const skewMs = await bus.clockSkewMs();
-    this.#last = skewMs === null ? null : { skewMs, nowMs, monotonicMs };
+    // Without an answer, the last one still tells the server's time better than the device's clock does.
+    if (skewMs !== null) this.#last = { skewMs, nowMs, monotonicMs };
     return skewMs;
   }
 }

@@ -19,3 +19,23 @@ Deno.test("ClockSkew measures again only after a failure, a step of the clock, o
   await clock.advance(1_000);
   assertEquals(await skew.readMs(), 4);
 });
+
+Deno.test("ClockSkew tells the server's time after a step back, a suspension, and a question that fails", async () => {
+  const HOUR_MS = 3_600_000;
+  const clock = new FakeClock();
+  const startMs = clock.nowMs();
+  const answers = [-5 * HOUR_MS];
+  const bus = { clockSkewMs: () => Promise.resolve(answers.shift() ?? null) };
+  const skew = new ClockSkew({ bus, clock, rereads: { intervalMs: 1_000 } });
+  const serverHours = () => (skew.serverNowMs() - startMs) / HOUR_MS;
+  assertEquals(serverHours(), 0);
+  await skew.readMs();
+  await clock.advance(HOUR_MS);
+  assertEquals(serverHours(), 6);
+  clock.setNowMs(startMs - 24 * HOUR_MS);
+  assertEquals(serverHours(), 6);
+  // Only the wall clock counts the two hours of a suspension.
+  clock.setNowMs(startMs + 3 * HOUR_MS);
+  assertEquals(serverHours(), 8);
+  assertEquals([await skew.readMs(), serverHours()], [null, 8]);
+});

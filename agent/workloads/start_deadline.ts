@@ -23,5 +23,9 @@ export function hasMissedWindow(
 /** The status of a change that is too late. A failure of an earlier try stays in view. */
 export function missedView(view: DeploymentView, missed: string | undefined): DeploymentView {
   if (missed === undefined || view.phase === "failed") return view;
-  return { ...view, phase: "pending", reason: "WaitingForWindow", missed };
+  // The old containers serve until the next window, which may be a week away.
+  const containers = view.containers.map((one) =>
+    one.state === "pending" && one.startedAt !== undefined ? { ...one, state: "running" as const } : one
+  );
+  return { ...view, phase: "pending", reason: "WaitingForWindow", missed, containers };
 }

@@ -42,6 +42,7 @@ Deno.test("a change whose download ends after the window waits for the next one,
     world.begin();
     await world.clock.advance(120_000);
     assertEquals([viewOf(world)?.reason, world.changes()], ["WaitingForWindow", before]);
+    assertEquals(viewOf(world)?.containers.map(({ nextImage, state }) => [state, nextImage]), [["running", NEW_IMAGE]]);
     world.desire([{ ...NEW, startBy: inMs(world, 30_000) }]);
     await world.until("it has switched", () => viewOf(world)?.phase === "ready");
     assertEquals(viewOf(world)?.missed, undefined);
