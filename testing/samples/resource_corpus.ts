@@ -95,6 +95,7 @@ const crons = (...expressions: string[]) => expressions.map((cron) => ({ cron })
 
 const URL_PATH = "spec.artifacts.0.url";
 const APP = "spec.podmanV0.containers.0";
+const NIGHT = { days: ["Sat"], start: "22:00", end: "02:00" };
 const DIGEST = `sha256:${"0".repeat(64)}`;
 
 /** The most containers, and nearly the most bytes: CEL's cost is also limited at run time. */
@@ -131,6 +132,7 @@ export const GOOD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.volumes.0.target`, ["/a/.b/..c"]],
   ["FleetDeployment", "spec.podmanV0.containers", [LARGE_WORKLOAD, DEPENDENT_WORKLOAD]],
   ["FleetDeployment", APP, [STACK_CONTAINER]],
+  ["FleetDeployment", "spec.window", [{ start: "00:00", end: "24:00" }, { ...NIGHT, timeZone: "Europe/Berlin" }]],
   ["TaskSchedule", "spec.schedule", [{ daily: { at: "23:59" } }, { yearly: { month: 12, day: 31, at: "00:00" } }]],
   ["TaskSchedule", "spec.schedule", crons("0 2 * * 1-5", " 0  2 1,15 * * ")],
 ];
@@ -188,6 +190,8 @@ export const BAD: readonly Changes[] = [
     mode: "0400",
   }]]],
   ["FleetDeployment", `${APP}.workingDir`, ["/a/.."]],
+  ["FleetDeployment", "spec.window", [{ ...NIGHT, end: NIGHT.start }, { ...NIGHT, start: "24:00" }]],
+  ["FleetDeployment", "spec.window", [{ ...NIGHT, days: [] }, { ...NIGHT, timeZone: "+02:00" }]],
   ["TaskSchedule", "spec.schedule", [{}, { daily: { at: "24:00" } }, { daily: { at: "02:00" }, cron: "0 2 * * *" }]],
   ["TaskSchedule", "spec.schedule", crons("@daily", "0 0 2 * * *", "0 2 1 * 1", "0 2 */2 * 1", "TZ=UTC 2 * * *")],
 ];
@@ -213,6 +217,7 @@ export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
   // Checks for new manifests only. Stored resources may break them, and must still be importable.
   ["TaskSchedule", "spec.schedule", [{ cron: "61 2 * * *" }, { yearly: { month: 2, day: 30, at: "00:00" } }]],
   ["AgentRelease", URL_PATH, ["https://h:25/a"]],
+  ["FleetDeployment", "spec.window", [{ ...NIGHT, timeZone: "Europe/Atlantis" }, { ...NIGHT, timeZone: "Etc/GMT+2" }]],
   ["FleetDeployment", `${APP}.volumes.0.source`, ["/run/podman"]],
   ["FleetDeployment", `${APP}.ports.0.hostIp`, ["127.0.0.1".padEnd(45, "a")]],
   ["FleetDeployment", `${APP}.packedFiles`, ["undefined".padEnd(FILE_MAX_CHARS, "a")]],

@@ -1,10 +1,26 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertNotMatch, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
 import { BUILDS, specOf } from "./changes.ts";
 import { World } from "./world.ts";
 
 const apply = async (world: World, spec: object, flags = "") =>
   await world.command(`apply -f - ${flags}`.trim(), await world.edited("deployment", spec));
 const contents = (world: World) => [...world.machines.values()].map(({ runs }) => runs.deployment?.content);
+
+/** Devices that run the first content, and whose window is closed for hours. */
+async function fleetOf(devices: number, settings: object = {}): Promise<World> {
+  const world = new World(100);
+  for (let index = 0; index < devices; index++) {
+    await world.add(`d${index}`, { build: BUILDS[0], isOld: false, installS: 20, timeZone: "Asia/Tokyo" });
+  }
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  const window = { start: "02:00", end: "03:00" };
+  await apply(world, { ...specOf("deployment", 1), soakSeconds: 0, window, ...settings });
+  await world.run(180);
+  return world;
+}
 
 Deno.test("an older agent is named and waits for a time zone, and an edited window applies to a waiting change", async () => {
   await using world = new World(100);
@@ -32,4 +48,30 @@ Deno.test("an older agent is named and waits for a time zone, and an edited wind
   assertEquals(contents(world), [2, 1]);
   await world.run(420);
   assertEquals(contents(world), [2, 2]);
+});
+
+Deno.test("maxInFlight limits the downloads before a window, and every device gets its turn", async () => {
+  await using world = await fleetOf(5, { maxInFlight: 2 });
+  await apply(world, specOf("deployment", 2));
+  const count = (state: string) =>
+    world.machines.values().filter(({ workload }) => workload.download?.state === state).toArray().length;
+  let most = 0;
+  for (let ticks = 0; ticks < 60 && count("done") < 5; ticks++) {
+    await world.tick();
+    most = Math.max(most, count("pulling"));
+  }
+  assertEquals([most, count("done"), contents(world)], [2, 5, [1, 1, 1, 1, 1]]);
+});
+
+Deno.test("once the window is removed, a waiting change starts and leaves no trace of it", async () => {
+  await using world = await fleetOf(2);
+  await apply(world, specOf("deployment", 2));
+  await world.run(60);
+  assertEquals(contents(world), [1, 1]);
+  await apply(world, { window: undefined });
+  await world.run(120);
+  assertEquals(contents(world), [2, 2]);
+  const entries = [...world.machines.keys()].flatMap((id) => [...world.inbox(BUCKETS.desiredState, id).values()]);
+  assertNotMatch(entries.map((bytes) => new TextDecoder().decode(bytes)).join(), /"startBy"|"next"/);
+  assertEquals((await world.store.get("FleetDeployment", "web"))?.status?.window, undefined);
 });
