@@ -29,6 +29,7 @@ const SEEDS = [
   6167,
   6215,
   6736,
+  7807,
 ];
 
 for (const seed of SEEDS) {

@@ -1,9 +1,11 @@
 /**
- * The promises of placement: a target never loses its container, and a device that is no target gives it up.
+ * The promises of placement: a target never loses its container, and a device that is no target gives it up. If an
+ * edit leaves a deployment with no target at all, the removal may wait for an hour.
  *
  * @module
  */
 import { assert } from "@std/assert";
+import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
 import type { Machine } from "./machine.ts";
 import type { Truth } from "./truth.ts";
 
@@ -15,6 +17,8 @@ export class PlacementReferee {
   /** Since when each device has run a container that it should not have, although it could have been told. */
   readonly #strayingSinceMs = new Map<Machine, number>();
   readonly #hasContainer = new Set<Machine>();
+  #content: number | undefined;
+  #retainedUntilMs = 0;
 
   constructor(truth: Truth) {
     this.#truth = truth;
@@ -23,6 +27,9 @@ export class PlacementReferee {
   /** Call it after each tick. */
   judge(machine: Machine, nowMs: number): void {
     const { onHold, unattendedUntilMs, wishes } = this.#truth;
+    const { content, targets } = wishes.deployment ?? {};
+    if (content !== this.#content) this.#retainedUntilMs = targets?.size === 0 ? nowMs + REMOVAL_DELAY_MS : 0;
+    this.#content = content;
     const isTarget = wishes.deployment?.targets.has(machine.id) ?? false;
     const hasContainer = machine.runs.deployment !== undefined;
     if (!isTarget) this.#hasContainer.delete(machine);
@@ -30,7 +37,7 @@ export class PlacementReferee {
     else if (!hasContainer) assert(!this.#hasContainer.has(machine), `${machine.id} has lost its container`);
     if (!hasContainer) return void this.#strayingSinceMs.delete(machine);
     if (isTarget) return;
-    const canBeTold = machine.isOnline && !onHold.has(machine.id);
+    const canBeTold = machine.isOnline && !onHold.has(machine.id) && nowMs >= this.#retainedUntilMs;
     const sinceMs = canBeTold ? Math.max(this.#strayingSinceMs.get(machine) ?? nowMs, unattendedUntilMs) : nowMs;
     this.#strayingSinceMs.set(machine, sinceMs);
     assert(nowMs - sinceMs <= REMOVED_WITHIN_MS, `${machine.id} is no target, but keeps its container`);
