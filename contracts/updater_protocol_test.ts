@@ -107,6 +107,7 @@ pure("the parts of a response validate every field", () => {
       ...systemFailed,
       summary: { ...systemSucceeded.summary, bootFallback: true, bootRisk: "firmware" },
     },
+    reboot: { attemptId: outcome.attemptId, error: "systemd refused it" },
     ledgerProblem: "its checksum is wrong",
     linkProblem: "it selects nothing",
     inventory: TILL_INVENTORY,
