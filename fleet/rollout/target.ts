@@ -14,9 +14,6 @@ import { extraSilenceMs } from "../liveness.ts";
 /** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
 export const SOON_AFTER_MS = 3_600_000;
 
-/** How long after a task has ordered a reboot a new silence is put down to that, in ms: a shutdown and three heartbeats. */
-const REBOOT_SILENCE_MS = 5 * 60_000;
-
 export const UNKNOWN_ARCHITECTURE = "unknown";
 
 /** Devices with the same value of this label are assumed to share power and network. */
@@ -101,8 +98,7 @@ export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<st
 /** The operator's liveness counts no silence during its own outages. A device that it has not judged is not silent. */
 export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceStatus | undefined): Silence {
   const rebootOrderedAtMs = Date.parse(status?.rebootOrderedAt ?? "") || undefined;
-  const isRebooting = Date.parse(status?.livenessSince ?? "") - (rebootOrderedAtMs ?? NaN) <= REBOOT_SILENCE_MS;
-  const sinceMs = status?.liveness === "Online" || isRebooting ? NaN : Date.parse(status?.livenessSince ?? "");
+  const sinceMs = status?.liveness === "Online" ? NaN : Date.parse(status?.livenessSince ?? "");
   // One that has yet to send its first heartbeat has always been silent, or enrolling devices would look like an outage.
   const isNew = status?.liveness === "Unknown" && sinceMs - Date.parse(creationTimestamp) < HEARTBEAT_INTERVAL_MS;
   return { silentSinceMs: isNew ? 0 : sinceMs || undefined, extraSilenceMs: extraSilenceMs(status), rebootOrderedAtMs };

@@ -13,10 +13,6 @@ Deno.test("a device that has yet to send its first heartbeat did not fall silent
   assertEquals(silentSinceMs("Unknown", 1_000), 0);
   assertEquals([silentSinceMs("Unknown", 200_000), silentSinceMs("Stale", 1_000)], [200_000, 1_000]);
   assertEquals(silentSinceMs("Online", 1_000), undefined);
-  // The silence of a reboot that a task has ordered does not count, but a later one does.
-  const reboot = { rebootOrderedAt: new Date(1_000).toISOString() };
-  assertEquals([silentSinceMs("Stale", 301_000, reboot), silentSinceMs("Stale", 301_001, reboot)], [
-    undefined,
-    301_001,
-  ]);
+  // A change may keep a device from booting, so the silence after an ordered reboot counts like any other.
+  assertEquals(silentSinceMs("Stale", 200_000, { rebootOrderedAt: new Date(1_000).toISOString() }), 200_000);
 });
