@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { boundedJson, decodeError, type Decoder, map, refined } from "./codec.ts";
+import { accepts, boundedJson, type Decoder, map, refined } from "./codec.ts";
 import { defined } from "./defined.ts";
 import { labelKey } from "./formats.ts";
-import { type Annotations, annotations } from "./resource.ts";
+import { type Annotations, annotations, IDENTITY_ANNOTATION } from "./resource.ts";
 
 /** Null removes an annotation. */
 export type AnnotationEdits = Readonly<Record<string, string | null | undefined>>;
@@ -22,26 +22,58 @@ function annotationKey(key: unknown, path: string): string {
   return String(key);
 }
 
-/** YAML reads `floor: 3` as a number. */
-function annotationValue(value: unknown, path: string): string | null {
+/** YAML reads `floor: 3` as a number, and `[a, b]` as a list. */
+function annotationValue(value: unknown): string | null {
   if (value === null) return null;
-  if (typeof value === "object") throw decodeError(path, "must be text, or null to remove it");
-  return String(value);
+  return typeof value === "object" ? JSON.stringify(value) : String(value);
 }
 
-const anyEdits = map(annotationKey, annotationValue, Number.MAX_SAFE_INTEGER);
+function editsDecoder(key: Decoder<string>, additions: Decoder<Annotations>): Decoder<AnnotationEdits> {
+  const anyEdits = map(key, annotationValue, Number.MAX_SAFE_INTEGER);
+  return refined(anyEdits, (written, path) => {
+    const edits = Object.entries(written);
+    const removals = edits.filter(([, text]) => text === null);
+    const added = additions(Object.fromEntries(edits.filter(([, text]) => text !== null)), path);
+    return { ...Object.fromEntries(removals), ...added };
+  });
+}
 
-export const annotationEdits: Decoder<AnnotationEdits> = refined(anyEdits, (written, path) => {
-  const edits = Object.entries(written);
-  const removals = edits.filter(([, text]) => text === null);
-  const additions = limited(Object.fromEntries(edits.filter(([, text]) => text !== null)), path);
-  return { ...Object.fromEntries(removals), ...additions };
-});
+/** Decodes the edits that a store takes. */
+export const annotationEdits: Decoder<AnnotationEdits> = editsDecoder(annotationKey, limited);
+
+/** Takes any key and any size, because earlier releases accepted such manifests. See {@link storableEdits}. */
+export const manifestAnnotations: Decoder<AnnotationEdits> = editsDecoder((key) => String(key), annotations);
+
+function edited(stored: Annotations, edits: AnnotationEdits): Annotations {
+  const entries = Object.entries({ ...stored, ...defined(edits) });
+  return Object.fromEntries(entries.filter(([, text]) => text !== null)) as Annotations;
+}
+
+/** Kubernetes allows more than the limit. That must not keep the fleet from writing its own annotation. */
+function addsNotes(edits: AnnotationEdits): boolean {
+  return Object.entries(edits).some(([key, text]) => typeof text === "string" && key !== IDENTITY_ANNOTATION);
+}
 
 /** @throws {FleetError} `E_DECODE` if an edit leaves too much */
 export function withEdits(stored: Annotations = {}, edits: AnnotationEdits = {}): Annotations {
-  const entries = Object.entries({ ...stored, ...defined(edits) });
-  const edited = Object.fromEntries(entries.filter(([, text]) => text !== null)) as Annotations;
-  const isAdding = Object.values(edits).some((text) => typeof text === "string");
-  return isAdding ? limited(edited, "metadata.annotations") : edited;
+  const all = edited(stored, edits);
+  return addsNotes(edits) ? limited(all, "metadata.annotations") : all;
+}
+
+/** Leaves out the edits that a store would refuse, each with a warning. */
+export function storableEdits(
+  stored: Annotations,
+  wanted: AnnotationEdits,
+): { readonly edits: AnnotationEdits; readonly warnings: string[] } {
+  const entries = Object.entries(wanted);
+  const warnings = entries.filter(([key]) => !accepts(annotationKey, key)).map(([key]) =>
+    `annotation ${JSON.stringify(key)} is not stored: its key must be like address or example.com/address`
+  );
+  const valid = entries.filter(([key]) => accepts(annotationKey, key));
+  const edits = Object.fromEntries(valid);
+  if (!addsNotes(edits) || accepts(limited, edited(stored, edits))) return { edits, warnings };
+  return {
+    edits: Object.fromEntries(valid.filter(([key, text]) => !addsNotes({ [key]: text }))),
+    warnings: [...warnings, `no annotation is added or changed: together they exceed ${ANNOTATIONS_MAX_BYTES} bytes`],
+  };
 }

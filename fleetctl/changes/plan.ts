@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { withEdits } from "../../contracts/annotation_edits.ts";
+import { storableEdits, withEdits } from "../../contracts/annotation_edits.ts";
 import { accepts } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { RESOURCE_KINDS, type ResourceKind, type StoredMetadata } from "../../contracts/resource.ts";
@@ -29,7 +29,7 @@ export function planApply<K extends ResourceKind>(
   input: ManifestInput & { readonly kind: K },
   stored: MaybeReadable<K> | null,
 ): { readonly wanted: ResourceInput<K>; readonly result: ApplyResult } {
-  const { annotations, name } = input;
+  const { name } = input;
   const kind: K = input.kind;
   const { spec: decodeSpec, forcedLabels, commandFields, immutable, applyWarnings } = KINDS[kind];
   // A document of a deleted resource creates it again, which is how a backup is restored.
@@ -47,13 +47,18 @@ export function planApply<K extends ResourceKind>(
     throw conflictError("apply", kind, name, immutable);
   }
   const annotated = stored?.metadata.annotations ?? {};
+  const storable = input.annotations && storableEdits(annotated, input.annotations);
+  const annotations = storable?.edits;
   const changes = [
     ...fieldChanges(stored?.metadata.labels ?? {}, labels, "metadata.labels"),
     ...fieldChanges(annotated, withEdits(annotated, annotations), "metadata.annotations"),
     ...specChanges,
   ];
   const action = stored === null ? "created" : changes.length === 0 && !isMending ? "unchanged" : "configured";
-  const warnings = applyWarnings?.(spec, stored === null || isUnreadable(stored) ? undefined : stored.spec) ?? [];
+  const warnings = [
+    ...applyWarnings?.(spec, stored === null || isUnreadable(stored) ? undefined : stored.spec) ?? [],
+    ...storable?.warnings ?? [],
+  ];
   const wanted = { name, labels, ...(annotations && { annotations }), spec };
   return { wanted, result: { kind, name, action, changes, warnings } };
 }

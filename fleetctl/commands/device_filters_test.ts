@@ -76,3 +76,20 @@ Deno.test("apply keeps annotations until they are set to null, and they are sear
   assertEquals(await apply({ address: null }), { floor: "3" });
   assertEquals(await apply({ large: "x".repeat(70_000) }), { floor: "3" });
 });
+
+Deno.test("annotations that no store takes get a warning, and the rest of the manifest is applied", async () => {
+  const fleet = await shop();
+  const cases = [
+    [{ "street address": "1", owners: ["ann"] }, /warning: .*"street address" is not stored/],
+    [{ large: "x".repeat(70_000) }, /warning: .*exceed 65536 bytes/],
+  ] as const;
+  for (const [index, [annotations, warning]] of cases.entries()) {
+    const spec = { groups: [`group-${index}`] };
+    const manifest = { apiVersion: API_VERSION, kind: "Device", metadata: { name: "c", annotations }, spec };
+    const readInput = () => Promise.resolve(new TextEncoder().encode(JSON.stringify(manifest)));
+    const { code, err } = await runLine(fleet, "apply -f -", { readInput });
+    assertMatch(err, warning);
+    const stored = await fleet.store.get("Device", "c");
+    assertEquals([code, stored?.spec, stored?.metadata.annotations], [EXIT.ok, spec, { owners: '["ann"]' }]);
+  }
+});

@@ -5,7 +5,7 @@
  * @module
  */
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import { annotationEdits } from "../../contracts/annotation_edits.ts";
+import { manifestAnnotations } from "../../contracts/annotation_edits.ts";
 import { accepts, type Decoder, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
 import { knownProblems, unknownMembers } from "../../contracts/decode_problems.ts";
 import type { DeviceSpec } from "../../contracts/device_resource.ts";
@@ -85,7 +85,7 @@ const metadataDecoder = {
   generation: optional(integer(1)),
   creationTimestamp: optional(shortText),
   namespace: optional(namespaceName),
-  annotations: optional(annotationEdits),
+  annotations: optional(manifestAnnotations),
 };
 
 export function documentDecoder(kind: ResourceKind) {
