@@ -67,6 +67,16 @@ export function affectsStatus(device: Device | null, before: HeldDocument | null
   return before.problem !== after.problem || !sameJson(before.value, after.value);
 }
 
+/**
+ * Rollouts take the time of a device info for the start of its agent. An info that brings only a new address or the like
+ * therefore keeps the earlier time, or a device that has long run a change would look as if it had just started it.
+ */
+export function continuedInfo(before: InfoReport, after: InfoReport): InfoReport {
+  const { inventory, receivedAtMs } = before;
+  if (sameJson(inventory, after.inventory) || receivedAtMs > after.receivedAtMs) return after;
+  return sameJson(before, defined({ ...after, inventory, receivedAtMs })) ? { ...after, receivedAtMs } : after;
+}
+
 function decode<T extends { readonly deviceId: string }>(
   bucket: BucketName,
   decoder: Decoder<T>,

@@ -20,7 +20,7 @@ import type { Position } from "../../lib/bus/position.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { Deletions } from "./deletions.ts";
-import { DEVICE_BUCKETS, type DeviceBucket, type HeldDocument } from "./device_documents.ts";
+import { continuedInfo, DEVICE_BUCKETS, type DeviceBucket, type HeldDocument } from "./device_documents.ts";
 
 /** Everything cached about one device. Missing parts are null. */
 export interface DeviceRecord {
@@ -158,6 +158,7 @@ export class FleetCache {
     const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat } = record.documents;
     if (infoBefore && info?.value && infoBefore !== info.value) {
       record.restarts = nextRestarts(record.restarts ?? 0, infoBefore, info.value);
+      record.documents[BUCKETS.deviceInfo] = { ...info, value: continuedInfo(infoBefore, info.value) };
     }
     if (record.restarts && bucket === BUCKETS.deviceHeartbeat && beat?.value?.isSteady) record.restarts = 0;
     if (document === null) this.#forgetIfEmpty(record);

@@ -4,6 +4,7 @@ import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { Interner } from "../runtime/documents.ts";
 import { type DeviceBucket, holdDocument } from "./device_documents.ts";
+import { FleetCache } from "./fleet_cache.ts";
 
 const A1 = "00000000-0000-4000-8000-000000000001";
 const INTERNER = new Interner();
@@ -118,3 +119,20 @@ for (const [bucket, document, problem] of BAD) {
     assert(held.problem?.startsWith(problem), held.problem);
   });
 }
+
+Deno.test("a new address does not make an agent look as if it had just started", () => {
+  const cache = new FleetCache();
+  const put = (address: string, receivedAtMs: number, changes = {}) => {
+    const value = new TextEncoder().encode(
+      JSON.stringify({ ...INFO, inventory: { addresses: [address] }, ...changes }),
+    );
+    const entry = { key: "d1", value, revision: receivedAtMs, receivedAtMs, deleted: false };
+    cache.putDocument(BUCKETS.deviceInfo, "d1", holdDocument(BUCKETS.deviceInfo, entry, INTERNER));
+    const info = cache.device("d1")?.documents[BUCKETS.deviceInfo]?.value;
+    return [info?.inventory?.addresses?.[0], info?.receivedAtMs];
+  };
+  assertEquals(put("192.0.2.1", 10), ["192.0.2.1", 10]);
+  assertEquals(put("192.0.2.2", 20), ["192.0.2.2", 10]);
+  assertEquals(put("192.0.2.3", 30), ["192.0.2.3", 10]);
+  assertEquals(put("192.0.2.4", 40, { bootId: "c" }), ["192.0.2.4", 40]);
+});

@@ -22,7 +22,7 @@ export function viewOf(
     metadata: device.metadata,
     process: id === undefined
       ? undefined
-      : { id, boot: info?.value?.boot, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
+      : { id, boot: info?.value?.boot, sinceMs: Math.max(info?.value?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
     heartbeatAtMs: beat?.receivedAtMs,
     reportRevision: report?.revision,
     intent: intent?.value ? { identity: intent.value.releaseIdentity, receivedAtMs: intent.receivedAtMs } : undefined,
