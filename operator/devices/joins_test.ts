@@ -79,3 +79,24 @@ Deno.test("no device waits for a bucket that the server denies", async () => {
   const bucket = () => Promise.reject(busError("E_BUS_NO_BUCKET", "denied"));
   assertEquals(await new Joins({ bucket, store: undefined, clock, log }).isJoining(ID), false);
 });
+
+Deno.test("a device's join is that of the key which has its id, not of one that waits or was replaced", async () => {
+  const { bucket, start } = await openWorld();
+  const at = "2026-01-01T00:00:00.000Z";
+  const { fleetId } = await createToken(bucket, {
+    groups: [],
+    labels: {},
+    prefix: "edge",
+    uses: 1,
+    requiresApproval: false,
+    createdAt: at,
+  });
+  const key = { fleetId, deviceId: ID, since: at };
+  await KEYS.write(bucket, "new", { ...key, tokenId: "00000001", state: "admitted" });
+  await KEYS.write(bucket, "old", { ...key, tokenId: "00000002", state: "revoked", replacedAt: at });
+  await KEYS.write(bucket, "returning", { ...key, tokenId: "00000003", state: "returning" });
+  await KEYS.write(bucket, "last", { ...key, deviceId: OTHER_ID, tokenId: "00000004", state: "admitted" });
+  await using joins = start();
+  await waitUntil("the last key", () => joins.joinOf(OTHER_ID));
+  assertEquals(joins.joinOf(ID), { tokenId: "00000001", at });
+});

@@ -66,11 +66,9 @@ Deno.test("fleetctl restart", async (t) => {
     await fails(`${command} d web/app`, 4, "Cannot restart web/app on d: web is switching");
     for (const scope of [{ deviceId: "d" }, { deployment: "web" }]) {
       const { found } = await readRestarts(admin, scope);
-      assertEquals(found.map(({ author, outcome }) => `${outcome} ${author.login}`), [
-        "Refused admin",
-        "Restarted admin",
-        "Refused admin",
-      ]);
+      // Each command measures the server's time for itself, so a stall can reorder records that are this close.
+      const outcomes = found.map(({ author, outcome }) => `${outcome} ${author.login}`).sort();
+      assertEquals(outcomes, ["Refused admin", "Refused admin", "Restarted admin"]);
     }
   });
   await t.step("a device ignores a request with another reply subject, and refuses one that is late", async () => {

@@ -40,6 +40,9 @@ Deno.test("an agent with a join token", (t) =>
     const agent = device.start();
     await t.step("waits for approval, takes the approver's id and deletes its token", async () => {
       const [, id] = await says(agent, /fleetctl device approve ([\w-]+)/);
+      assertMatch(await succeeds(`${ctl} device approve`), /AGE +HOST +IP +MAC +MODEL +SERIAL\n/);
+      const [{ inventory }] = JSON.parse(await succeeds(`${ctl} device approve -o json`)).items;
+      assert(inventory.hostName);
       await succeeds(`${ctl} device approve ${id} --as pump-7`);
       await says(agent, /is ready/);
       assert(await (await admin.bucket(BUCKETS.deviceInfo)).get("pump-7"));

@@ -62,6 +62,10 @@ Deno.test("with join tokens and no issuer", async (t) => {
     await (await (await early.logIn()).bucket(BUCKETS.deviceInfo)).put(early.id, new Uint8Array(1));
     await operator.says("device joined");
     assertEquals(await placement(early.id), [["edge"], "harbour"]);
+    await eventuallyByCommand("its token in its status", async () => {
+      assertEquals((await json(`get device ${early.id}`)).status?.joined?.tokenId, early.tokenId);
+      return true;
+    });
     // An id of the same form that is not from a join.
     await (await admin.bucket(BUCKETS.deviceInfo)).put("pi-dca632000001", new Uint8Array(1));
     assertEquals(await eventuallyByCommand("its Device", () => placement("pi-dca632000001")), [[], undefined]);
