@@ -319,7 +319,11 @@ export const DEPLOYMENT_REASONS = [
 export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
 
 /** Lenient, so that a form of reference which a later release allows does not make a whole status unreadable. */
-const reportedImage = text({ what: "an image", maxChars: IMAGE_MAX_CHARS, pattern: /^[!-~]+$/ });
+export const reportedImage: Decoder<string> = text({
+  what: "an image",
+  maxChars: IMAGE_MAX_CHARS,
+  pattern: /^[!-~]+$/,
+});
 
 /**
  * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions and

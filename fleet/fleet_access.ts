@@ -145,10 +145,13 @@ export interface PastTicks {
   restoredAt(): Promise<string | undefined>;
 }
 
-/** `found` has the ids of the devices that report a container of some image. */
-export interface ImageUsers extends Listing<ReadonlySet<string>> {
-  /** The devices with a container whose image they do not report, as older agents do not. */
-  readonly unknown: ReadonlySet<string>;
+export type ContainerImage = Pick<DeploymentStatus["containers"][number], "image" | "digest" | "imageId">;
+
+/** The devices that report the same images for one deployment. */
+export interface ImageGroup {
+  readonly deployment: string | undefined;
+  readonly containers: readonly ContainerImage[];
+  readonly deviceIds: readonly string[];
 }
 
 export type DeploymentScope = { readonly deploymentId: string } | { readonly deviceId: string };
@@ -182,12 +185,11 @@ export interface FleetAccess {
   revokedAt(deviceId: string): Promise<Listing<string | undefined>>;
   /** By device id, for every device with a readable info. */
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
-  /** @param image As `fleetctl get devices --image` takes it */
-  imageUsers(image: string): Promise<ImageUsers>;
+  imageGroups(): Promise<Listing<readonly ImageGroup[]>>;
   /** Sorted by device, then by deployment UID. */
   deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
-  /** By device id: the readable statuses of these devices, and possibly of others, sorted by deployment name. */
-  deploymentStatuses(deviceIds?: readonly string[]): Promise<Listing<ReadonlyMap<string, readonly ReceivedStatus[]>>>;
+  /** By device id: the readable statuses of these devices, sorted by deployment name. */
+  deploymentStatuses(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, readonly ReceivedStatus[]>>>;
   /** Unanswered ones first, then newest first. */
   systemUpgrades(deviceId: string): Promise<Listing<readonly SystemUpgradeOnDevice[]>>;
   task(runId: string): Promise<TaskOnDevices>;

@@ -8,10 +8,11 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
-import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
+import { HEARTBEATS_ONE_BY_ONE_MAX, STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
+import { loadLiveness } from "../../fleet/devices/kind.ts";
+import { imageUsers } from "../../fleet/devices/search.ts";
 import type { FleetAccess, History } from "../../fleet/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
-import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind } from "../../fleet/resource_store.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
@@ -29,6 +30,9 @@ import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
 import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
 import { reportedRuns } from "../../fleet/status/task_findings.ts";
 import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
+
+/** In a fleet of up to this many devices, one pass over all statuses is cheaper than asking for each device of a page. */
+const ONE_PASS_DEVICES_MAX = 2_000;
 
 /** `isComplete` is false if something that may hide a finding has not been read. */
 export type Report = StatusReport & { readonly isComplete: boolean };
@@ -86,7 +90,7 @@ export class Visit {
     return this.history(`rollouts ${kind} ${name ?? ""}`, (fleet) => STAGED[kind].rollouts(fleet, name));
   }
 
-  /** Adds the latest heartbeats and the containers to one page of devices. */
+  /** Adds the latest heartbeats to one page of devices. */
   async deviceRows(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
     const names = devices.map(({ metadata }) => metadata.name);
     const times = await this.read(`seen ${names}`, async (fleet) => {
@@ -95,24 +99,35 @@ export class Visit {
       const listings = await Promise.all(batches.values().map((batch) => fleet.heartbeatTimes(batch)));
       return { found: new Map(listings.flatMap(({ found }) => [...found])), problem: listings[0]?.problem };
     });
-    // One read serves every page and filter. Reading by device would take a consumer for each row.
-    const statuses = await this.read("statuses", (fleet) => fleet.deploymentStatuses()) ?? { found: new Map() };
-    const heard = this.live.oldSinceMs === undefined ? times : undefined;
-    const loaded = await KINDS.Device.loadRows?.(devices, {
-      ...this.live.fleet,
-      heartbeatTimes: async () => heard ?? { found: new Map() },
-      deploymentStatuses: async () => ({ found: statuses.found }),
-    });
-    for (const note of loaded?.notes ?? []) this.notes.add(note);
-    return loaded?.rows ?? devices;
+    if (times === undefined || this.live.oldSinceMs !== undefined) return devices;
+    const { notes, rows } = await loadLiveness(devices, { ...this.live.fleet, heartbeatTimes: async () => times });
+    for (const note of notes) this.notes.add(note);
+    return rows;
+  }
+
+  /** The same, with their containers. */
+  async rowsWithContainers(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
+    const names = devices.map(({ metadata }) => metadata.name);
+    const batchSize = this.live.view.devices.size > ONE_PASS_DEVICES_MAX ? STATUSES_ONE_BY_ONE_MAX : names.length;
+    const [rows, statuses] = await Promise.all([
+      this.deviceRows(devices),
+      this.read(`containers ${names}`, async (fleet) => {
+        const batches = Map.groupBy(names, (_, index) => Math.floor(index / batchSize));
+        const listings = await Promise.all(batches.values().map((batch) => fleet.deploymentStatuses(batch)));
+        const problem = listings.find(({ problem }) => problem !== undefined)?.problem;
+        return { found: new Map(listings.flatMap(({ found }) => [...found])), problem };
+      }),
+    ]);
+    return rows.map((row) => ({ ...row, deployments: statuses?.found.get(row.metadata.name) }));
   }
 
   /** The ids of the devices that have an image. Empty until they have been read. */
   async imageUsers(image: string): Promise<ReadonlySet<string>> {
-    const users = await this.read(`image ${image}`, (fleet) => fleet.imageUsers(image));
-    if (users === undefined) this.notes.add("Still reading which devices have this image");
-    else if (users.unknown.size > 0) this.notes.add("Devices whose agent is too old to report images are left out");
-    return users?.found ?? new Set();
+    const groups = await this.read("image groups", (fleet) => fleet.imageGroups());
+    if (groups === undefined) this.notes.add("Still reading which devices have this image");
+    const { found, unknown } = imageUsers(groups?.found ?? [], image);
+    if (unknown.size > 0) this.notes.add("Devices whose agent is too old to report images are left out");
+    return found;
   }
 
   /** Puts the tally of a run or deployment into the view. Returns whether it is there. */

@@ -108,7 +108,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const list = table(
     "Devices",
     deviceColumns(visit.nowMs, failed),
-    await visit.deviceRows(rows),
+    await visit.rowsWithContainers(rows),
     ({ metadata }) => resourcePath("Device", metadata.name),
   );
   const lead = [

@@ -45,7 +45,7 @@ import {
   readTask,
   readTaskHistory,
 } from "./read_buckets.ts";
-import { readImageUsers } from "./read_images.ts";
+import { readImageGroups } from "./read_images.ts";
 
 export interface FleetOptions {
   /** Selects the Kubernetes store. */
@@ -125,8 +125,7 @@ export function busFleet(
     },
     heartbeatTimes: (deviceIds) => orUnavailable(readHeartbeatTimes(bus, deviceIds), { found: new Map() }),
     deviceReports: () => orUnavailable(readDeviceReports(bus), { found: new Map() }),
-    imageUsers: (image) =>
-      orUnavailable(readImageUsers(bus, image), { found: new Set<string>(), unknown: new Set<string>() }),
+    imageGroups: () => orUnavailable(readImageGroups(bus), { found: [] }),
     deployments: (scope) => orUnavailable(readDeployments(bus, scope), { found: [] }),
     deploymentStatuses: (deviceIds) => orUnavailable(readDeploymentStatuses(bus, deviceIds), { found: new Map() }),
     systemUpgrades: (deviceId) => orUnavailable(readSystemUpgrades(bus, deviceId), { found: [] }),

@@ -75,7 +75,7 @@ import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
 
 /** The same for deployment statuses. It is lower, because each device takes a snapshot of its own. */
-const STATUSES_ONE_BY_ONE_MAX = 8;
+export const STATUSES_ONE_BY_ONE_MAX = 8;
 
 /** Decoding a fleet's heartbeats in full would take several times as long. */
 const announcement = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)) });
@@ -122,13 +122,14 @@ export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise
   return { found };
 }
 
-/** @param ids Undefined for all devices */
-export async function readDeploymentStatuses(bus: Bus, ids: readonly string[] | undefined) {
+export async function readDeploymentStatuses(bus: Bus, ids: readonly string[]) {
   const bucket = await bus.bucket(BUCKETS.deploymentStatus);
-  const areFew = ids !== undefined && ids.length <= STATUSES_ONE_BY_ONE_MAX;
+  const areFew = ids.length <= STATUSES_ONE_BY_ONE_MAX;
+  const wanted = new Set(ids);
   const statuses = new Map<string, ReceivedStatus>();
   for (const filter of areFew ? ids.map(deploymentStatusFilter) : ["*.*"]) {
     await bucket.snapshot(filter, (entry) => {
+      if (!wanted.has(entry.key.slice(0, entry.key.indexOf(".")))) return;
       const status = reportedValue(
         decodeEntry(entry.deleted ? null : entry, deploymentStatus, DEPLOYMENT_STATUS_MAX_BYTES),
       );

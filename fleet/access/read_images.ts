@@ -1,25 +1,38 @@
 /**
- * Finds the devices that have an image, in the statuses of their deployments.
+ * Reads the images of a whole fleet from the statuses of its deployments.
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { deploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { list, object, optional } from "../../contracts/codec.ts";
+import { reportedImage } from "../../contracts/fleet_deployment.ts";
+import { resourceName, shortText } from "../../contracts/formats.ts";
+import { DEPLOYMENT_CONTAINERS_MAX, DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { hasImage } from "../devices/search.ts";
-import { decodeEntry, type ImageUsers, reportedValue } from "../fleet_access.ts";
+import { decodeEntry, type ImageGroup, type Listing, reportedValue } from "../fleet_access.ts";
 
-/** Keeps only keys, since a large fleet has hundreds of thousands of statuses. */
-export async function readImageUsers(bus: Bus, image: string): Promise<ImageUsers> {
-  const [matching, unknown] = [new Set<string>(), new Set<string>()];
+/** Decoding a fleet's statuses in full would take longer. */
+const statusImages = object({
+  name: optional(resourceName),
+  containers: list(
+    object({ image: optional(reportedImage), digest: optional(shortText), imageId: optional(shortText) }),
+    DEPLOYMENT_CONTAINERS_MAX,
+  ),
+});
+
+/** A large fleet has hundreds of thousands of statuses but few different images, so little more than keys is kept. */
+export async function readImageGroups(bus: Bus): Promise<Listing<ImageGroup[]>> {
+  const groups = new Map<string, ImageGroup & { readonly deviceIds: string[] }>();
+  const membersByKey = new Map<string, string[]>();
   await (await bus.bucket(BUCKETS.deploymentStatus)).snapshot("*.*", (entry) => {
-    const status = decodeEntry(entry, deploymentStatus, documentMaxBytes(BUCKETS.deploymentStatus));
-    const containers = reportedValue(status)?.containers ?? [];
-    matching.delete(entry.key);
-    unknown.delete(entry.key);
-    if (containers.some((container) => hasImage(container, image))) matching.add(entry.key);
-    else if (containers.some((container) => container.image === undefined)) unknown.add(entry.key);
+    const images = reportedValue(decodeEntry(entry.deleted ? null : entry, statusImages, DEPLOYMENT_STATUS_MAX_BYTES));
+    if (images === undefined) return void membersByKey.delete(entry.key);
+    const content = JSON.stringify(images);
+    const group = groups.get(content) ?? { deployment: images.name, containers: images.containers, deviceIds: [] };
+    groups.set(content, group);
+    membersByKey.set(entry.key, group.deviceIds);
   });
-  const devicesOf = (keys: Set<string>) => new Set(keys.values().map((key) => key.slice(0, key.indexOf("."))));
-  return { found: devicesOf(matching), unknown: devicesOf(unknown) };
+  // Only now, because a status that changes during the snapshot is delivered twice.
+  for (const [key, members] of membersByKey) members.push(key.slice(0, key.indexOf(".")));
+  return { found: [...groups.values()].filter(({ deviceIds }) => deviceIds.length > 0) };
 }

@@ -153,22 +153,30 @@ function withCurrentLiveness(device: Device, heard: Heard | undefined, nowMs: nu
   return { ...device, status: { ...device.status, liveness, livenessSince: new Date(heard.atMs).toISOString() } };
 }
 
-async function loadRows(devices: readonly Device[], fleet: FleetAccess): Promise<LoadedRows<Device>> {
-  const names = devices.map(({ metadata }) => metadata.name);
-  const [{ found, problem }, statuses] = await Promise.all([
-    fleet.heartbeatTimes(names),
-    fleet.deploymentStatuses(names),
-  ]);
+/** Adds only what {@link livenessColumns} show. */
+export async function loadLiveness(
+  devices: readonly Device[],
+  fleet: Pick<FleetAccess, "heartbeatTimes" | "nowMs">,
+): Promise<LoadedRows<Device>> {
+  const { found, problem } = await fleet.heartbeatTimes(devices.map(({ metadata }) => metadata.name));
   const nowMs = fleet.nowMs();
   const rows = devices.map((device) => {
     const heard = found.get(device.metadata.name);
-    const deployments = statuses.found.get(device.metadata.name);
-    return { ...withCurrentLiveness(device, heard, nowMs), heartbeatAtMs: heard?.atMs, deployments };
+    return { ...withCurrentLiveness(device, heard, nowMs), heartbeatAtMs: heard?.atMs };
   });
   const notes = problem === undefined ? [] : [`SEEN is empty because heartbeats cannot be read: ${problem}`];
-  if (statuses.problem !== undefined) notes.push(`containers and their failures are not shown: ${statuses.problem}`);
   if (rows.some(({ status }, index) => status !== devices[index]?.status)) notes.push(OPERATOR_SILENT);
   return { rows, notes };
+}
+
+async function loadRows(devices: readonly Device[], fleet: FleetAccess): Promise<LoadedRows<Device>> {
+  // Heartbeats come last. While a large fleet's statuses are read, they would age until the devices looked stale.
+  const { found, problem } = await fleet.deploymentStatuses(devices.map(({ metadata }) => metadata.name));
+  const { notes, rows } = await loadLiveness(devices, fleet);
+  return {
+    rows: rows.map((row) => ({ ...row, deployments: found.get(row.metadata.name) })),
+    notes: problem === undefined ? notes : [...notes, `containers and their failures are not shown: ${problem}`],
+  };
 }
 
 /** How many devices a warning lists by name. */

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { ContainerImage, ImageGroup } from "../fleet_access.ts";
 
 type Matcher = (device: Device) => boolean;
 
@@ -55,11 +55,19 @@ function addressMatcher(word: string): Matcher {
  * Whether a container has the wanted image. That is a reference such as `registry.example/shop/till:1.4`, which may lack
  * its leading folders and its tag, or the start of a digest.
  */
-export function hasImage({ digest, image = "" }: DeploymentStatus["containers"][number], wanted: string): boolean {
+function hasImage({ digest, image = "" }: ContainerImage, wanted: string): boolean {
   if (wanted.startsWith("sha256:")) return digest?.startsWith(wanted) === true || image.includes(`@${wanted}`);
   const [wantedName = "", wantedDigest] = wanted.split("@");
   const [tagged = "", pinnedDigest] = image.split("@");
   if (wantedDigest !== undefined && wantedDigest !== digest && wantedDigest !== pinnedDigest) return false;
   const untagged = tagged.replace(/:[^/]*$/, "");
   return [tagged, untagged].some((name) => `/${name}`.endsWith(`/${wantedName}`));
+}
+
+/** The ids of the devices that have an image, and of those that leave an image unreported, as older agents do. */
+export function imageUsers(groups: readonly ImageGroup[], wanted: string) {
+  const devicesWith = (matches: (container: ContainerImage) => boolean) =>
+    new Set(groups.filter(({ containers }) => containers.some(matches)).flatMap(({ deviceIds }) => deviceIds));
+  const found = devicesWith((container) => hasImage(container, wanted));
+  return { found, unknown: devicesWith(({ image }) => image === undefined).difference(found) };
 }

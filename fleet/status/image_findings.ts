@@ -9,11 +9,11 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { shortDigest } from "../devices/containers.ts";
 import { counted, someNames } from "../display/format.ts";
-import type { ReceivedStatus } from "../fleet_access.ts";
+import type { ImageGroup } from "../fleet_access.ts";
 import { type Finding, REASONS_SHOWN_MAX } from "./finding.ts";
 
 interface Use {
-  readonly deviceId: string;
+  readonly deviceIds: readonly string[];
   readonly deployment: string | undefined;
   readonly image: string;
   readonly arch: string;
@@ -34,14 +34,14 @@ export function mayImagesDiffer(deployments: Iterable<FleetDeployment>): boolean
 
 /** One finding for each tag, however many architectures it affects. */
 export function imageFindings(
-  statuses: ReadonlyMap<string, readonly ReceivedStatus[]>,
+  groups: readonly ImageGroup[],
   devices: ReadonlyMap<string, Device>,
 ): Finding[] {
-  const uses = [...statuses].flatMap(([deviceId, own]) => usesOn(devices.get(deviceId), own));
+  const uses = groups.flatMap((group) => usesIn(group, devices));
   return [...Map.groupBy(uses, ({ image }) => image)].flatMap(([image, ofTag]): Finding[] => {
     const variants = [...Map.groupBy(ofTag, ({ arch }) => arch).values()]
       .map((ofArch) => [...Map.groupBy(ofArch, ({ imageId }) => imageId).values()])
-      .filter((ofArch) => ofArch.length > 1).flat().sort((a, b) => b.length - a.length);
+      .filter((ofArch) => ofArch.length > 1).flat().sort((a, b) => usersOf(b).size - usersOf(a).size);
     if (variants.length === 0) return [];
     const [deployment, ...others] = new Set(variants.flat().map((use) => use.deployment));
     const more = variants.length - REASONS_SHOWN_MAX;
@@ -58,19 +58,22 @@ export function imageFindings(
   });
 }
 
-function usesOn(device: Device | undefined, statuses: readonly ReceivedStatus[]): Use[] {
-  const arch = device?.status?.arch;
-  if (arch === undefined || device?.spec.retired !== undefined) return [];
-  return statuses.flatMap(({ containers, deviceId, name: deployment }) =>
+function usesIn({ containers, deployment, deviceIds }: ImageGroup, devices: ReadonlyMap<string, Device>): Use[] {
+  const inService = deviceIds.filter((id) => devices.get(id)?.spec.retired === undefined);
+  return [...Map.groupBy(inService, (id) => devices.get(id)?.status?.arch)].flatMap(([arch, deviceIds]) =>
     containers.flatMap(({ digest, image, imageId }) =>
-      image && imageId && canMove(image) ? [{ deviceId, deployment, image, arch, imageId, digest }] : []
+      arch && image && imageId && canMove(image) ? [{ deviceIds, deployment, image, arch, imageId, digest }] : []
     )
   );
 }
 
+function usersOf(uses: readonly Use[]): Set<string> {
+  return new Set(uses.flatMap(({ deviceIds }) => deviceIds));
+}
+
 function variantText(uses: readonly Use[]): string {
   const { arch, digest, imageId } = uses[0] ?? {};
-  const names = [...new Set(uses.map(({ deviceId }) => deviceId))].sort();
+  const names = [...usersOf(uses)].sort();
   const which = digest === undefined ? `Image ${imageId}` : shortDigest(digest);
   return `${which} on ${counted(names.length, `${arch} device`)}: ${someNames(names)}`;
 }

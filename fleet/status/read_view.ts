@@ -116,9 +116,9 @@ export async function readDeadlyRollouts(view: FleetView, fleet: FleetAccess): P
 }
 
 export async function readImages(view: FleetView, fleet: FleetAccess): Problem {
-  const statuses = mayImagesDiffer(view.deployments.values()) ? await fleet.deploymentStatuses() : undefined;
-  view.imageFindings = statuses === undefined ? [] : imageFindings(statuses.found, view.devices);
-  return statuses?.problem;
+  const groups = mayImagesDiffer(view.deployments.values()) ? await fleet.imageGroups() : undefined;
+  view.imageFindings = imageFindings(groups?.found ?? [], view.devices);
+  return groups?.problem;
 }
 
 export async function readControlPlaneState(view: FleetView, fleet: FleetAccess): Problem {

@@ -3,7 +3,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
-import { memoryWorld } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { memoryWorld, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { pure } from "../../testing/pure.ts";
 import { runFleetctl } from "../run_fleetctl.ts";
 
@@ -59,4 +59,16 @@ pure("status notes a tag that stands for several images, but only within one arc
     await moved("status"),
     /\(ImagesDiffer\)\n Why: sha256:b{12} on 2 x86_64 devices: till-2, till-3\n sha256:a{12} on 1 /,
   );
+});
+
+pure("status and the devices of a release do not load whole deployment statuses", async () => {
+  const fleet = await MemoryFleet.open();
+  const counts = { targets: 2, ready: 2, failed: 0, pending: 0 };
+  await fleet.deployment("web", { podmanV0: { containers: [{ name: "app", image: IMAGE }] } }, counts);
+  await fleet.release("agent");
+  await fleet.device("till-1", ["edge"], sampleDeviceStatus({ desiredRelease: "agent" }));
+  const deploymentStatuses = () => Promise.reject(new Error("too costly in a large fleet"));
+  const openFleet = () => Promise.resolve({ ...fleet.access, deploymentStatuses, close: () => Promise.resolve() });
+  assertMatch((await runLine(fleet, "status", { openFleet })).out, /1 device/);
+  assertMatch((await runLine(fleet, "release devices agent", { openFleet })).out, /till-1/);
 });

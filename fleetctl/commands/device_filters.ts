@@ -9,7 +9,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { version } from "../../contracts/formats.ts";
 import { tooOldForInventory } from "../../fleet/devices/inventory.ts";
 import { isUnpatchedSince } from "../../fleet/devices/patching.ts";
-import { deviceSearch } from "../../fleet/devices/search.ts";
+import { deviceSearch, imageUsers } from "../../fleet/devices/search.ts";
 import { counted, kebab } from "../../fleet/display/format.ts";
 import { checked, collectGroups, parseSpanSeconds } from "../arguments.ts";
 import { note, withProgress } from "../render/terminal.ts";
@@ -95,9 +95,10 @@ export async function filterDevices(
 }
 
 async function withImage(devices: readonly Device[], image: string, { fleet, terminal }: CommandContext) {
-  const { found, problem, unknown } = await withProgress(terminal, "reading images", () => fleet.imageUsers(image));
+  const { found: groups, problem } = await withProgress(terminal, "reading images", () => fleet.imageGroups());
   if (problem !== undefined) throw new FleetError(`Cannot filter by image: ${problem}`, { code: "E_STATE" });
-  const tooOld = devices.filter(({ metadata: { name } }) => unknown.has(name) && !found.has(name)).length;
+  const { found, unknown } = imageUsers(groups, image);
+  const tooOld = devices.filter(({ metadata }) => unknown.has(metadata.name)).length;
   if (tooOld > 0) {
     await note(terminal, `warning: left out ${counted(tooOld, "device")} whose agent is too old to report images`);
   }

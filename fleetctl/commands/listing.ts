@@ -6,9 +6,9 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { labelsMatch } from "../../contracts/placement.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { livenessColumns } from "../../fleet/devices/kind.ts";
+import { livenessColumns, loadLiveness } from "../../fleet/devices/kind.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
-import { type Labels, LABELS_COLUMN, type ResourceRow } from "../../fleet/kind.ts";
+import { type KindDefinition, type Labels, LABELS_COLUMN, type ResourceRow } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import type { MalformedChange, ResourceOf } from "../../fleet/resource_store.ts";
 import { getOrSalvage, isUnreadable } from "../../fleet/stores/unreadable.ts";
@@ -83,8 +83,9 @@ export async function tableRows<K extends ResourceKind>(
   kind: K,
   resources: readonly ResourceOf[K][],
   { fleet, terminal }: CommandContext,
+  loadRows: KindDefinition<ResourceOf[K]>["loadRows"] = KINDS[kind].loadRows,
 ): Promise<readonly ResourceRow<ResourceOf[K]>[]> {
-  const { loadRows, plural } = KINDS[kind];
+  const { plural } = KINDS[kind];
   if (loadRows === undefined) return resources;
   const { rows, notes } = await withProgress(terminal, `reading ${plural}`, () => loadRows(resources, fleet));
   for (const text of notes) await note(terminal, text);
@@ -122,7 +123,9 @@ export async function printTargets<T extends DeviceTarget>(
   else if (targets.length === 0) {
     await note(terminal, `${name} has no matching devices${phase === "targets" ? "" : ` in phase ${phase}`}`);
   } else {
-    const devices = byName(await tableRows("Device", targets.flatMap(({ device }) => device ?? []), context));
+    // Only the wide columns show containers, which take every deployment status to find.
+    const loadRows = output === "wide" ? KINDS.Device.loadRows : loadLiveness;
+    const devices = byName(await tableRows("Device", targets.flatMap(({ device }) => device ?? []), context, loadRows));
     const nowMs = fleet.nowMs();
     const nameColumn: Column<T> = { title: "NAME", cell: ({ deviceId }) => deviceId };
     const liveness = livenessColumns<T>(nowMs, ({ deviceId }) => devices.get(deviceId));

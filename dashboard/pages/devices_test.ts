@@ -1,0 +1,63 @@
+import { assertEquals } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { silentLogger } from "../../lib/log.ts";
+import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
+import { LiveFleet } from "../model/live_fleet.ts";
+import { Visit } from "../model/visit.ts";
+import { h } from "../parts/markup.ts";
+import { devicesPage } from "./devices.ts";
+
+/** Three tills, of which the last has an agent that reports no images. */
+async function shop(changes: (access: FleetAccess) => Partial<FleetAccess> = () => ({})): Promise<LiveFleet> {
+  const fleet = await MemoryFleet.open();
+  const images = { "shop-a": "registry.example/till:1.4", "shop-b": "registry.example/till:1.5", "shop-c": undefined };
+  const deploymentId = crypto.randomUUID();
+  for (const [deviceId, image] of Object.entries(images)) {
+    await fleet.device(deviceId, ["shops"], sampleDeviceStatus());
+    const head = { schema: 1, deviceId, deploymentId, name: "till", phase: "ready", since: ago(0), updatedAt: ago(0) };
+    const status = { ...head, containers: [{ name: "app", state: "running", image }] };
+    await fleet.reportAt(BUCKETS.deploymentStatus, `${deviceId}.${deploymentId}`, status, 0);
+  }
+  const live = new LiveFleet({ ...fleet.access, ...changes(fleet.access) }, silentLogger);
+  for (const device of await fleet.store.list("Device")) live.view.putDevice(device.metadata.name, device);
+  return live;
+}
+
+/** A page does not wait for a slow read, so this asks until it shows containers. */
+function listed(live: LiveFleet, query: string) {
+  return waitUntil("the containers", async () => {
+    const visit = new Visit(live, new URL(`http://localhost/devices?${query}`), false);
+    const page = String(await h`${(await devicesPage(visit)).body}`);
+    return page.includes("1/1")
+      ? { names: [...new Set(page.match(/shop-[a-c]/g))], notes: [...visit.notes] }
+      : undefined;
+  });
+}
+
+Deno.test("the device list filters by image, and says that it leaves out older agents", async () => {
+  assertEquals(await listed(await shop(), "image=till:1.5"), {
+    names: ["shop-b"],
+    notes: ["Devices whose agent is too old to report images are left out"],
+  });
+});
+
+Deno.test("a page of a large fleet reads the containers of its own devices, one by one", async () => {
+  const asked: number[] = [];
+  const live = await shop((access) => ({
+    deploymentStatuses(ids) {
+      asked.push(ids.length);
+      return access.deploymentStatuses(ids);
+    },
+  }));
+  for (const device of [...live.view.devices.values()]) {
+    for (let index = 0; index < 1_000; index++) {
+      const name = `${device.metadata.name}${index}`;
+      live.view.putDevice(name, { ...device, metadata: { ...device.metadata, name } });
+    }
+  }
+  await listed(live, "");
+  assertEquals(Math.max(...asked), STATUSES_ONE_BY_ONE_MAX);
+});
