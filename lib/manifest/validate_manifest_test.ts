@@ -20,10 +20,11 @@ Deno.test("validateManifest() reports a typo together with the rules that the sp
 Deno.test("validateManifest() reports every wrong label, annotation and group, and trims every group", () => {
   const document = changed("TaskRun", "spec.allowedGroups", ["a b", "c d", "e ", "f "]);
   document.metadata.labels = { "-a": "x", "-b": "x", c: "-" };
-  document.metadata.annotations = { "-a": "x", b: {} };
+  document.metadata.annotations = { "-a": "x", b: {}, "fleet.nationtech.io/identity": "x" };
   assertEquals(problemsOf(document).map(({ path }) => path), [
     ...["metadata.labels.-a", "metadata.labels.-b", "metadata.labels.c"],
-    ...["metadata.annotations.-a", "metadata.annotations.b"],
+    // Other annotations never make a manifest invalid.
+    "metadata.annotations.fleet.nationtech.io/identity",
     ...["spec.allowedGroups[0]", "spec.allowedGroups[1]"],
   ]);
 });
