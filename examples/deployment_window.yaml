@@ -1,5 +1,6 @@
 # A deployment that changes only at night. Devices download new images at once, and switch when their window opens.
 # Every field: fleetctl explain deployment.spec.window
+# yaml-language-server: $schema=../schemas/deployment.schema.json
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: FleetDeployment
 metadata:

@@ -1,4 +1,5 @@
 # Reboots the devices of one site every Sunday night, and upgrades nothing. For one device, now: fleetctl device reboot NAME
+# yaml-language-server: $schema=../schemas/schedule.schema.json
 apiVersion: fleet.nationtech.io/v1alpha1
 kind: TaskSchedule
 metadata:

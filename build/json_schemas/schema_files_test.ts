@@ -8,7 +8,6 @@ import { flag, object } from "../../contracts/codec.ts";
 import { decodeProblems } from "../../contracts/decode_problems.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import { type Schema, schemaOf } from "../../contracts/schema.ts";
-import { KINDS } from "../../fleet/kinds/registry.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
 import { documentDecoder } from "../../lib/manifest/check_manifest.ts";
@@ -189,8 +188,11 @@ Deno.test("manifest.schema.json checks each kind, also within a list", () => {
 });
 
 Deno.test("each example names its schema, and it and the manual's manifests are valid", () => {
-  for (const kind of RESOURCE_KINDS) {
-    const text = read(`examples/${KINDS[kind].singular}.yaml`);
+  const names = [...Deno.readDirSync(new URL("../examples/", SCHEMA_FOLDER))].map(({ name }) => name);
+  const texts = names.filter((name) => name.endsWith(".yaml")).map((name) => read(`examples/${name}`));
+  assertEquals(new Set(texts.map((text) => parse(text).kind)), new Set(RESOURCE_KINDS));
+  for (const text of texts) {
+    const { kind } = parse(text);
     assertStringIncludes(text, `\n# yaml-language-server: $schema=../schemas/${kindFile(kind)}\n`);
     assertEquals(schemaErrors(kindFile(kind), parse(text)), [], kind);
   }
