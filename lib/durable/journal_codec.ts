@@ -70,6 +70,8 @@ export class JournalCorruptError extends FleetError {
 }
 
 const LINE_FEED = 0x0a;
+const CARRIAGE_RETURN = 0x0d;
+const BYTE_ORDER_MARK = Uint8Array.of(0xef, 0xbb, 0xbf);
 
 const schemaOnly = object({ schema: integer(1) });
 const frame = object({ seq: integer(1), sha256: sha256Format, body: object({}) });
@@ -124,6 +126,9 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
   }
   if (bytes.byteLength === 0) throw new JournalCorruptError("truncated", "it is empty");
   if (bytes.at(-1) !== LINE_FEED) throw new JournalCorruptError("truncated", "its last line feed is missing");
+  if (sameBytes(bytes.subarray(0, BYTE_ORDER_MARK.length), BYTE_ORDER_MARK)) {
+    throw new JournalCorruptError("json", "an editor has added a byte order mark; copy the file byte for byte");
+  }
   const document = checked("json", () => parseJson(bytes, { maxBytes }));
   // Checked first, so that a newer program's journal is reported as newer, not as corrupt.
   const { schema } = checked("schema", () => schemaOnly(document, ""));
@@ -142,7 +147,8 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
     throw new JournalCorruptError("checksum", `its checksum is ${sha256}, its content has ${rewritten.sha256}`);
   }
   if (!sameBytes(rewritten.bytes, bytes)) {
-    throw new JournalCorruptError("form", "it is not in canonical form");
+    const cause = bytes.at(-2) === CARRIAGE_RETURN ? ": its line ends with CRLF; copy the file byte for byte" : "";
+    throw new JournalCorruptError("form", `it is not in canonical form${cause}`);
   }
   return { schema, seq, body: checked("body", () => reader.body(body, "")) };
 }

@@ -162,7 +162,8 @@ function documentProblems(decoder: Decoder<unknown>, value: unknown, base: strin
 function withKindHint(problem: ManifestProblem, value: unknown): ManifestProblem {
   if (typeof value !== "object" || value === null) return problem;
   const { kind, apiVersion } = value as Record<string, unknown>;
-  if (listItems(value) !== undefined) return { ...problem, hint: "this is a list: pass each of its items instead" };
+  const isList = Array.isArray(value) || listItems(value) !== undefined;
+  if (isList) return { ...problem, hint: "this is a list: pass each of its items instead" };
   if (problem.path.endsWith("kind") && typeof kind === "string") {
     const nearest = nearestName(kind, RESOURCE_KINDS);
     return nearest === undefined ? problem : { ...problem, hint: `did you mean ${nearest}?` };

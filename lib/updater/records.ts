@@ -77,14 +77,26 @@ async function readBody<T>(
   source: string | Uint8Array,
   reader: JournalReader<T>,
 ): Promise<T | null> {
-  if (typeof source !== "string") return decodeJournal(source, reader).body;
-  const bytes = await readRecord(osFileSystem, { name, path: source, maxBytes: reader.maxBytes });
+  if (source instanceof Uint8Array) return decodeJournal(source, reader).body;
+  // Programs without a type checker pass a URL, or the file's text.
+  if (typeof source !== "string" || source.startsWith('{"')) {
+    throw new TypeError(`Cannot read the ${name}: pass the file's path as a string, or its bytes as a Uint8Array`);
+  }
+  const record = { name, path: source, maxBytes: reader.maxBytes };
+  const bytes = await readRecord(osFileSystem, record).catch(blameRuntime);
   if (bytes !== null) return decodeJournal(bytes, reader).body;
   // The updater makes its folder when it first starts. A mistyped path must not look like a device without upgrades.
   const { directory } = splitPath(source);
   const isUpdatersPath = source.endsWith(managedPaths()[name]) && await osFileSystem.stat(directory) !== null;
   if (!isUpdatersPath) throw errnoError("ENOENT", `read the ${name} ${source}`);
   return null;
+}
+
+/** Deno's refusal would otherwise read like that of the file's mode, which root cannot explain. */
+function blameRuntime(error: unknown): never {
+  const cause = isFleetError(error, "E_FS_EACCES") ? error.cause : undefined;
+  if (!(cause instanceof Error) || cause.name !== "NotCapable") throw error;
+  throw new FleetError(`${errorText(error)}: run Deno with --allow-read`, { code: "E_FS_EACCES", cause });
 }
 
 /**

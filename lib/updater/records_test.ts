@@ -55,3 +55,18 @@ Deno.test("a record that is torn, newer, too large, of the other kind or with a 
     assertEquals(await codeOf(readLedger(bytes)), "E_LEDGER_CORRUPT");
   }
 });
+
+Deno.test("a copy that an editor has changed, or a source of the wrong type, is refused with the cause", async () => {
+  const text = new TextDecoder().decode(fileOf(SAMPLE_RECORDS["preparing"]));
+  const readCopy = (copy: string) => () => readJournal(new TextEncoder().encode(copy));
+  await assertRejects(readCopy(`\uFEFF${text}`), FleetError, "byte order mark");
+  await assertRejects(readCopy(text.replace("\n", "\r\n")), FleetError, "CRLF");
+  for (const source of [text, new URL("file:///upgrade.json")]) {
+    await assertRejects(() => readJournal(source as string), TypeError, "pass the file's path");
+  }
+});
+
+Deno.test("a program that Deno does not let read is told which flag it lacks", { permissions: "none" }, async () => {
+  const error = await assertRejects(() => readJournal("/upgrade.json"), FleetError, "--allow-read");
+  assertEquals(error.code, "E_FS_EACCES");
+});
