@@ -179,6 +179,8 @@ export class LabDevice extends Device {
       // Containers on the device make a keyring each.
       "--system-call-filter=@keyring",
       "--machine=device",
+      // The device keeps the time zone that it was given, and does not take that of this machine.
+      "--timezone=off",
       "--resolv-conf=off",
       `--bind=${this.directory}/disk/containers:${CONTAINER_STORAGE}`,
       ...(this.#sharesNetwork ? [] : [`--network-namespace-path=${this.directory}/network`]),

@@ -10,6 +10,7 @@ import { CANARIES } from "./canaries.ts";
 import { CANDIDATES } from "./candidates.ts";
 import { CLOCKS } from "./clock.ts";
 import { COMPOSE_STACK } from "./compose_stack.ts";
+import { EVERYDAY_JOBS } from "./everyday_jobs.ts";
 import { FAULTS } from "./faults.ts";
 import { FIGURES } from "./figures.ts";
 import { FLEET_UPGRADES } from "./fleet_upgrade.ts";
@@ -50,6 +51,7 @@ export const SCENARIOS: readonly Scenario[] = [
   BEHIND_A_PROXY,
   BAD_LINK,
   ONE_IMAGE,
+  EVERYDAY_JOBS,
   ...INTERRUPTIONS,
   ...FAULTS,
   ...CLOCKS,

@@ -7,51 +7,29 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
-import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { ImageRegistry } from "../../../testing/servers/podman/image_registry.ts";
 import { startSquid } from "../../../testing/servers/proxies/squid.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
+import { DOWNLOADS, startDownloads } from "../lab_downloads.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
-import { FIRST_ADDRESS as SERVER, GATEWAY } from "../lab_network.ts";
-import { appLayer, askPodman } from "../lab_podman.ts";
+import { FIRST_ADDRESS as SERVER } from "../lab_network.ts";
+import { askPodman } from "../lab_podman.ts";
 import { buildRelease } from "../lab_release.ts";
 import { shows, type } from "../root_shell.ts";
 import type { Scenario } from "../scenario.ts";
 
 const [OLD_NAME, NEW_NAME, WRONG_NAME] = ["nats.old.test", "nats.new.test", "nats.wrong.test"];
-const DOWNLOADS = { name: "downloads.test", address: "192.0.2.2" };
 const INSTALL = "~/release/install.sh --control-plane";
 const STATE = "/var/lib/harmony-fleet/agent";
 const VERSION = "2.0.0";
 /** How often devices look for a move, and how long they wait at the port that the firewall drops. */
 const BOUNDS = { statusRereadMs: 1_000, natsConnectTimeoutMs: 5_000 };
 
-/** Serves an agent and a container image by HTTPS. The firewall rule `route` leads a machine's port 443 there. */
-async function startDownloads(lab: LabFleet, stack: AsyncDisposableStack) {
-  const authority = await createTestAuthority();
-  const { cert, key } = await authority.issue({ names: [DOWNLOADS.name] });
-  const { url, sha256, sizeBytes } = await lab.publish({ version: VERSION });
-  const agent = await lab.download(url);
-  const registry = stack.adopt(new ImageRegistry(), (registry) => registry.close());
-  registry.add("app", await appLayer(lab.device, "app"));
-  const { signal } = stack.adopt(new AbortController(), (closing) => closing.abort());
-  const { addr } = Deno.serve({ hostname: "127.0.0.1", port: 0, cert, key, signal, onListen() {} }, (request) => {
-    const { pathname } = new URL(request.url);
-    return pathname === "/agent" ? new Response(agent) : fetch(`http://${registry.host}${pathname}`);
-  });
-  return {
-    caCert: authority.caCert,
-    artifact: { arch: lab.arch, form: "script", url: `https://${DOWNLOADS.name}/agent`, sha256, maxBytes: sizeBytes },
-    route: `-t nat -A OUTPUT -d ${DOWNLOADS.address} -p tcp --dport 443 -j DNAT --to ${GATEWAY}:${addr.port}`,
-  };
-}
-
 /** Boots an empty server, and starts the servers around it. */
 async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
   const folder = lab.fleet.directory;
-  const downloads = await startDownloads(lab, stack);
+  const downloads = await startDownloads(lab, stack, VERSION);
   await lab.device.cut();
   await buildRelease(`${folder}/release`);
   await Deno.writeTextFile(`${folder}/downloads.pem`, downloads.caCert);
