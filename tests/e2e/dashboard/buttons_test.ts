@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
+import { REBOOT_V1 } from "../../../contracts/reboot.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
@@ -210,6 +211,16 @@ browserTest("one's own dashboard", async (page, t) => {
     await open("/runs");
     await press("Start a run", "--group=edge --group=lab", { Name: "once", Groups: "edge, lab" });
     await sees(page, "#ended-runs", "once");
+  });
+
+  await t.step("reboots a device", async () => {
+    world.device("counter", { capabilities: ["https", REBOOT_V1], heartbeatMs: 5_000 });
+    await world.groups("counter", ["depot"]);
+    await world.until("Device", "counter", ({ status }) => status?.liveness === "Online" && "capabilities" in status);
+    await open("/devices/counter");
+    await press("Reboot", "(dry run)");
+    const runs = await world.store.list("TaskRun");
+    assertEquals(runs.filter(({ spec }) => spec.rebootV1).map(({ spec }) => spec.allowedGroups), [["depot"]]);
   });
 
   await t.step("says when the operator is down, and still confirms and deletes", async () => {
