@@ -150,7 +150,7 @@ fleetctlTest("fits its tables to a terminal and colours them, unless NO_COLOR fo
   const command = (await fromBundle("fleetctl"))(["get", "devices"]).map((part) => `'${part}'`).join(" ");
   const onTerminal = async (env: Record<string, string>) => {
     const { stdout } = await new Deno.Command("script", {
-      args: ["--quiet", "--return", "--command", `stty cols 90 rows 24; ${command}`, "/dev/null"],
+      args: ["--quiet", "--return", "--command", `stty cols 120 rows 24; ${command}`, "/dev/null"],
       env: world.environment({ env: { TERM: "xterm", ...env } }),
       clearEnv: true,
       stdin: "null",
@@ -163,6 +163,6 @@ fleetctlTest("fits its tables to a terminal and colours them, unless NO_COLOR fo
   assert(!plain.includes("\u001b"), plain);
   const line = plain.split("\n")[1] ?? "";
   assert(line.includes("group-number-0,") && line.includes("…"), plain);
-  assertEquals(Math.max(...plain.split("\n").map((text) => text.length)) <= 90, true, plain);
+  assertEquals(Math.max(...plain.split("\n").map((text) => text.length)) <= 120, true, plain);
   assertEquals((await world.run(["get", "devices"])).out.includes("group-number-11"), true);
 });

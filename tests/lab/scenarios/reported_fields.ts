@@ -8,6 +8,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { DEVICE_SCHEMA, type DeviceInfo, type Heartbeat } from "../../../contracts/device.ts";
 import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/fleet_deployment.ts";
 import type { BinaryForm } from "../../../contracts/formats.ts";
+import { REBOOT_REQUEST, REBOOT_V1 } from "../../../contracts/reboot.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import type { Scenario } from "../scenario.ts";
@@ -52,7 +53,8 @@ async function checkInfo(lab: LabFleet, info: DeviceInfo, form: BinaryForm, boot
     updater: (updater) =>
       check(updater, {
         version: is("1.0.0"),
-        capabilities: is(state?.capabilities),
+        // The agent renames the capability that needs both programs.
+        capabilities: is(state?.capabilities.map((name) => name === REBOOT_REQUEST ? REBOOT_V1 : name)),
         // The `package-` scenarios cause one.
         packageProblem: is(undefined),
       }),
