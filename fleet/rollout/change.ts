@@ -38,7 +38,7 @@ export interface RolloutFacts {
   readonly nowMs: number;
   readonly change: Change;
   readonly targets: Targets;
-  /** The fleet's other devices. They show an outage even if every target has the change. */
+  /** The fleet's other devices, unless they took the change as targets. They show an outage even if every target has the change. */
   readonly others: () => Iterable<Silence>;
   /** A heartbeat and a half: the default soak, and how far apart two devices can turn silent in one outage. */
   readonly overdueMs: number;

@@ -192,7 +192,7 @@ export class Rollouts<R extends StagedResource> {
     await this.stable?.remove(kind, name);
   }
 
-  #facts(change: Change, targets: Targets, { startedAt }: RolloutRecord, nowMs: number): RolloutFacts {
+  #facts(change: Change, targets: Targets, record: RolloutRecord, nowMs: number): RolloutFacts {
     const { fleet, store } = this.#context;
     return {
       nowMs,
@@ -200,14 +200,14 @@ export class Rollouts<R extends StagedResource> {
       targets,
       *others() {
         for (const id of fleet.deviceIds) {
-          const device = fleet.device(id)?.device;
-          if (device?.status && !targets.has(id)) yield silenceOf(device.metadata, device.status);
+          const device = targets.has(id) || listedIn(record).taken.has(id) ? undefined : fleet.device(id)?.device;
+          if (device?.status) yield silenceOf(device.metadata, device.status);
         }
       },
       overdueMs: defaultSoakMs(this.#context.heartbeatIntervalMs),
       retirement: (id) => retirementText(fleet.device(id)?.device?.spec.retired),
       // `kubectl apply` writes one resource after another. The start lies ahead if the broker's clock has been set back.
-      awaitsLabels: store.namespace !== undefined && Math.abs(nowMs - Date.parse(startedAt)) < KUBECTL_SETTLE_MS,
+      awaitsLabels: store.namespace !== undefined && Math.abs(nowMs - Date.parse(record.startedAt)) < KUBECTL_SETTLE_MS,
     };
   }
 

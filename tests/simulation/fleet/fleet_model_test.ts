@@ -50,6 +50,7 @@ const SEEDS = [
   18008,
   18063,
   18269,
+  19522,
 ];
 
 for (const seed of SEEDS) {
