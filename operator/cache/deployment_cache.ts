@@ -7,7 +7,8 @@
 import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
-import type { PlacementSubject } from "../../contracts/placement.ts";
+import { place, type PlacementSubject } from "../../contracts/placement.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import type { StoredMetadata } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type {
@@ -71,6 +72,13 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   retains(name: string, subject: PlacementSubject): boolean | undefined {
     const verdict = this.removals.get(name);
     return verdict && retains(verdict, subject);
+  }
+
+  /** The present workloads of the deployments that are placed on a device. A deleted device has none. */
+  workloadsFor(subject: PlacementSubject | null): PodmanV0[] {
+    if (subject === null) return [];
+    const specs = this.#byName.values().map(({ resource }) => resource.spec);
+    return specs.filter((spec) => place(spec, subject).placed).map(({ podmanV0 }) => podmanV0).toArray();
   }
 
   nameOf(uid: string): string | undefined {

@@ -235,7 +235,7 @@ export class DesiredStateReconciler {
     const planned = new Set([...entries.values(), generation].map((one) => one?.revision));
     // Another operator may have taken a value for unneeded in the moment before its entry was written.
     await secrets.deliver(recipient, documents, hasChanged ? [] : documents);
-    const unneeded = secrets.unneeded(recipient, documents);
+    const unneeded = secrets.unneeded(recipient, documents, this.#cache.workloadsFor(subject));
     // An entry that is lost or unreadable may name any of them.
     const isAnyUnknown = documents.length < entries.size || (generation === null && this.#cache.reports(id).size > 0);
     if (unneeded.size === 0 || isAnyUnknown) return;

@@ -10,6 +10,7 @@ import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buck
 import { decodeBytes, decodeError } from "../../contracts/codec.ts";
 import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { deviceSecretKey, SECRET_SCHEMA } from "../../contracts/secrets.ts";
 import { secretKey, type SecretRef, type StoredSecret, storedSecret } from "../../contracts/stored_secret.ts";
 import { REVOCATIONS } from "../../fleet/logins/records.ts";
@@ -100,16 +101,21 @@ export class Secrets {
   }
 
   /**
-   * The device's values that these entries give it no right to. The latest value of a secret that they use is never among
-   * them, because another operator may have delivered it for an entry that it is about to write.
+   * The device's values that these entries give it no right to. A value that the device may get next is never among them,
+   * because another operator may have delivered it for an entry that it is about to write.
+   *
+   * @param coming The workloads of the deployments that are placed on the device, which its entries may not have yet
    */
-  unneeded(device: Recipient, entries: readonly DesiredDeployment[]): ReadonlySet<string> {
-    const names = entries.flatMap(({ podmanV0 }) => namedBy(podmanV0).secrets);
-    const latest = names.flatMap((name) =>
-      this.catalog.candidates("secret", name, device)[0]?.versions[0]?.version ?? []
-    );
-    const kept = this.#needed(device, entries).union(new Set(latest));
-    return this.#delivered.get(device.id)?.difference(kept) ?? new Set();
+  unneeded(device: Recipient, entries: readonly DesiredDeployment[], coming: readonly PodmanV0[]): ReadonlySet<string> {
+    const needed = this.#needed(device, entries);
+    const workloads = [...entries.map(({ podmanV0 }) => podmanV0), ...coming];
+    const newer = workloads.flatMap((workload) => namedBy(workload).secrets).flatMap((name) => {
+      const [record] = this.catalog.candidates("secret", name, device);
+      const newestFirst = record?.versions.map(({ version }) => version) ?? [];
+      const held = newestFirst.findLastIndex((version) => needed.has(version));
+      return held === -1 ? newestFirst : newestFirst.slice(0, held);
+    });
+    return this.#delivered.get(device.id)?.difference(needed.union(new Set(newer))) ?? new Set();
   }
 
   async withdraw(id: string, versions: Iterable<string>): Promise<void> {

@@ -51,6 +51,7 @@ const SEEDS = [
   18063,
   18269,
   19522,
+  20726,
 ];
 
 for (const seed of SEEDS) {
