@@ -173,3 +173,8 @@ export function bounded(value: string, maxChars: number = DETAIL_MAX_CHARS): str
   // A lone high surrogate at the cut would make the text invalid UTF-16, which canonical JSON refuses.
   return `${/[\ud800-\udbff]$/.test(cut) ? cut.slice(0, -1) : cut}…`;
 }
+
+/** A time in the form that {@link instant} decodes. */
+export function instantAt(atMs: number): string {
+  return new Date(atMs).toISOString();
+}

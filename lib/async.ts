@@ -109,3 +109,16 @@ export class EventLoopSlice {
     this.#startMs = performance.now();
   }
 }
+
+/** Does `work` for each item, for at most `limit` items at a time. */
+export async function forEachConcurrently<T>(
+  items: Iterable<T>,
+  limit: number,
+  work: (item: T) => Promise<unknown>,
+): Promise<void> {
+  const remaining = Array.from(items).values();
+  const worker = async () => {
+    for (const item of remaining) await work(item);
+  };
+  await Promise.all(Array.from({ length: limit }, worker));
+}

@@ -13,6 +13,7 @@ import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
 import { type SpecReference, type StoredDeploymentChange, workloadKey } from "../../contracts/history_workloads.ts";
 import { type PodmanV0, podmanV0 } from "../../contracts/podman_workload.ts";
+import { forEachConcurrently } from "../../lib/async.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { decodeEntry, reportedValue } from "../fleet_access.ts";
 
@@ -33,9 +34,7 @@ export async function readWorkloads(history: KvBucket, digests: readonly string[
     const workload = reportedValue(decodeEntry(entry, podmanV0, documentMaxBytes(BUCKETS.taskHistory)));
     if (workload !== undefined && workloadVersion(workload) === digest) found.set(digest, workload);
   };
-  for (let start = 0; start < distinct.length; start += READ_CONCURRENCY) {
-    await Promise.all(distinct.slice(start, start + READ_CONCURRENCY).map(read));
-  }
+  await forEachConcurrently(distinct, READ_CONCURRENCY, read);
   return found;
 }
 

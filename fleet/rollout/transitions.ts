@@ -6,6 +6,7 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
+import { instantAt } from "../../contracts/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
 import { areMany } from "./analysis.ts";
@@ -49,7 +50,7 @@ export const TRANSITIONS: readonly Transition[] = [
     to: "Waves",
     when: "it can start, and has no canary to wait for",
     guard: canStart,
-    enter: (_, { nowMs }) => ({ rule: "AllAtOnce", openedAt: instant(nowMs) }),
+    enter: (_, { nowMs }) => ({ rule: "AllAtOnce", openedAt: instantAt(nowMs) }),
   },
   {
     from: "Canaries",
@@ -77,7 +78,7 @@ export const TRANSITIONS: readonly Transition[] = [
     to: "Observing",
     when: "most of a first wave has passed, and nine in ten of the devices that can take part have finished",
     guard: (record, facts) => isCalm(record) && record.soaking === undefined && isProven(record, facts),
-    enter: (_, { nowMs }) => ({ stableAt: instant(nowMs) }),
+    enter: (_, { nowMs }) => ({ stableAt: instantAt(nowMs) }),
   },
   {
     from: "Observing",
@@ -133,7 +134,7 @@ function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, target
     const first = cohort.wave === 1 ? cohort : { ...newCohort(cohort.name), excused: cohort.excused ?? 0 };
     return soaked.has(cohort.name) ? { ...first, hasSoaked: true } : first;
   });
-  return { members: [], cohorts: reopened, openedAt: instant(nowMs) };
+  return { members: [], cohorts: reopened, openedAt: instantAt(nowMs) };
 }
 
 /** One `kubectl apply` may deliver the change just before the labels. A person who has proceeded does not want to wait. */
@@ -159,8 +160,4 @@ function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean
   // A person may have released the brake. That lets the change go on, but does not make it stable.
   if (failed >= passed || areMany({ hit: failed, size: passed + failed })) return false;
   return 2 * passed > Math.min(fleet, FIRST_WAVE_SIZE) && due * STRAGGLERS_ONE_IN <= passed;
-}
-
-function instant(atMs: number): string {
-  return new Date(atMs).toISOString();
 }

@@ -29,7 +29,7 @@ import { nextStableVersions } from "../../fleet/rollout/stable.ts";
 import { isCanary, silenceOf, type Target, type Targets } from "../../fleet/rollout/target.ts";
 import { isStable, OBSERVATION_MS } from "../../fleet/rollout/transitions.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import { soonest } from "../../lib/async.ts";
+import { forEachConcurrently, soonest } from "../../lib/async.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { LOST_RACE_PAUSE_MS, type Priority, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
 import { recordAfterStep } from "./after_step.ts";
@@ -257,20 +257,16 @@ export class Rollouts<R extends StagedResource> {
   async #withFreshReads(resource: R, cached: Targets, ids: ReadonlySet<string>) {
     const targets = new Map(cached);
     const unreadable: string[] = [];
-    const unread = ids.values();
-    const readOn = async () => {
-      for (const id of unread) {
-        try {
-          const target = await this.#kind.readTarget(resource, id);
-          if (target === undefined) targets.delete(id);
-          else targets.set(id, target);
-        } catch (error) {
-          if (!isFleetError(error) || !["E_STORE_MALFORMED", "E_GROUPS_MALFORMED"].includes(error.code)) throw error;
-          unreadable.push(id);
-        }
+    await forEachConcurrently(ids, RECONCILE_CONCURRENCY, async (id) => {
+      try {
+        const target = await this.#kind.readTarget(resource, id);
+        if (target === undefined) targets.delete(id);
+        else targets.set(id, target);
+      } catch (error) {
+        if (!isFleetError(error) || !["E_STORE_MALFORMED", "E_GROUPS_MALFORMED"].includes(error.code)) throw error;
+        unreadable.push(id);
       }
-    };
-    await Promise.all(Array.from({ length: RECONCILE_CONCURRENCY }, readOn));
+    });
     return { targets, unreadable };
   }
 

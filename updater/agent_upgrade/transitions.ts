@@ -8,7 +8,7 @@
  */
 import { type AgentUpgradeAttempt, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
-import { bounded } from "../../contracts/formats.ts";
+import { bounded, instantAt } from "../../contracts/formats.ts";
 import {
   type Failure,
   JOURNAL_HISTORY_MAX,
@@ -171,7 +171,7 @@ const RESTARTING: State = {
 
 /** Only a repair moves a quarantined device, and only READY from the chosen binary lifts the quarantine. */
 const ROLLBACK_FAILED: State = {
-  RepairRequested: (now, { atMs, path }) => [{ ...now, previousPath: path, updatedAt: iso(atMs) }, STOP],
+  RepairRequested: (now, { atMs, path }) => [{ ...now, previousPath: path, updatedAt: instantAt(atMs) }, STOP],
   ServiceStopped: (now) => [now, select(now.previousPath)],
   // The stop may still complete, which would leave the device without an agent.
   StopFailed: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
@@ -235,7 +235,7 @@ export function recover(record: UpdaterRecord, atMs: number): AgentOutcome {
 
 function begin(record: UpdaterRecord, event: EventOf<"AttemptAccepted">): AgentOutcome {
   const { attempt, digest, previousPath, targetPath, bootId, atMs } = event;
-  const at = iso(atMs);
+  const at = instantAt(atMs);
   const transaction: Transaction = defined({
     attempt,
     digest,
@@ -255,7 +255,7 @@ function begin(record: UpdaterRecord, event: EventOf<"AttemptAccepted">): AgentO
 /** Rolls back an upgrade that had finished, so that it ends as failed and the operator does not repeat it. */
 function abandon(record: UpdaterRecord, { atMs, installedBy, path }: EventOf<"AgentAbandoned">): AgentOutcome {
   const { attempt, digest, targetPath } = installedBy;
-  const at = iso(atMs);
+  const at = instantAt(atMs);
   const committed: Transaction = record.transaction?.digest === digest
     ? { ...record.transaction, previousPath: path }
     : {
@@ -314,7 +314,7 @@ function quarantine(now: Transaction, atMs: number, error: string, failure?: Fai
 }
 
 function withDetail(now: Transaction, atMs: number, detail: string): Transaction {
-  return { ...now, updatedAt: iso(atMs), detail: bounded(detail) };
+  return { ...now, updatedAt: instantAt(atMs), detail: bounded(detail) };
 }
 
 function withDownload(now: Transaction, { downloadedBytes }: Downloaded): Transaction {
@@ -329,7 +329,7 @@ interface Move {
 
 /** Enters a phase. Keeps the transaction's first failure and clears what it was waiting for. */
 function moveTo(now: Transaction, atMs: number, { phase, step = "none", failure }: Move): Transaction {
-  const entered = defined({ phase: publicPhase({ phase, step }), at: iso(atMs), code: failure?.reason });
+  const entered = defined({ phase: publicPhase({ phase, step }), at: instantAt(atMs), code: failure?.reason });
   const transitions = entered.phase === publicPhase(now)
     ? now.transitions
     : [...now.transitions, entered].slice(-TRANSITIONS_MAX);
@@ -360,8 +360,4 @@ function select(path: string): AgentEffect {
 
 function environmental(reason: UpgradeReason, error: string): Failure {
   return { reason, failureClass: "environment", error };
-}
-
-function iso(atMs: number): string {
-  return new Date(atMs).toISOString();
 }
