@@ -15,7 +15,7 @@ import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
 import { entryContent, reportedEntry, storedEntry, workloadEntry } from "./entries.ts";
-import { changedAtMs, hasAnswered, isBroken, reportedVersion } from "./reports.ts";
+import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import {
   canTakeBack,
@@ -123,8 +123,7 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   const round = deployment.records.values?.round?.id;
   const next = defined({ ...storedEntry(entry), values, round, changedAtMs: undefined });
   // The new value may be the fix, and can do no more harm here.
-  const needsFix = isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
-  if (needsFix && isSuspectUnproven(deployment, view)) {
+  if (valuesMayFix(report) && isSuspectUnproven(deployment, view)) {
     const suspect = suspectOf(deployment, entry);
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
     return { put: withPast(deployment, view, fixed, suspect) };
@@ -142,7 +141,8 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   // A device that is away keeps an unproven change in its entry, so that its silence still counts against that.
   if (!isOnline && isSuspectUnproven(deployment, view)) return undefined;
   const next = defined({ ...storedEntry(entry), values, changedAtMs: undefined });
-  return { put: withPast(deployment, view, next, suspectOf(deployment, entry)), reliesOn: ["values", "open"] };
+  const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
+  return { put: withPast(deployment, view, next, suspect), reliesOn: ["values", "open"] };
 }
 
 /** `rollBack` and registry logins restart nothing, so they do not wait for a wave. */
@@ -185,7 +185,7 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
 }
 
 /** Trouble belongs to the latest change, unless it was there before. */
-function nextSuspect(deployment: StagedDeployment, view: WorkloadView, changed: Part): Suspect {
+function nextSuspect(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Suspect {
   if (view.entry === undefined || !isFailing(deployment, view)) return changed;
   return isSuspectUnproven(deployment, view) ? suspectOf(deployment, view.entry) : "device";
 }

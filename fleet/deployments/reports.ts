@@ -113,6 +113,11 @@ export function isBroken(report: Report | undefined): boolean {
   return report?.phase === "failed" && !BLAMELESS.has(report.reason);
 }
 
+/** Whether another secret or label could end the device's failure. */
+export function valuesMayFix(report: Report | undefined): boolean {
+  return isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
+}
+
 /** Whether they failed after they had started. */
 export function hasCrashed(report: Report | undefined): boolean {
   return report?.phase === "failed" &&

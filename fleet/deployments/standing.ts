@@ -35,12 +35,13 @@ import {
   isBroken,
   type Report,
   reportedVersion,
+  valuesMayFix,
 } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import { isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
 
 export interface DeploymentStanding {
-  /** Whether it has yet to be sent the present workload, or its latest values. */
+  /** Whether it has yet to be sent the present workload, or its latest values. Values hide no failure that they cannot fix. */
   readonly isWaiting: boolean;
   /** How the present workload went there. */
   readonly outcome: Outcome | undefined;
@@ -110,7 +111,8 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
     // The devices of earlier rounds count towards the ten, but their passes say nothing about this edit.
     cohort: cohortName(status?.arch, isTakingPart && entry.round !== records.values?.round?.id ? "earlier" : undefined),
   });
-  return { ...own, values, edit, ...!hasLatest && { isWaiting: true, outcome: undefined } };
+  const isWaiting = !hasLatest && (own.outcome?.kind !== "failed" || valuesMayFix(report));
+  return { ...own, values, edit, ...isWaiting && { isWaiting, outcome: undefined } };
 }
 
 /** How a device counts. That is all there is to one that is no target any more, for as long as it has its entry. */
