@@ -52,6 +52,9 @@ const SEEDS = [
   18269,
   19522,
   20726,
+  22084,
+  22218,
+  22591,
 ];
 
 for (const seed of SEEDS) {

@@ -73,6 +73,7 @@ export class HarmReferee {
   judge(): void {
     const { starts } = this.#truth;
     this.#forgetUnreported();
+    this.#forgetRemovedSecrets();
     for (const start of starts.slice(this.#judged)) this.#judgeStart(start);
     this.#judged = starts.length;
     for (const machine of this.#world.machines.values()) this.#judgeSecret(machine);
@@ -86,6 +87,20 @@ export class HarmReferee {
       if (wishes[kind]?.targets.has(machine.id)) continue;
       for (const toll of this.#tolls.values()) if (toll.kind === kind) toll.machines.delete(machine);
     }
+  }
+
+  /** A device that comes back to a deployment starts new waves of its values, which count only the devices that have them. */
+  #forgetRemovedSecrets(): void {
+    for (const [key, { machines }] of this.#tolls) {
+      if (!key.startsWith("secret")) continue;
+      for (const machine of machines) {
+        if (machine.runs.deployment === undefined && !this.#isTarget(machine)) machines.delete(machine);
+      }
+    }
+  }
+
+  #isTarget({ id }: Machine): boolean {
+    return this.#truth.wishes.deployment?.targets.has(id) ?? false;
   }
 
   #judgeStart({ content, kind, machine, revision, wasFailing }: Start): void {
@@ -227,6 +242,12 @@ export class HarmReferee {
     );
     // The status shows one rollout of a deployment, which may be that of a bad workload.
     if (victims.length < HARMED_MIN || truth.flawOf("deployment") !== undefined) return;
+    // If devices without the typo begin to fail too, that looks like an outage.
+    const sinceMs = Math.min(...victims.map(({ changed }) => changed.secret?.fromMs ?? Infinity));
+    const others = truth.troubles.filter(({ fromMs, machine, symptom, untilMs }) =>
+      symptom === "deployment" && untilMs === undefined && fromMs >= sinceMs && machine.secret !== typo
+    );
+    if (others.length >= HARMED_MIN) return;
     const shown = JSON.stringify(findingsOn("deployment", (await statusOf(this.#world)).findings));
     assert(shown.includes("secret"), `status never mentions the mistyped secret\n${shown}`);
   }
