@@ -154,8 +154,8 @@ export class Admin {
   }
 
   /**
-   * Only a canary that failed or was taken away needs a person, or changed devices that stay silent for good, or fail
-   * although nothing showed that before.
+   * Only a canary that failed or was taken away needs a person, or a wave whose devices were taken away, or changed devices
+   * that stay silent for good, or fail although nothing showed that before.
    */
   #needsPerson(kind: Kind, { device = "", reason }: RolloutHold): boolean {
     const { blame, lost, truth, withdrawn, world } = this.#stage;
@@ -173,11 +173,12 @@ export class Admin {
         isAbsent(one) || truth.failing(kind).includes(one)
       );
     }
+    const isWithdrawn = withdrawn.has(device) || !truth.wishes[kind]?.targets.has(device);
+    if (reason === "WaveFailed") return isWithdrawn;
     const canary = world.machines.get(device);
     if (canary === undefined || !reason.startsWith("Canary")) return false;
     const reboots = canary.bootedAtMs.filter((atMs) => atMs > this.#finishedAtMs).length;
     const hasFailed = (canary.failedAtMs[kind] ?? 0) > this.#finishedAtMs || truth.failing(kind).includes(canary);
-    const isWithdrawn = withdrawn.has(device) || !truth.wishes[kind]?.targets.has(device);
     return hasFailed || reboots >= 2 || isWithdrawn || lost.has(canary);
   }
 

@@ -56,6 +56,8 @@ export class BlameReferee {
     const { findings } = await statusOf(this.#world);
     for (const kind of KINDS) {
       for (const finding of findingsOn(kind, findings).filter(isBlame)) {
+        // This one is about the selector, and is right if that selects no device.
+        if (finding.code === "RemovalPending" && this.#truth.targets(kind).length === 0) continue;
         const subject = kind === "deployment" && /secret/.test(finding.what + finding.command) ? "secret" : kind;
         // A finding may be about an earlier release or workload, which it names.
         const name = finding.what.split(" ")[1] ?? "";

@@ -55,6 +55,9 @@ const SEEDS = [
   22084,
   22218,
   22591,
+  23539,
+  23871,
+  23948,
 ];
 
 for (const seed of SEEDS) {

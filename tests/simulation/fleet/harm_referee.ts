@@ -185,6 +185,9 @@ export class HarmReferee {
       return counts && machine.hasNetwork && trouble?.suspects.join() === kind;
     }).length;
     const takers = truth.takers(kind);
+    // No more devices have fallen silent than come and go in this fleet anyway.
+    const isUsual = harmed * this.#world.machines.size <= [...truth.restless].length * takers.length;
+    if (flaw.symptom === "silences" && isUsual) return false;
     const exposed = takers.filter((machine) => harms(flaw, machine));
     return harmed >= HARMED_MIN && 2 * harmed > exposed.length && 10 * harmed > takers.length;
   }
