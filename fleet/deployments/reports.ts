@@ -126,11 +126,10 @@ export function hasCrashed(report: Report | undefined): boolean {
 
 /** When the device's containers changed to what it reports. Undefined if they have not. */
 export function changedAtMs(entry: DeviceEntry | undefined, report: Report): number | undefined {
-  const { missed, phase, reason, receivedAtMs, spell } = report;
+  const { missed, phase, reason, receivedAtMs } = report;
   if (missed !== undefined || (phase === "failed" && !isBroken(report))) return undefined;
   // A container can take the network down before the device has reported that its download is over.
   if (reason === "Pulling") return receivedAtMs;
-  // A report on an earlier entry may have answered a mere retry. An entry that is younger than its answer was only written again.
-  const sinceMs = entry !== undefined && !hasAnswered(entry, report) ? spell : entry?.receivedAtMs;
-  return Math.min(receivedAtMs, entry?.changedAtMs ?? sinceMs ?? Infinity);
+  // An entry that is younger than its report was only written again, or has yet to be answered.
+  return Math.min(receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { entryState, type Report, reportedVersion } from "./reports.ts";
+import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
+import { changedAtMs, entryState, type Report, reportedVersion } from "./reports.ts";
 
 function report(changes: Partial<Report> = {}): Report {
   return { generation: 2, phase: "ready", receivedAtMs: 1_000, ...changes };
@@ -24,6 +25,11 @@ Deno.test("a report on another version or other values does not count, although 
   assertEquals([state({ version: "b", values: "v" }), state({ version: "a", values: "w" })], ["pending", "pending"]);
   // An older agent names no version.
   assertEquals(state({ values: "v" }), "ready");
+});
+
+Deno.test("a device's clock does not decide when it took a change, even if it has yet to answer new values", () => {
+  const entry = { generation: 2, values: "new", receivedAtMs: 2_000 } as DeviceEntry;
+  assertEquals(changedAtMs(entry, report({ values: "old", spell: 1 })), 1_000);
 });
 
 Deno.test("the version of an older agent's report is that of the entry with its generation", () => {

@@ -75,6 +75,7 @@ export class Workload {
   #triesAgainAtMs: number | undefined;
   /** The content that it would go back to. */
   #previous: number | undefined;
+  #reportedIdentity: ReturnType<typeof identityOf> | undefined;
   /** The secret with which the running container was made. */
   #runningSecret: string | undefined;
   #outcome: Outcome = { phase: "pending" };
@@ -236,7 +237,10 @@ export class Workload {
     const identity = identityOf(this.#entry);
     const { phase, reason } = outcome;
     const now = new Date(this.#world.nowMs()).toISOString();
-    if (phase !== this.#outcome.phase) this.#outcomeSince = now;
+    // As in the agent, the answer to another entry begins a new spell, even in the same phase.
+    const isSameEntry = sameJson(identity, this.#reportedIdentity);
+    if (phase !== this.#outcome.phase || !isSameEntry) this.#outcomeSince = now;
+    this.#reportedIdentity = identity;
     this.#outcome = outcome;
     if (this.isFailing) failedAtMs.deployment = this.#world.nowMs();
     const restarts = isOld ? undefined : runs.deployment?.restarts || undefined;
