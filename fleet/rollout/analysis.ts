@@ -140,7 +140,7 @@ function judgeSilence(
     const [firstMs = 0, lastMs = 0] = [times[0], times.at(-1)];
     const among = (devices: Iterable<Silence>) => silenceAmong(devices, firstMs - overdueMs, lastMs + overdueMs);
     const targets = among(baseline);
-    const mayBeHabit = targets.size < FIRST_WAVE_SIZE && group.hit.length < group.size;
+    const mayBeHabit = targets.size < FIRST_WAVE_SIZE && (group.hit.length < group.size || group.trait !== undefined);
     const churn = mayBeHabit ? (record.churnPercent ?? 0) / 100 : 0;
     const baselines = [targets, among(baseline.filter(group.includes)), among(facts.others())];
     if (isLikely(group, Math.max(churn, ...baselines.map(shareOf)))) continue;

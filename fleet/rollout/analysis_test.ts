@@ -105,6 +105,11 @@ Deno.test("no habit of coming and going excuses the silence of every device that
   }
 });
 
+Deno.test("a habit of coming and going may explain the silence of a few devices that share a label", () => {
+  const groups: Group[] = [[3, { ...DEAD, ...OLD_MODEL }], [30, DEAD], [67, DONE]];
+  assertEquals(analysisOf(groups, { churnPercent: 40 }).problem, undefined);
+});
+
 Deno.test("a fleet in which devices come and go is its own baseline once all have the change", () => {
   const oneByOne = (gone: number) => Array.from({ length: gone }, (_, index): Group => [1, silent(-1 - index)]);
   const churn = (gone: number) => churnOf(targetsOf(...oneByOne(gone), [20 - gone]), START_MS);
