@@ -6,6 +6,7 @@
  */
 import { assert } from "@std/assert";
 import type { RolloutHold } from "../../../contracts/rollout.ts";
+import { FIRST_WAVE_SIZE } from "../../../contracts/wave_limits.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
 import { type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
 import { HARMED_MIN } from "./harm_referee.ts";
@@ -173,13 +174,17 @@ export class Admin {
         isAbsent(one) || truth.failing(kind).includes(one)
       );
     }
-    const isWithdrawn = withdrawn.has(device) || !truth.wishes[kind]?.targets.has(device);
-    if (reason === "WaveFailed") return isWithdrawn;
+    const wasTakenAway = (id: string) => withdrawn.has(id) || !truth.wishes[kind]?.targets.has(id);
+    if (reason === "WaveFailed") {
+      const started = truth.starts.filter((one) => one.kind === kind && one.atMs > this.#finishedAtMs);
+      const gone = new Set(started.map(({ machine }) => machine.id).filter(wasTakenAway));
+      return wasTakenAway(device) && 2 * gone.size > FIRST_WAVE_SIZE;
+    }
     const canary = world.machines.get(device);
     if (canary === undefined || !reason.startsWith("Canary")) return false;
     const reboots = canary.bootedAtMs.filter((atMs) => atMs > this.#finishedAtMs).length;
     const hasFailed = (canary.failedAtMs[kind] ?? 0) > this.#finishedAtMs || truth.failing(kind).includes(canary);
-    return hasFailed || reboots >= 2 || isWithdrawn || lost.has(canary);
+    return hasFailed || reboots >= 2 || wasTakenAway(device) || lost.has(canary);
   }
 
   /** A version is surely stable if most of ten devices, or of a smaller fleet, run it well. */

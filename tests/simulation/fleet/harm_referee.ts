@@ -245,12 +245,13 @@ export class HarmReferee {
     );
     // The status shows one rollout of a deployment, which may be that of a bad workload.
     if (victims.length < HARMED_MIN || truth.flawOf("deployment") !== undefined) return;
-    // If devices without the typo begin to fail too, that looks like an outage.
+    // If half of the devices without the typo begin to fail too, that looks like an outage.
     const sinceMs = Math.min(...victims.map(({ changed }) => changed.secret?.fromMs ?? Infinity));
     const others = truth.troubles.filter(({ fromMs, machine, symptom, untilMs }) =>
       symptom === "deployment" && untilMs === undefined && fromMs >= sinceMs && machine.secret !== typo
     );
-    if (others.length >= HARMED_MIN) return;
+    const spared = truth.targets("deployment").filter(({ secret }) => secret !== undefined && secret !== typo);
+    if (others.length >= HARMED_MIN && 2 * others.length >= spared.length) return;
     const shown = JSON.stringify(findingsOn("deployment", (await statusOf(this.#world)).findings));
     assert(shown.includes("secret"), `status never mentions the mistyped secret\n${shown}`);
   }
