@@ -110,13 +110,16 @@ export class EventLoopSlice {
   }
 }
 
-/** Does `work` for each item, for at most `limit` items at a time. */
+/** Does `work` for each item, for at most `limit` items at a time. After a failure it starts no further item. */
 export async function forEachConcurrently<T>(
   items: Iterable<T>,
   limit: number,
   work: (item: T) => Promise<unknown>,
 ): Promise<void> {
-  const remaining = Array.from(items).values();
+  // Unlike an array's iterator, a generator is closed for all workers when one of them throws.
+  const remaining = (function* () {
+    yield* Array.from(items);
+  })();
   const worker = async () => {
     for (const item of remaining) await work(item);
   };

@@ -1,6 +1,6 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FakeClock, settle } from "../testing/fakes/fake_clock.ts";
-import { aborted, Backoff, EventLoopSlice, onAbort, WakeUp } from "./async.ts";
+import { aborted, Backoff, EventLoopSlice, forEachConcurrently, onAbort, WakeUp } from "./async.ts";
 
 /** Whether a pause is over, once everything has run that can. */
 async function isOver(pause: Promise<void>): Promise<boolean> {
@@ -81,4 +81,17 @@ Deno.test("a slice is over after its time and not before", async () => {
   assertEquals([long.isOver, none.isOver], [false, true]);
   await long.renew();
   assertEquals(long.isOver, false);
+});
+
+Deno.test("forEachConcurrently starts no further item after one has failed", async () => {
+  const started: number[] = [];
+  const slow = Promise.withResolvers<void>();
+  const all = forEachConcurrently([0, 1, 2, 3], 2, (item) => {
+    started.push(item);
+    return item === 0 ? Promise.reject(new Error("broken")) : slow.promise;
+  });
+  await assertRejects(() => all, Error, "broken");
+  slow.resolve();
+  await slow.promise;
+  assertEquals(started, [0, 1]);
 });
