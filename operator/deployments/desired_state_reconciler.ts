@@ -46,15 +46,12 @@ import { isEssentialEntry } from "../cache/essential_entries.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore } from "../cache/stored_device.ts";
 import type { OperatorContext } from "../controller/context.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
+import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import type { Secrets } from "../secrets/secrets.ts";
 import type { Staging } from "./staging.ts";
-
-/** How long one read of a deployment is reused for the changes of all devices, in ms. */
-export const DEPLOYMENT_REREAD_MS = 1_000;
 
 type DesiredPlan = Plan<KnownDeployment>;
 
@@ -82,11 +79,7 @@ export class DesiredStateReconciler {
     this.#staging = staging;
     this.#room = new BucketRoom(context.space);
     this.#onChange = onChange;
-    this.#deployments = new RecentReads(
-      (name) => getOrSalvage(store, "FleetDeployment", name),
-      DEPLOYMENT_REREAD_MS,
-      clock,
-    );
+    this.#deployments = new RecentReads((name) => getOrSalvage(store, "FleetDeployment", name), REREAD_MS, clock);
   }
 
   /** Drops the recent read of a deployment that has changed. */

@@ -22,9 +22,8 @@ import { StatusWriter } from "../controller/status_write.ts";
 import { targetAfterStep } from "../rollout/after_step.ts";
 import { RolloutHistory } from "../rollout/history.ts";
 import { type RolloutContext, Rollouts } from "../rollout/rollouts.ts";
-import { RELEASE_REREAD_MS } from "../rollout/shared_documents.ts";
 import { Standings } from "../rollout/standings.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
+import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 import type { Priority } from "../runtime/work_queue.ts";
 import { awaited, nextReleaseStatus } from "./release_status.ts";
 
@@ -55,7 +54,7 @@ export class Releases {
     this.#devices = devices;
     this.#queue = queue("release", (name) => this.reconcile(name));
     this.#status = new StatusWriter("AgentRelease", context, (written) => fleet.putRelease(written));
-    this.#stored = new RecentReads((name) => store.get("AgentRelease", name), RELEASE_REREAD_MS, clock);
+    this.#stored = new RecentReads((name) => store.get("AgentRelease", name), REREAD_MS, clock);
     inform(storeSource(store, "AgentRelease"), {
       cachedKeys: () => fleet.releaseNames(),
       onPut: (entry) => this.#onChange(entry.key, entry),

@@ -15,12 +15,9 @@ import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
+import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 
 const BUCKET = BUCKETS.releaseRollout;
-
-/** How long one read of a resource or its record is reused for the attempts of all devices, in ms. */
-export const RELEASE_REREAD_MS = 1_000;
 
 export interface Stored<T> {
   /** Undefined if it is missing or malformed. Either way it is rebuilt. */
@@ -49,7 +46,7 @@ export class SharedDocuments<T> {
     this.#room = new BucketRoom(context.space);
     this.#decoder = decoder;
     this.#enqueue = enqueue;
-    this.#recent = new RecentReads((name) => this.#get(name), RELEASE_REREAD_MS, clock);
+    this.#recent = new RecentReads((name) => this.#get(name), REREAD_MS, clock);
     const onRevision = (key: string, revision: number | null) => {
       if (key.startsWith("_", prefix.length)) return;
       const name = malformed.decodeKey(BUCKET, key.slice(prefix.length), resourceName);

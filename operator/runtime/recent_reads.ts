@@ -2,6 +2,9 @@ import type { BucketName } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 
+/** How long one read of a resource, a record or a secret is reused for the writes to all devices, in ms. */
+export const REREAD_MS = 1_000;
+
 interface Read<T> {
   readonly atMs: number;
   readonly value: Promise<T>;

@@ -1,14 +1,13 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { DEPLOYMENT_REREAD_MS } from "../deployments/desired_state_reconciler.ts";
-import { RecentReads } from "./recent_reads.ts";
+import { RecentReads, REREAD_MS } from "./recent_reads.ts";
 
 Deno.test("one read serves all callers until it expires", async () => {
   const clock = new FakeClock();
   let reads = 0;
-  const recent = new RecentReads((key) => Promise.resolve(`${key} ${++reads}`), DEPLOYMENT_REREAD_MS, clock);
+  const recent = new RecentReads((key) => Promise.resolve(`${key} ${++reads}`), REREAD_MS, clock);
   assertEquals(await Promise.all([recent.get("a"), recent.get("a"), recent.get("b")]), ["a 1", "a 1", "b 2"]);
-  await clock.advance(DEPLOYMENT_REREAD_MS - 1);
+  await clock.advance(REREAD_MS - 1);
   assertEquals(await recent.get("a"), "a 1");
   await clock.advance(1);
   assertEquals(await recent.get("a"), "a 3");

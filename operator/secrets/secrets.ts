@@ -23,10 +23,8 @@ import type { Source } from "../../lib/informer.ts";
 import { splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { type Decoding, documentBytes, tryDecode } from "../runtime/documents.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
+import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 
-/** How long one read of a record is reused for all devices, in ms. */
-const REREAD_MS = 1_000;
 /** Interval between checks of whether a denied bucket has become available, in ms. They cost no request. */
 const AVAILABILITY_POLL_MS = 5_000;
 
