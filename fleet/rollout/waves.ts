@@ -26,8 +26,8 @@ const LOST_ONE_IN = 2;
 /** How long an attempt may stand still before its wave stops counting on it, in ms: longer than a slow download. */
 const LATE_AFTER_MS = 3_600_000;
 
-/** What a device means to its wave. A `spared` device could not take part, and another device gets its place. */
-type Role = "passed" | "busy" | "paused" | "late" | "lost" | "spared";
+/** What a device means to its wave. */
+type Role = "passed" | "busy" | "paused" | "late" | "lost";
 
 interface Place {
   readonly id: string;
@@ -41,8 +41,8 @@ interface Wave {
   readonly cohorts: readonly Cohort[];
   readonly number: number;
   readonly size: number;
-  /** Without the spared ones. */
   readonly places: readonly Place[];
+  /** The devices that could not take part. Other devices get their places. */
   readonly spared: readonly Place[];
   /** How many of its devices a person has accepted as lost. */
   readonly excused: number;
@@ -65,8 +65,11 @@ function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
 function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFacts): Wave {
   const { size = 0, wave: number = 1 } = cohorts[0] ?? {};
   const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
+  // After success, many new devices are switched off for shipping as soon as they are ready.
+  const isShipped = ({ result, target }: Place) =>
+    record.phase === "Succeeded" && result === "paused" && target?.stage === "done";
   const { impaired = [], healthy = [] } = Object.groupBy(
-    all.filter(({ result }) => result === "inconclusive"),
+    all.filter((place) => place.result === "inconclusive" || isShipped(place)),
     ({ target }) => target !== undefined && isImpaired(target) ? "impaired" : "healthy",
   );
   // If no device gets the change to run, or too many do not, the cause may well be the change.
