@@ -5,6 +5,7 @@
  * @module
  */
 import { assert } from "@std/assert";
+import { SOON_AFTER_MS } from "../../../fleet/rollout/target.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { harms, isTypo, type Kind, KINDS, RESOURCES } from "./changes.ts";
@@ -15,6 +16,8 @@ import type { World } from "./world.ts";
 const HARMED_MAX = 10;
 /** Fewer harmed devices may be bad luck. */
 export const HARMED_MIN = 3;
+/** How many silenced devices two earlier ones can hide. */
+const CHURN_HIDES_MAX = 5;
 /** Silence takes 132 s to show, and as long again to tell from an outage. */
 const NOTICED_WITHIN_S = 300;
 
@@ -185,11 +188,21 @@ export class HarmReferee {
       return counts && machine.hasNetwork && trouble?.suspects.join() === kind;
     }).length;
     const takers = truth.takers(kind);
-    // No more devices have fallen silent than come and go in this fleet anyway.
-    const isUsual = harmed * this.#world.machines.size <= [...truth.restless].length * takers.length;
-    if (flaw.symptom === "silences" && isUsual) return false;
+    if (flaw.symptom === "silences" && this.#looksLikeChurn(kind, harmed)) return false;
     const exposed = takers.filter((machine) => harms(flaw, machine));
     return harmed >= HARMED_MIN && 2 * harmed > exposed.length && 10 * harmed > takers.length;
+  }
+
+  /** Whether about as many devices come and go anyway. In a small fleet, two that went offline before the change suggest that. */
+  #looksLikeChurn(kind: Kind, harmed: number): boolean {
+    const { restless, starts, troubles, wishes } = this.#truth;
+    const [fleet, takers] = [this.#world.machines.size, this.#truth.takers(kind).length];
+    if (harmed * fleet <= restless.size * takers) return true;
+    const beganMs = starts.find((one) => one.kind === kind && one.content === wishes[kind]?.content)?.atMs ?? 0;
+    const gone = troubles.filter(({ fromMs, symptom, untilMs = Infinity }) =>
+      symptom === "silence" && fromMs < beganMs && fromMs > beganMs - SOON_AFTER_MS && untilMs > beganMs
+    );
+    return gone.length === 2 && fleet - takers < HARMED_MAX && harmed <= CHURN_HIDES_MAX && harmed < takers;
   }
 
   /** Whether an outage that still lasts began with the first deaths, or came to light with them because the operator saw it late. */
