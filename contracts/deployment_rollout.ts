@@ -74,6 +74,7 @@ const devicePast = object({
   suspect: optional(suspect),
   priorSuspect: optional(suspect),
   changedAtMs: optional(integer(0)),
+  priorChangedAtMs: optional(integer(0)),
 });
 
 /** Decodes an entry with the members that only operators read. */
@@ -104,6 +105,8 @@ export type StagedEntry = DesiredDeployment & {
    * changed nothing.
    */
   readonly changedAtMs?: number;
+  /** The `changedAtMs` of the entry before, which applies until the device has reported on this entry. */
+  readonly priorChangedAtMs?: number;
 };
 
 /** What a failure on a device is blamed on: its latest change, unless it was failing before that. */
@@ -129,7 +132,8 @@ export function workloadIdentity(
 
 /** What all entries with the same bytes have in common. */
 export interface EntryContent
-  extends Pick<StagedEntry, "changedAtMs" | "priorSuspect" | "retried" | "round" | "suspect"> {
+  extends Pick<StagedEntry, "changedAtMs" | "priorChangedAtMs" | "priorSuspect" | "retried" | "round" | "suspect"> {
+  readonly stored: StagedEntry;
   /** The entry without the device's history. */
   readonly document: DesiredDeployment;
   readonly generation: number;

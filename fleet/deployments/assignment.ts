@@ -8,14 +8,14 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { RAN_WELL_MAX, type StagedEntry, type Suspect } from "../../contracts/deployment_rollout.ts";
+import { type EntryContent, RAN_WELL_MAX, type StagedEntry, type Suspect } from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, entrySchemaOf } from "../../contracts/fleet_deployment.ts";
-import { VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
+import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
-import { entryContent, reportedEntry, storedEntry, workloadEntry } from "./entries.ts";
-import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
+import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
+import { changedAtMs, hasAnswered, rememberedAtMs, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import {
   canTakeBack,
@@ -121,7 +121,7 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   if (entry === undefined || !isOnline || target?.stage !== "due" || target.toldAtMs !== undefined) return undefined;
   const { latest: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const round = deployment.records.values?.round?.id;
-  const next = defined({ ...storedEntry(entry), values, round, changedAtMs: undefined });
+  const next = defined({ ...withValues(entry, report, values), round });
   // The new value may be the fix, and can do no more harm here.
   if (valuesMayFix(report) && isSuspectUnproven(deployment, view)) {
     const suspect = suspectOf(deployment, entry);
@@ -134,13 +134,13 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
 }
 
 function stableValues(deployment: StagedDeployment, view: Assignee): Move {
-  const { entry, isOnline, source } = view;
+  const { entry, isOnline, report, source } = view;
   if (entry === undefined || deployment.resource.spec.paused) return undefined;
   const { stable: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (sameJson(values, entry.document.values)) return undefined;
   // A device that is away keeps an unproven change in its entry, so that its silence still counts against that.
   if (!isOnline && isSuspectUnproven(deployment, view)) return undefined;
-  const next = defined({ ...storedEntry(entry), values, changedAtMs: undefined });
+  const next = withValues(entry, report, values);
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
   return { put: withPast(deployment, view, next, suspect), reliesOn: ["values", "open"] };
 }
@@ -151,7 +151,7 @@ function presentSettings({ resource }: StagedDeployment, { entry, isOnline, repo
   if (entry === undefined || !(isOnline || hasAnswered(entry, report))) return undefined;
   const { metadata: { name }, spec: { rollBack } } = resource;
   const isPresent = entry.version === deploymentChange(resource).content;
-  return { put: isPresent ? defined({ ...storedEntry(entry), name, rollBack }) : storedEntry(entry) };
+  return { put: isPresent ? defined({ ...entry.stored, name, rollBack }) : entry.stored };
 }
 
 /** The workload of the devices that wait. There is none while the spec itself is stable, or new devices would skip the waves. */
@@ -159,6 +159,11 @@ function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefine
   const [stable] = deployment.stable;
   if (stable?.podmanV0 === undefined || isStableVersion(deployment)) return undefined;
   return workloadEntry(deployment.resource, { ...stable, podmanV0: stable.podmanV0 }, stable.generation);
+}
+
+function withValues(entry: EntryContent, report: Report | undefined, values: DeviceValues | undefined): StagedEntry {
+  const priorChangedAtMs = rememberedAtMs(entry, report);
+  return defined({ ...entry.stored, values, changedAtMs: undefined, priorChangedAtMs });
 }
 
 /** The entry with another workload. The device keeps its values. */

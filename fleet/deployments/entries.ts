@@ -25,7 +25,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import { isPastWaves, listedIn } from "../rollout/gate.ts";
 import { cohortName } from "../rollout/target.ts";
-import { type Report, reportedVersion } from "./reports.ts";
+import { rememberedAtMs, type Report, reportedVersion } from "./reports.ts";
 import { isStableVersion, presentVersion, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import { valuesFor } from "./values.ts";
 
@@ -40,19 +40,12 @@ export function workloadEntry(
   return defined({ schema, deploymentId, name, generation, version, revision, rollBack, podmanV0 });
 }
 
-export function entryContent(entry: StagedEntry): EntryContent {
-  const { ranWell = [], changedAtMs, priorSuspect, retried, round, suspect, ...document } = entry;
-  const past = { ranWell, retried, round, suspect, priorSuspect, changedAtMs };
+export function entryContent(stored: StagedEntry): EntryContent {
+  const { ranWell = [], changedAtMs, priorChangedAtMs, priorSuspect, retried, round, suspect, ...document } = stored;
+  const past = { ranWell, retried, round, suspect, priorSuspect, changedAtMs, priorChangedAtMs };
   const [version, identity] = [workloadVersion(document.podmanV0), workloadIdentity(document)];
   const values = valuesDigest(document.values);
-  return defined({ document, generation: document.generation, version, identity, values, ...past });
-}
-
-/** The reverse of {@link entryContent}. */
-export function storedEntry(content: EntryContent): StagedEntry {
-  const { changedAtMs, document, priorSuspect, ranWell, retried, round, suspect } = content;
-  const past = ranWell.length > 0 ? [...ranWell] : undefined;
-  return defined({ ...document, ranWell: past, retried, round, suspect, priorSuspect, changedAtMs });
+  return defined({ stored, document, generation: document.generation, version, identity, values, ...past });
 }
 
 /**
@@ -80,7 +73,7 @@ export function reportedEntry(
   report: Report,
 ): StagedEntry | undefined {
   const { records, resource, stable } = deployment;
-  const { generation = 0, specRevision } = report;
+  const [{ entry: held, source }, { generation = 0, specRevision }] = [view, report];
   const present = presentVersion(deployment);
   const known = mayHavePresent(deployment, view, generation) ? [{ ...present, generation }, ...stable] : stable;
   const digest = reportedVersion(report, known.map(({ digest: version, generation }) => ({ version, generation })));
@@ -88,11 +81,14 @@ export function reportedEntry(
   if (found?.podmanV0 === undefined) return undefined;
   const revision = report.version === undefined ? found.revision : specRevision;
   const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
-  // The report may have been published again, so only the device's own clock tells when it took this.
-  const entry = { ...document, changedAtMs: Math.min(report.receivedAtMs, report.spell ?? Infinity) };
+  // The report may have been published again, so only the entry or the device's clock tells when it took this.
+  const changedAtMs = rememberedAtMs(held, report) ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
+  const entry = { ...document, changedAtMs };
 
-  const { latest, stable: values } = valuesFor(deployment, view.source, entry.podmanV0, undefined);
   if (report.values === undefined) return entry;
+  // The device's entry may still name its values, although they have been edited since.
+  if (held?.values === report.values) return defined({ ...entry, values: held.document.values, round: held.round });
+  const { latest, stable: values } = valuesFor(deployment, source, entry.podmanV0, undefined);
   if (valuesDigest(values) === report.values) return defined({ ...entry, values });
   if (valuesDigest(latest) !== report.values) return { ...entry, suspect: "values" };
   return defined({ ...entry, values: latest, suspect: "values", round: records.values?.round?.id });

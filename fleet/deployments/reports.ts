@@ -130,6 +130,10 @@ export function changedAtMs(entry: DeviceEntry | undefined, report: Report): num
   if (missed !== undefined || (phase === "failed" && !isBroken(report))) return undefined;
   // A container can take the network down before the device has reported that its download is over.
   if (reason === "Pulling") return receivedAtMs;
-  // An entry that is younger than its report was only written again, or has yet to be answered.
-  return Math.min(receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
+  return Math.min(receivedAtMs, rememberedAtMs(entry, report) ?? entry?.receivedAtMs ?? Infinity);
+}
+
+/** A device publishes its report again after a retry, so its entry remembers when it took what it reports. */
+export function rememberedAtMs(entry: EntryContent | undefined, report: Report | undefined): number | undefined {
+  return entry && hasAnswered(entry, report) ? entry.changedAtMs : entry?.priorChangedAtMs ?? entry?.changedAtMs;
 }

@@ -19,7 +19,7 @@ import type { DeviceEntry, StagedEntry } from "../../contracts/deployment_rollou
 import { sha256Hex } from "../../contracts/digest.ts";
 import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import { assignEntry, type Assignment } from "../deployments/assignment.ts";
-import { entryContent, storedEntry } from "../deployments/entries.ts";
+import { entryContent } from "../deployments/entries.ts";
 import { changedAtMs, entryState, hasAnswered } from "../deployments/reports.ts";
 import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
 import { isSuspectUnproven } from "../deployments/standing.ts";
@@ -132,7 +132,7 @@ function kept({ put: offered }: Assignment, situation: Situation): Assignment {
   // A registry login restarts nothing, so it does not wait with the change that was withheld.
   const logins = source ? latestLogins(document.podmanV0, source, document) : document.logins;
   const startBy = nextDeadline(entry, situation);
-  const put = defined({ ...settings ?? storedEntry(entry), logins, startBy });
+  const put = defined({ ...settings ?? entry.stored, logins, startBy });
   const needsTurn = missed !== undefined && startBy !== document.startBy;
   return needsTurn ? { put, reliesOn: [missed, "open"] } : { put };
 }

@@ -67,7 +67,9 @@ export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadVi
   const { entry, report } = view;
   if (entry === undefined || stored.entry !== undefined) return view;
   const startBy = report?.missed ?? (deployment.resource.spec.window && EXPIRED);
-  return startBy === undefined ? view : { ...view, entry: { ...entry, document: { ...entry.document, startBy } } };
+  if (startBy === undefined) return view;
+  const limited = { document: { ...entry.document, startBy }, stored: { ...entry.stored, startBy } };
+  return { ...view, entry: { ...entry, ...limited } };
 }
 
 /** The part of its entry that the device was too late for. Only the device can tell: a silent one may have switched. */

@@ -15,7 +15,6 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
-import { storedEntry } from "../../fleet/deployments/entries.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
 import { areValuesHeld, rememberedGeneration } from "../../fleet/deployments/migration.ts";
 import {
@@ -114,10 +113,10 @@ export class Staging {
   assign({ name, resource }: KnownDeployment, device: Device, groups: readonly string[]): WindowAssignment {
     if (!this.#loaded.has(name) || this.rollouts.version.stableOf(resource) === undefined) return {};
     const deployment = this.staged(resource);
-    const stored = this.#view(resource, device, groups);
+    const view = this.#view(resource, device, groups);
     const mayDownload = this.#downloads.mayBegin(resource, device.metadata.name);
-    const assignment = assignInWindow(deployment, stored, this.#context.time.nowMs(), mayDownload);
-    const isStored = stored.entry !== undefined && sameJson(assignment.put, storedEntry(stored.entry));
+    const assignment = assignInWindow(deployment, view, this.#context.time.nowMs(), mayDownload);
+    const isStored = view.entry !== undefined && sameJson(assignment.put, view.entry.stored);
     return isStored ? { recheckMs: assignment.recheckMs } : assignment;
   }
 
