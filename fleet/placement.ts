@@ -17,8 +17,13 @@ export function placementSubject(device: Device): PlacementSubject {
   return { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };
 }
 
-export function isPlacedOn({ spec }: { readonly spec: PlacementRule }, device: Device): boolean {
-  return place(spec, placementSubject(device)).placed;
+/** @param groups The device's groups, if they come from elsewhere than its spec */
+export function isPlacedOn(
+  { spec }: { readonly spec: PlacementRule },
+  device: Device,
+  groups?: readonly string[],
+): boolean {
+  return place(spec, { ...placementSubject(device), ...groups && { groups } }).placed;
 }
 
 /** Whether two rules name the same groups and labels, and either both or neither have `matchExpressions`. */

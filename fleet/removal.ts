@@ -82,9 +82,14 @@ export function recordedPlacement(deployment: FleetDeployment): AppliedPlacement
   if (status?.placement !== undefined) return status.placement;
   // An earlier operator records no placement. If it has finished placing this generation, the spec's placement is in
   // force.
-  const wasPlaced = status?.observedGeneration === generation && status.retained === undefined && !isRefusal(status) &&
-    conditionOf(deployment, "Ready")?.reason !== "Placing";
-  return isAccepted(spec) && (generation === 1 || wasPlaced) ? placementOf(deployment) : undefined;
+  const isInForce = wasPlaced(deployment) && status?.retained === undefined;
+  return isAccepted(spec) && (generation === 1 || isInForce) ? placementOf(deployment) : undefined;
+}
+
+/** Whether the status says that this generation has been placed on its devices. */
+export function wasPlaced({ metadata, status }: FleetDeployment): boolean {
+  if (status?.observedGeneration !== metadata.generation || isRefusal(status)) return false;
+  return conditionOf({ status }, "Ready")?.reason !== "Placing";
 }
 
 export function isAccepted({ targetSelector }: PlacementRule): boolean {

@@ -10,8 +10,8 @@ import { defined } from "../../contracts/defined.ts";
 import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { isRefusal } from "../../fleet/conditions.ts";
 import { roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
+import { wasPlaced } from "../../fleet/removal.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -284,12 +284,4 @@ function desiredKey(key: string, field: string): [id: string, token: string] {
 function reportKey(key: string, field: string): [id: string, uid: string] {
   const [id, token] = splitKey(key);
   return [deviceId(id, field), uuid(token, field)];
-}
-
-/** Whether the stored status says that this generation has been placed on its devices. */
-function wasPlaced({ metadata, status }: FleetDeployment): boolean {
-  if (status?.observedGeneration !== metadata.generation || isRefusal(status)) return false;
-  return status.conditions?.some(({ type, reason }) =>
-    (type === "Ready" || type === "Reconciling") && reason !== "Placing"
-  ) === true;
 }

@@ -12,7 +12,6 @@ import {
 } from "../../contracts/deployment_rollout.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { place } from "../../contracts/placement.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
@@ -28,6 +27,7 @@ import {
 import { type DeploymentStanding, workloadStanding } from "../../fleet/deployments/standing.ts";
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
+import { isPlacedOn } from "../../fleet/placement.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
 import type { RolloutOutcome } from "../../fleet/rollout/history.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
@@ -204,7 +204,7 @@ export class Staging {
       reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
       standingOf: (id) => {
         const { device, groups } = fleet.device(id) ?? {};
-        if (device && groups && isPlaced(resource, device, groups)) {
+        if (device && groups && isPlacedOn(resource, device, groups)) {
           return this.#standing(deployment, this.#view(resource, device, groups));
         }
         if (device && groups && this.#cache.retains(name, { groups, labels: device.metadata.labels ?? {} })) return;
@@ -249,7 +249,7 @@ export class Staging {
     const device = await store.get("Device", id);
     if (device === null) return undefined;
     const groups = await (await this.#context.groups.read([id])).groupsOf(device);
-    if (!isPlaced(resource, device, groups)) return undefined;
+    if (!isPlacedOn(resource, device, groups)) return undefined;
     const { uid } = deploymentChange(resource);
     // Heartbeat first: if a container had crashed by then, the report shows that.
     const heartbeat = await (await bucket(BUCKETS.deviceHeartbeat)).get(deviceKey(id));
@@ -264,8 +264,4 @@ export class Staging {
       info: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value,
     });
   }
-}
-
-function isPlaced({ spec }: FleetDeployment, { metadata }: Device, groups: readonly string[]): boolean {
-  return place(spec, { groups, labels: metadata.labels ?? {} }).placed;
 }
