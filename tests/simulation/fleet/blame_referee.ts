@@ -6,6 +6,7 @@
  */
 import { assert } from "@std/assert";
 import { RESTARTS_IN_A_ROW_MIN } from "../../../fleet/devices/vitals.ts";
+import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
 import { SOON_AFTER_MS } from "../../../fleet/rollout/target.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { contentIn, isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
@@ -26,6 +27,8 @@ export class BlameReferee {
   readonly #guiltyUntilMs: Partial<Record<Subject, number>> = {};
   /** The devices that were offline or failing at a restore, which has lost their last changes and their earlier health. */
   readonly forgotten = new Set<Machine>();
+  /** The last moment at which the deployment had no target. */
+  #untargetedAtMs = -Infinity;
 
   constructor(world: World, truth: Truth) {
     this.#world = world;
@@ -46,6 +49,7 @@ export class BlameReferee {
       const isFelt = machines.values().some((machine) => machine.flawOf(machine.runs[kind]?.content));
       if (isFelt || this.#truth.flawOf(kind)) this.#guiltyUntilMs[kind] = nowMs;
     }
+    if (this.#truth.wishes.deployment?.targets.size === 0) this.#untargetedAtMs = nowMs;
     const isMistyped = secrets.values().some(isTypo) || machines.values().some(({ secret }) => isTypo(secret));
     if (isMistyped) this.#guiltyUntilMs.secret = nowMs;
   }
@@ -56,8 +60,8 @@ export class BlameReferee {
     const { findings } = await statusOf(this.#world);
     for (const kind of KINDS) {
       for (const finding of findingsOn(kind, findings).filter(isBlame)) {
-        // This one is about the selector, and is right if that selects no device.
-        if (finding.code === "RemovalPending" && this.#truth.targets(kind).length === 0) continue;
+        // This one is about the selector. Once that has selected no device, the removal waits even if one is labeled.
+        if (finding.code === "RemovalPending" && this.#untargetedAtMs > sinceMs - REMOVAL_DELAY_MS) continue;
         const subject = kind === "deployment" && /secret/.test(finding.what + finding.command) ? "secret" : kind;
         // A finding may be about an earlier release or workload, which it names.
         const name = finding.what.split(" ")[1] ?? "";

@@ -61,6 +61,7 @@ const SEEDS = [
   25353,
   25905,
   26124,
+  27546,
 ];
 
 for (const seed of SEEDS) {

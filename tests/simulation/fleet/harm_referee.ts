@@ -16,8 +16,6 @@ import type { World } from "./world.ts";
 const HARMED_MAX = 10;
 /** Fewer harmed devices may be bad luck. */
 export const HARMED_MIN = 3;
-/** How many silenced devices two earlier ones can hide. */
-const CHURN_HIDES_MAX = 5;
 /** Silence takes 132 s to show, and as long again to tell from an outage. */
 const NOTICED_WITHIN_S = 300;
 
@@ -193,16 +191,20 @@ export class HarmReferee {
     return harmed >= HARMED_MIN && 2 * harmed > exposed.length && 10 * harmed > takers.length;
   }
 
-  /** Whether about as many devices come and go anyway. In a small fleet, two that went offline before the change suggest that. */
+  /** Whether about as many devices come and go anyway. Without a baseline, two that went offline before the change suggest that. */
   #looksLikeChurn(kind: Kind, harmed: number): boolean {
     const { restless, starts, troubles, wishes } = this.#truth;
     const [fleet, takers] = [this.#world.machines.size, this.#truth.takers(kind).length];
     if (harmed * fleet <= restless.size * takers) return true;
     const beganMs = starts.find((one) => one.kind === kind && one.content === wishes[kind]?.content)?.atMs ?? 0;
-    const gone = troubles.filter(({ fromMs, symptom, untilMs = Infinity }) =>
-      symptom === "silence" && fromMs < beganMs && fromMs > beganMs - SOON_AFTER_MS && untilMs > beganMs
-    );
-    return gone.length === 2 && fleet - takers < HARMED_MAX && harmed <= CHURN_HIDES_MAX && harmed < takers;
+    const targets = this.#truth.targets(kind);
+    const gone = troubles.filter(({ machine, symptom }) => symptom === "silence" && targets.includes(machine))
+      .filter(({ fromMs, untilMs = Infinity }) =>
+        fromMs < beganMs && fromMs > beganMs - SOON_AFTER_MS && untilMs > beganMs
+      );
+    if (gone.length !== 2 || targets.length - takers - gone.length >= HARMED_MAX) return false;
+    const expected = takers * gone.length / targets.length;
+    return harmed < takers && harmed <= expected + 3 * Math.sqrt(expected);
   }
 
   /** Whether an outage that still lasts began with the first deaths, or came to light with them because the operator saw it late. */
