@@ -10,7 +10,7 @@
 import { defined } from "../../contracts/defined.ts";
 import { type EntryContent, RAN_WELL_MAX, type StagedEntry, type Suspect } from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, entrySchemaOf } from "../../contracts/fleet_deployment.ts";
-import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
+import { type DeviceValues, VALUES_ENTRY_SCHEMA, valuesDigest } from "../../contracts/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
@@ -102,8 +102,10 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
   // An offline device gets no mere retry. It gets a new workload only if that is stable, or a hold could still withdraw it.
   const hasIt = entry !== undefined && entry.version === present.version && hasAnswered(entry, report);
-  const isSafe = isOnline || (!hasIt && (isStableVersion(deployment) || canTakeBack(deployment, view)));
-  return isSafe ? { put: withWorkload(deployment, view, present), reliesOn: ["version", "open"] } : undefined;
+  const put = withWorkload(deployment, view, present);
+  const sent = () => ({ ...view, entry: { ...entryContent(put), receivedAtMs: Infinity } });
+  const isSafe = isOnline || (!hasIt && (isStableVersion(deployment) || canTakeBack(deployment, sent())));
+  return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
 }
 
 function stableWorkload(deployment: StagedDeployment, view: Assignee): Move {
@@ -163,7 +165,8 @@ function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefine
 
 function withValues(entry: EntryContent, report: Report | undefined, values: DeviceValues | undefined): StagedEntry {
   const priorChangedAtMs = rememberedAtMs(entry, report);
-  return defined({ ...entry.stored, values, changedAtMs: undefined, priorChangedAtMs });
+  const changedAtMs = valuesDigest(values) === report?.values ? priorChangedAtMs : undefined;
+  return defined({ ...entry.stored, values, changedAtMs, priorChangedAtMs });
 }
 
 /** The entry with another workload. The device keeps its values. */
@@ -179,7 +182,7 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
   if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
     const sinceMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
-    const unchanged = defined({ ...next, changedAtMs: sinceMs });
+    const unchanged = defined({ ...next, changedAtMs: sinceMs, priorChangedAtMs: entry.priorChangedAtMs });
     return withPast(deployment, view, unchanged, suspectOf(deployment, entry));
   }
   const suspect = nextSuspect(deployment, view, "version");

@@ -5,6 +5,7 @@ import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { deployment, deviceWith } from "../../testing/samples/operator_samples.ts";
 import { openRecord } from "../../testing/samples/rollout_samples.ts";
 import { newCohort } from "../rollout/places.ts";
+import { SecretCatalog } from "../secrets/catalog.ts";
 import { assignEntry } from "./assignment.ts";
 import { entryContent, workloadEntry } from "./entries.ts";
 import { recover } from "./recovery.ts";
@@ -88,6 +89,41 @@ Deno.test("a new entry remembers which change the device took last, also if it r
   assertEquals(priorSuspect({ entry: entry("stable", { suspect: "values" }), report: report("stable") }), "values");
   assertEquals(priorSuspect({ entry: entry("stable", { suspect: "values" }), report: report("old") }), undefined);
   assertEquals(priorSuspect({ entry: entry("stable", { priorSuspect: "values" }), report: report("old") }), "values");
+});
+
+Deno.test("an offline device gets an unproven workload only if the new entry still names the values that it runs", () => {
+  const reading = (tag: Tag, ...labels: string[]) => {
+    const deviceEnv = Object.fromEntries(
+      labels.map((label) => [label.toUpperCase(), { from: "label" as const, label }]),
+    );
+    return { podmanV0: { containers: [{ name: "app", image: `app:${tag}`, deviceEnv }] } };
+  };
+  const values = { labels: { a: "1" } };
+  const stable = workloadEntry(RESOURCE, reading("stable", "a"), GENERATIONS.stable);
+  const held = { ...entryContent({ ...stable, values }), receivedAtMs: 5_000 };
+  const imageWith = (labels: string[], entry: DeviceEntry | undefined) => {
+    const resource = deployment({ name: "web", ...reading("new", ...labels) });
+    const staged = {
+      resource,
+      workloadGeneration: 3,
+      stable: [stableVersionOf(stable)],
+      records: { version: ADMITTED },
+    };
+    const view = recover(staged, {
+      device: device("Stale"),
+      entry,
+      report: report("stable", { version: stable.version ?? "", values: held.values ?? "" }),
+      source: { id: "d", groups: [], labels: { a: "2", b: "x" }, status: undefined, catalog: new SecretCatalog() },
+      isOnHold: false,
+      isUncounted: entry === undefined,
+      heartbeatAtMs: 500,
+    });
+    return assignEntry(staged, view).put?.podmanV0.containers[0]?.image;
+  };
+  assertEquals(imageWith(["a"], held), "app:new");
+  assertEquals(imageWith(["a", "b"], held), "app:stable");
+  // After a restore, no entry says which values those are.
+  assertEquals(imageWith(["a"], undefined), undefined);
 });
 
 Deno.test("a lost entry is written again as the device reports it", () => {

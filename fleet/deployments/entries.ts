@@ -87,7 +87,8 @@ export function reportedEntry(
 
   if (report.values === undefined) return entry;
   // The device's entry may still name its values, although they have been edited since.
-  if (held?.values === report.values) return defined({ ...entry, values: held.document.values, round: held.round });
+  const { round, values: named } = held?.stored ?? {};
+  if (valuesDigest(named) === report.values) return defined({ ...entry, values: named, round });
   const { latest, stable: values } = valuesFor(deployment, source, entry.podmanV0, undefined);
   if (valuesDigest(values) === report.values) return defined({ ...entry, values });
   if (valuesDigest(latest) !== report.values) return { ...entry, suspect: "values" };

@@ -9,6 +9,7 @@ import type { DeviceEntry, EntryContent } from "../../contracts/deployment_rollo
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { DeploymentOnDevice } from "../fleet_access.ts";
 import type { Outcome } from "../rollout/tally.ts";
+import { SOON_AFTER_MS } from "../rollout/target.ts";
 
 /** States of a target; each target is in exactly one. */
 export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
@@ -122,6 +123,11 @@ export function valuesMayFix(report: Report | undefined): boolean {
 export function hasCrashed(report: Report | undefined): boolean {
   return report?.phase === "failed" &&
     ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
+}
+
+/** A device that fails again soon after a retry has been failing for longer than its report shows. */
+export function failingSinceMs(entry: DeviceEntry | undefined, { receivedAtMs }: Report): number {
+  return entry?.suspect === "device" && receivedAtMs - entry.receivedAtMs < SOON_AFTER_MS ? 0 : receivedAtMs;
 }
 
 /** When the device's containers changed to what it reports. Undefined if they have not. */

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
-import { changedAtMs, entryState, type Report, reportedVersion } from "./reports.ts";
+import { changedAtMs, entryState, failingSinceMs, type Report, reportedVersion } from "./reports.ts";
 
 function report(changes: Partial<Report> = {}): Report {
   return { generation: 2, phase: "ready", receivedAtMs: 1_000, ...changes };
@@ -30,6 +30,18 @@ Deno.test("a report on another version or other values does not count, although 
 Deno.test("a device's clock does not decide when it took a change, even if it has yet to answer new values", () => {
   const entry = { generation: 2, values: "new", receivedAtMs: 2_000 } as DeviceEntry;
   assertEquals(changedAtMs(entry, report({ values: "old", spell: 1 })), 1_000);
+});
+
+Deno.test("a device took what it reports when its entry remembers, until it has answered that entry", () => {
+  const entry = { generation: 2, values: "new", priorChangedAtMs: 300, receivedAtMs: 800 } as DeviceEntry;
+  assertEquals(["old", "new"].map((values) => changedAtMs(entry, report({ values }))), [300, 800]);
+});
+
+Deno.test("a failure is an old one only if it soon follows an entry that found the device failing", () => {
+  const entry = { suspect: "device", receivedAtMs: 0 } as DeviceEntry;
+  const since = (receivedAtMs: number) => failingSinceMs(entry, report({ phase: "failed", receivedAtMs }));
+  assertEquals([since(60_000), since(7_200_000)], [0, 7_200_000]);
+  assertEquals(failingSinceMs({ ...entry, suspect: "version" }, report()), 1_000);
 });
 
 Deno.test("the version of an older agent's report is that of the entry with its generation", () => {

@@ -29,6 +29,7 @@ import {
   changedAtMs,
   deploymentOutcome,
   entryState,
+  failingSinceMs,
   hasAnswered,
   hasCrashed,
   hasWorkload,
@@ -137,8 +138,6 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const tookAtMs = isRunning && entry && report && !isBack ? changedAtMs(entry, report) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   const isFailingAlone = hasCrashed(report) && !isSuspectUnproven(deployment, view);
-  // A device that fails again after a retry has been failing for longer than its report shows.
-  const failingSinceMs = takenSuspect(deployment, view) === "device" ? 0 : report?.receivedAtMs;
   // A device may be at work on the same entry again long after it got it, as after a reboot. A failed device only repeats its report.
   const workedAtMs = stage === "failed" ? 0 : report?.receivedAtMs ?? 0;
   return {
@@ -155,7 +154,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
       ? Math.max(entry.receivedAtMs, workedAtMs, Date.parse(status?.livenessSince ?? "") || 0)
       : undefined,
     tookAtMs,
-    failingSinceMs: isFailingAlone ? failingSinceMs : undefined,
+    failingSinceMs: isFailingAlone && report ? failingSinceMs(entry, report) : undefined,
     ...silence,
     heartbeatAtMs,
     // Any agent reports a restarted container as failed, so being ready again is a new spell with another start.

@@ -108,7 +108,8 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
     ...cohort,
     started: open.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
-    soaks: soaks.slice(0, FIRST_WAVE_SIZE),
+    // If there are more than ten, the earliest devices have given their places to others.
+    soaks: soaks.slice(-FIRST_WAVE_SIZE),
   };
 }
 
