@@ -73,8 +73,8 @@ export async function makeLabRelease(directory: string, options: LabReleaseOptio
 }
 
 /** Runs the real build, for a release that also has the control plane and a runtime. */
-export async function buildRelease(out: string, source = REPOSITORY): Promise<void> {
-  const args = ["run", "-qA", `${source}/build/main.ts`, "--out", out, "--format=script", "--runtime"];
+export async function buildRelease(out: string, source = REPOSITORY, options: readonly string[] = []): Promise<void> {
+  const args = ["run", "-qA", `${source}/build/main.ts`, ...options, "--out", out, "--format=script", "--runtime"];
   const { success, stderr } = await new Deno.Command(Deno.execPath(), { args: [...args, Deno.execPath()] }).output();
   assert(success, new TextDecoder().decode(stderr));
 }

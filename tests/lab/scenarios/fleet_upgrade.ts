@@ -12,7 +12,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { SECOND_RELEASE } from "../../compatibility/kept_releases.ts";
+import { SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -22,7 +22,8 @@ import { buildRelease } from "../lab_release.ts";
 import { copy, shows, type } from "../root_shell.ts";
 import type { Scenario } from "../scenario.ts";
 
-type Login = "password" | "zitadel";
+const LOGINS = ["password", "zitadel", "token"] as const;
+type Login = (typeof LOGINS)[number];
 
 const HOST = "nats.example.com";
 const ID = "device-7";
@@ -50,10 +51,12 @@ async function untilReady(server: Device, resource: string): Promise<void> {
 }
 
 /** Boots two empty machines with both release folders. They trust an issuer, and a web server that has today's folder. */
-async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
+async function prepare(lab: LabFleet, login: Login, stack: AsyncDisposableStack) {
   await lab.device.cut();
   const [earlier, release] = [`${lab.fleet.directory}/earlier`, `${lab.fleet.directory}/release`];
-  await buildRelease(earlier, (await buildEarlier(SECOND_RELEASE)).source);
+  const { source } = await buildEarlier(login === "token" ? THIRD_RELEASE : SECOND_RELEASE);
+  // An agent release replaces only an agent that has another version number.
+  await buildRelease(earlier, source, ["--version", "0.1.0"]);
   await buildRelease(release);
   const authority = await createTestAuthority();
   const { cert, key } = await authority.issue({ names: [GATEWAY] });
@@ -79,8 +82,28 @@ async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
 }
 type Site = Awaited<ReturnType<typeof prepare>>;
 
+async function enroll({ device, server }: Site, options: string): Promise<void> {
+  const settings = await type(server, `fleetctl device enroll ${ID} ${options}`);
+  await type(server, "systemctl reload fleet-nats");
+  await copy(ID, server, device);
+  assertStringIncludes(await type(device, `cd ${ID}; ~/earlier/install.sh --podman ${settings}`), "is READY");
+  await apply(server, "Device", ID, { groups: ["edge"] });
+}
+
+async function join({ device, server }: Site): Promise<void> {
+  await type(server, "fleetctl token create --group edge --require-approval");
+  await copy("join.json", server, device);
+  // The installer exits with 75, and prints the command that approves the device.
+  const printed = await type(device, "~/earlier/install.sh --podman --join join.json 2>&1 || [ $? = 75 ]");
+  const [approve] = /fleetctl device approve [\w-]+/.exec(printed) ?? [];
+  await type(server, `${approve} --as ${ID}`);
+  await shows(server, "fleetctl get devices", new RegExp(`${ID}.*Online`));
+  await type(server, "rm join.json; printf old | fleetctl secret set licence --group edge --yes");
+}
+
 /** Follows the earlier release's production guide, and gives the fleet some work. */
-async function installEarlier({ device, issuer, server }: Site, login: Login): Promise<void> {
+async function installEarlier(site: Site, login: Login): Promise<void> {
+  const { device, issuer, server } = site;
   const ifZitadel = (options: string) => login === "zitadel" ? options : "";
   await server.write("/root/zitadel-token", addManagementApi(issuer), "0600");
   await type(
@@ -89,15 +112,14 @@ async function installEarlier({ device, issuer, server }: Site, login: Login): P
       ${ifZitadel(`--zitadel-url ${issuer.url} --zitadel-project ${issuer.projectId}`)}
     export FLEETCTL_CONFIG=/etc/harmony-control/admins/admin/fleetctl.json`,
   );
-  const options = await type(server, `fleetctl device enroll ${ID} ${ifZitadel("--zitadel-token-file zitadel-token")}`);
-  await type(server, "systemctl reload fleet-nats");
-  await copy(ID, server, device);
-  assertStringIncludes(await type(device, `cd ${ID}; ~/earlier/install.sh --podman ${options}`), "is READY");
+  if (login === "token") await join(site);
+  else await enroll(site, ifZitadel("--zitadel-token-file zitadel-token"));
   await importAppImage(device);
 
-  await apply(server, "Device", ID, { groups: ["edge"] });
   await type(server, `fleetctl label device ${ID} site=north`);
-  await apply(server, "FleetDeployment", "web", { ...TARGETS, podmanV0: { containers: [APP] } });
+  // The release with join tokens also has secrets.
+  const app = login === "token" ? { ...APP, secrets: [{ name: "licence" }] } : APP;
+  await apply(server, "FleetDeployment", "web", { ...TARGETS, podmanV0: { containers: [app] } });
   const template = { ...TARGETS, deadlineSeconds: 3_600, systemUpgradeV1: {} };
   await apply(server, "TaskSchedule", "weekly", { schedule: { cron: "0 3 * * 6" }, suspend: true, template });
   await untilReady(server, "deployment web");
@@ -120,7 +142,7 @@ async function stateOf(server: Device, device: Device) {
 
 async function upgradeFleet(lab: LabFleet, login: Login): Promise<void> {
   await using stack = new AsyncDisposableStack();
-  const site = await prepare(lab, stack);
+  const site = await prepare(lab, login, stack);
   const { device, releaseUrl, server } = site;
   await installEarlier(site, login);
   const before = await stateOf(server, device);
@@ -155,7 +177,7 @@ async function upgradeFleet(lab: LabFleet, login: Login): Promise<void> {
   assertMatch(await type(server, "fleetctl status"), /Nothing needs you/);
 }
 
-export const FLEET_UPGRADES: readonly Scenario[] = (["password", "zitadel"] as const).map((login) => ({
+export const FLEET_UPGRADES: readonly Scenario[] = LOGINS.map((login) => ({
   name: `upgrade-${login}-fleet`,
   title: `a fleet that an earlier release set up with ${login} logins is upgraded, and no container restarts`,
   tools: ["git"],
