@@ -97,11 +97,14 @@ const MEMORY_GROWTH_MAX_KIB = 128;
 
 /**
  * An updater that collects its garbage and says what is left, whenever it is asked to. It collects as thoroughly as its own
- * trims do, so that a trim between two readings does not distort their difference.
+ * trims do, so that a trim between two readings does not distort their difference. It also empties the allocator's free
+ * lists, whose size varies by megabytes.
  */
 const COLLECTING_UPDATER = `if (Deno.args.includes("serve")) {
+  const libc = Deno.dlopen("libc.so.6", { malloc_trim: { parameters: ["usize"], result: "i32" } });
   Deno.addSignalListener("SIGUSR2", () => {
     globalThis.gc({ type: "major", execution: "sync", flavor: "last-resort" });
+    libc.symbols.malloc_trim(0n);
     console.error("heap in bytes: " + Deno.memoryUsage().heapUsed);
   });
 }`;
