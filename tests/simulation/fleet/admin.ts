@@ -168,11 +168,12 @@ export class Admin {
     if (reason === "NoCanaryOnline") {
       const labeled = truth.targets(kind).filter(({ id }) => truth.canaries.has(id));
       // A canary takes no part in a secret's rollout if it got that secret as a repair, or its agent is too old for it.
-      const lacking = labeled.filter((one) => kind === "deployment" && truth.lacksSecret(one));
+      const isSecretDue = kind === "deployment" && truth.targets(kind).some((one) => truth.lacksSecret(one));
+      const able = labeled.filter(({ traits }) => isSecretDue && !traits.isOld);
+      const lacking = able.filter((one) => truth.lacksSecret(one));
+      const counting = [lacking, able].find(({ length }) => length > 0) ?? labeled;
       const isAbsent = (one: Machine) => lost.has(one) || !one.hasNetwork && !truth.restless.has(one);
-      return (lacking.length > 0 ? lacking : labeled).every((one) =>
-        isAbsent(one) || truth.failing(kind).includes(one)
-      );
+      return counting.every((one) => isAbsent(one) || truth.failing(kind).includes(one));
     }
     const wasTakenAway = (id: string) => withdrawn.has(id) || !truth.wishes[kind]?.targets.has(id);
     if (reason === "WaveFailed") {

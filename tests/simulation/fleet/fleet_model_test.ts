@@ -62,6 +62,7 @@ const SEEDS = [
   25905,
   26124,
   27546,
+  29232,
 ];
 
 for (const seed of SEEDS) {
