@@ -7,7 +7,7 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeError } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
+import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
