@@ -101,10 +101,11 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   if (turns.version !== "open" || entry?.identity === deploymentChange(resource).identity) return undefined;
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
   // An offline device gets no mere retry. It gets a new workload only if that is stable, or a hold could still withdraw it.
-  const hasIt = entry !== undefined && entry.version === present.version && hasAnswered(entry, report);
+  if (!isOnline && entry !== undefined && entry.version === present.version && hasAnswered(entry, report)) return;
   const put = withWorkload(deployment, view, present);
-  const sent = () => ({ ...view, entry: { ...entryContent(put), receivedAtMs: Infinity } });
-  const isSafe = isOnline || (!hasIt && (isStableVersion(deployment) || canTakeBack(deployment, sent())));
+  // The new entry must name what the device reports. Without a report, only the old entry tells what it may run.
+  const sent = () => report ? { ...view, entry: { ...entryContent(put), receivedAtMs: report.receivedAtMs } } : view;
+  const isSafe = isOnline || isStableVersion(deployment) || canTakeBack(deployment, sent());
   return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
 }
 
@@ -181,9 +182,10 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   // A retry changes nothing on a device that has not failed, so it is not that device's latest change.
   const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
   if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
-    const sinceMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
-    const unchanged = defined({ ...next, changedAtMs: sinceMs, priorChangedAtMs: entry.priorChangedAtMs });
-    return withPast(deployment, view, unchanged, suspectOf(deployment, entry));
+    const times = hasAnswered(entry, report)
+      ? { changedAtMs: changedAtMs(entry, report) }
+      : { changedAtMs: entry.changedAtMs ?? entry.receivedAtMs, priorChangedAtMs: entry.priorChangedAtMs };
+    return withPast(deployment, view, defined({ ...next, ...times }), suspectOf(deployment, entry));
   }
   const suspect = nextSuspect(deployment, view, "version");
   // If a failing device gets a stable version and still fails, the fault is the device's.
