@@ -171,7 +171,8 @@ export class Admin {
       const isSecretDue = kind === "deployment" && truth.targets(kind).some((one) => truth.lacksSecret(one));
       const able = labeled.filter(({ traits }) => isSecretDue && !traits.isOld);
       const lacking = able.filter((one) => truth.lacksSecret(one));
-      const counting = [lacking, able].find(({ length }) => length > 0) ?? labeled;
+      const tried = able.filter(({ workload }) => !workload.wasFailingBeforeSecret);
+      const counting = [lacking, tried].find(({ length }) => length > 0) ?? labeled;
       const isAbsent = (one: Machine) => lost.has(one) || !one.hasNetwork && !truth.restless.has(one);
       return counting.every((one) => isAbsent(one) || truth.failing(kind).includes(one));
     }

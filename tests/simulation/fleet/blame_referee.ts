@@ -27,8 +27,8 @@ export class BlameReferee {
   readonly #guiltyUntilMs: Partial<Record<Subject, number>> = {};
   /** The devices that were offline or failing at a restore, which has lost their last changes and their earlier health. */
   readonly forgotten = new Set<Machine>();
-  /** The last moment at which the deployment had no target. */
-  #untargetedAtMs = -Infinity;
+  /** The deployment's last selector that selected no device, and when the wait for its removal ends. */
+  #removal = { selector: "", untilMs: -Infinity };
 
   constructor(world: World, truth: Truth) {
     this.#world = world;
@@ -49,7 +49,9 @@ export class BlameReferee {
       const isFelt = machines.values().some((machine) => machine.flawOf(machine.runs[kind]?.content));
       if (isFelt || this.#truth.flawOf(kind)) this.#guiltyUntilMs[kind] = nowMs;
     }
-    if (this.#truth.wishes.deployment?.targets.size === 0) this.#untargetedAtMs = nowMs;
+    const { selector = "", targets } = this.#truth.wishes.deployment ?? {};
+    if (targets?.size === 0) this.#removal = { selector, untilMs: nowMs + REMOVAL_DELAY_MS };
+    else if (selector !== this.#removal.selector) this.#removal.untilMs = Math.min(this.#removal.untilMs, nowMs);
     const isMistyped = secrets.values().some(isTypo) || machines.values().some(({ secret }) => isTypo(secret));
     if (isMistyped) this.#guiltyUntilMs.secret = nowMs;
   }
@@ -61,7 +63,7 @@ export class BlameReferee {
     for (const kind of KINDS) {
       for (const finding of findingsOn(kind, findings).filter(isBlame)) {
         // This one is about the selector. Once that has selected no device, the removal waits even if one is labeled.
-        if (finding.code === "RemovalPending" && this.#untargetedAtMs > sinceMs - REMOVAL_DELAY_MS) continue;
+        if (finding.code === "RemovalPending" && this.#removal.untilMs > sinceMs) continue;
         const subject = kind === "deployment" && /secret/.test(finding.what + finding.command) ? "secret" : kind;
         // A finding may be about an earlier release or workload, which it names.
         const name = finding.what.split(" ")[1] ?? "";

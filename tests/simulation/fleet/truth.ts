@@ -22,6 +22,8 @@ export interface Wish {
   readonly content: number;
   readonly revision: number;
   readonly soakS: number;
+  /** The labels that it selects, as text. */
+  readonly selector: string;
   readonly targets: ReadonlySet<string>;
 }
 
@@ -78,6 +80,7 @@ export class Truth {
         content: contentIn("version" in spec ? spec.version : spec.podmanV0.containers[0]?.image ?? ""),
         revision: spec.revision ?? 1,
         soakS: spec.soakSeconds ?? DEFAULT_SOAK_S[kind],
+        selector: selected.join(" "),
         targets: idsOf(({ metadata: { labels = {} }, spec: { groups = [], retired } }) =>
           groups.includes("edge") && !retired && selected.every(([key, value]) => labels[key] === value)
         ),
