@@ -21,9 +21,9 @@ export function placementSubject(device: Device): PlacementSubject {
 export function isPlacedOn(
   { spec }: { readonly spec: PlacementRule },
   device: Device,
-  groups?: readonly string[],
+  groups: readonly string[] = grantedGroups(device),
 ): boolean {
-  return place(spec, { ...placementSubject(device), ...groups && { groups } }).placed;
+  return place(spec, { groups, labels: device.metadata.labels ?? {} }).placed;
 }
 
 /** Whether two rules name the same groups and labels, and either both or neither have `matchExpressions`. */

@@ -108,7 +108,7 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
     ...cohort,
     started: open.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
-    // If there are more than ten, the earliest devices have given their places to others.
+    // The record has room for ten. The earliest devices are the likeliest to have given their places to others.
     soaks: soaks.slice(-FIRST_WAVE_SIZE),
   };
 }

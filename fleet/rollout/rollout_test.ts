@@ -46,6 +46,12 @@ Deno.test("a device that crashes during its soak is no longer shown as soaking",
   assertEquals([soaks, crashed].map((record) => rolloutSummary(record).waves?.[0]?.soaking), [2, undefined]);
 });
 
+Deno.test("if more than ten devices soak in a first wave, the record keeps the soaks of the latest ten", () => {
+  const started = Array.from({ length: 12 }, (_, index) => `d${index}`);
+  const next = nextRollout(openRecord({ cohorts: [{ ...newCohort("x86_64"), started }] }), factsOf([[12, DONE]]));
+  assertEquals(next.cohorts?.[0]?.soaks.map(({ id }) => id), started.slice(2));
+});
+
 Deno.test("the last wave lists no devices", () => {
   const { size: _, ...last } = { ...newCohort("x86_64"), wave: 4 };
   assertEquals(nextRollout(openRecord({ cohorts: [last] }), factsOf([[20, DONE], [20]])).cohorts, [last]);
