@@ -7,7 +7,7 @@ import { assert } from "@std/assert";
 import { setTimeout as sleep } from "node:timers/promises";
 import { shellQuote } from "../../../testing/run_program.ts";
 import type { OtherTerminal } from "./demo_process.ts";
-import { type Command, examplesOf, firstMissingLine, onlyReads } from "./page_examples.ts";
+import { type Command, examplesOf, firstMissingLine, mayTypeAgain } from "./page_examples.ts";
 
 /**
  * The pauses before a command that only reads is typed again, in ms. The operator writes the statuses of devices and
@@ -31,7 +31,7 @@ export async function followPage(page: string, type: OtherTerminal): Promise<voi
     }
     // A page that has failed already is not worth a long wait for each further command.
     const pausesMs = problems.length === 0 ? RETRY_PAUSES_MS : RETRY_PAUSES_MS.slice(0, 2);
-    const { output, problem } = await typeUntilRight(example, type, onlyReads(example) ? pausesMs : []);
+    const { output, problem } = await typeUntilRight(example, type, pausesMs);
     const screen = `$ ${example.text}\n${output}`;
     // deno-lint-ignore no-console
     if (SHOWS_OUTPUT) console.log(screen);
@@ -43,16 +43,20 @@ export async function followPage(page: string, type: OtherTerminal): Promise<voi
 async function typeUntilRight(command: Command, type: OtherTerminal, pausesMs: readonly number[]) {
   let result = await typeOnce(command, type);
   for (const pauseMs of pausesMs) {
-    if (result.problem === undefined) break;
+    if (result.problem === undefined || !mayTypeAgain(command, result.code)) break;
     await sleep(pauseMs);
     result = await typeOnce(command, type);
   }
   return result;
 }
 
-async function typeOnce(command: Command, type: OtherTerminal): Promise<{ output: string; problem?: string }> {
+async function typeOnce(command: Command, type: OtherTerminal) {
   const { code, output } = await type(command.text);
-  if (code !== command.exitCode) return { output, problem: `Exited with ${code} instead of ${command.exitCode}:` };
-  const missing = firstMissingLine(command.shown, output);
-  return missing === undefined ? { output } : { output, problem: `Did not print, or not in this order: ${missing}` };
+  return { code, output, problem: problemOf(command, code, output) };
+}
+
+function problemOf({ exitCode, shown }: Command, code: number, output: string): string | undefined {
+  if (code !== exitCode) return `Exited with ${code} instead of ${exitCode}:`;
+  const missing = firstMissingLine(shown, output);
+  return missing === undefined ? undefined : `Did not print, or not in this order: ${missing}`;
 }

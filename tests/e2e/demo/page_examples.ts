@@ -76,7 +76,13 @@ export function firstMissingLine(shown: readonly string[], output: string): stri
 const READING_COMMAND =
   /^fleetctl (?:get|describe|status|logs|\w+ (?:status|history|devices|list))\b|^fleet-updater status\b|^fleetctl .* --dry-run\b/;
 
-/** Whether a command changes nothing, so that it can be typed again. */
-export function onlyReads({ text }: Command): boolean {
-  return READING_COMMAND.test(text) && !/;|&&|\| *(?:fleetctl|xargs)/.test(text);
+/**
+ * Whether a command whose result was not the one shown may be typed again. It must change nothing.
+ *
+ * `wait` must exit with the right code at once, because scripts rely on that. Only its output may lag: the operator
+ * publishes a hold at once, and counts the device that caused it when it has written that device's status.
+ */
+export function mayTypeAgain({ text, exitCode }: Command, exitedWith: number): boolean {
+  if (/;|&&|\| *(?:fleetctl|xargs)/.test(text)) return false;
+  return text.startsWith("fleetctl wait ") ? exitedWith === exitCode : READING_COMMAND.test(text);
 }

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { demoFlagsOf, examplesOf, firstMissingLine, onlyReads } from "./page_examples.ts";
+import { demoFlagsOf, examplesOf, firstMissingLine, mayTypeAgain } from "./page_examples.ts";
 
 Deno.test("a page's marker names the demo that runs it", () => {
   assertEquals(demoFlagsOf("# A\n<!-- tested: the demo's fleet runs the console blocks of this page -->\n"), []);
@@ -41,8 +41,13 @@ Deno.test("shown lines must be whole lines of the output, in its order", () => {
 });
 
 Deno.test("only a command that changes nothing may be typed again", () => {
-  const reads = (text: string) => onlyReads({ kind: "command", text, exitCode: 0, shown: [] });
+  const reads = (text: string) => mayTypeAgain({ kind: "command", text, exitCode: 0, shown: [] }, 0);
   const reading = ["fleetctl get devices | head", "fleetctl release history a", "fleetctl apply -f a --dry-run"];
   const changing = ["fleetctl apply -f a", "fleetctl release undo a", "fleetctl get release a | fleetctl apply -f -"];
   assertEquals([...reading, ...changing].filter(reads), reading);
+});
+
+Deno.test("wait is typed again for its output, but never for its exit code", () => {
+  const wait = { kind: "command", text: "fleetctl wait release/a # exits with 9", exitCode: 9, shown: [] } as const;
+  assertEquals([9, 0, 8].map((code) => mayTypeAgain(wait, code)), [true, false, false]);
 });
