@@ -63,6 +63,8 @@ const SEEDS = [
   26124,
   27546,
   29232,
+  30426,
+  30600,
 ];
 
 for (const seed of SEEDS) {

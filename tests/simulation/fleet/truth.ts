@@ -169,10 +169,16 @@ export class Truth {
   }
 }
 
-function latestChanges({ changed, upgradeFailure }: Machine, nowMs: number): Subject[] {
-  // A release that is still being downloaded, or has been rolled back, has overtaken no other change.
-  const isInstalled = upgradeFailure === undefined && (changed.release?.untilMs ?? 0) < nowMs;
-  const overtaking = Object.values(changed).filter((one) => one !== changed.release || isInstalled);
+function latestChanges({ changed, upgradeFailure, workload }: Machine, nowMs: number): Subject[] {
+  // A change overtakes earlier ones only if it has touched the device. A release that is still being downloaded or has
+  // been rolled back has not, and neither has a workload whose image the device could not download. The report of that
+  // failure replaces the report of the device's earlier workload and secret, which is a limit that the manual states.
+  const hasTouched: Record<Subject, boolean> = {
+    release: upgradeFailure === undefined && (changed.release?.untilMs ?? 0) < nowMs,
+    deployment: !workload.lacksImage,
+    secret: !workload.lacksImage,
+  };
+  const overtaking = SUBJECTS.filter((subject) => hasTouched[subject]).flatMap((subject) => changed[subject] ?? []);
   // A change is sent a tick before the device reads it.
   const sentAtMs = overtaking.map(({ fromMs }) => fromMs - TICK_S * 1_000);
   const lastBeganMs = Math.max(nowMs - HOUR_MS, ...sentAtMs);

@@ -95,6 +95,10 @@ export class Workload {
     return this.#outcome.phase === "failed";
   }
 
+  get lacksImage(): boolean {
+    return this.#outcome.reason === "ImageUnavailable";
+  }
+
   tick(): void {
     const nowMs = this.#world.nowMs();
     if (nowMs >= (this.#pullEndsAtMs ?? this.#triesAgainAtMs ?? Infinity)) this.#replace();
@@ -129,7 +133,7 @@ export class Workload {
     const isRenewed = this.#missed !== undefined && entry.startBy !== this.#missed;
     if (isSame && (this.isPulling || !isRekeyed && !isRetried && !isRenewed)) return this.#report(this.#outcome);
     this.#pullEndsAtMs = this.#triesAgainAtMs = this.#missed = undefined;
-    this.#isFix = this.isFailing && this.#outcome.reason !== "ImageUnavailable";
+    this.#isFix = this.isFailing && !this.lacksImage;
     const container = machine.runs.deployment;
     // Nobody else knows which container it has gone back to, or has kept.
     if (!isSame) machine.changed.deployment = { fromMs: this.#world.nowMs(), untilMs: this.#world.nowMs() };
