@@ -71,6 +71,15 @@ Deno.test("time alone passes no soak, and without a soak no heartbeat is needed"
   assertEquals(judgeAttempt(target(DONE), undefined, { ...FACTS, soakMs: 0 }).result, "passed");
 });
 
+Deno.test("a restart during the soak remains the result when the device goes offline", () => {
+  const restarted = heard(MINUTE_MS, { id: 2 });
+  assertEquals(resultsOf(heard(0), restarted, { ...restarted, isOnline: false }), [
+    "underWay",
+    "restarted",
+    "restarted",
+  ]);
+});
+
 Deno.test("silence pauses the soak at the last heartbeat", () => {
   const silent = { ...heard(MINUTE_MS), isOnline: false };
   const backMs = 5 * SOAK_MS;

@@ -65,6 +65,7 @@ const SEEDS = [
   29232,
   30426,
   30600,
+  31671,
 ];
 
 for (const seed of SEEDS) {
