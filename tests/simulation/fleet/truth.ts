@@ -106,7 +106,8 @@ export class Truth {
     if (isTroubled === (trouble !== undefined)) return;
     const nowMs = this.#world.nowMs();
     if (trouble !== undefined) trouble.untilMs = nowMs;
-    const next = isTroubled ? { machine, symptom, suspects: latestChanges(machine, nowMs), fromMs: nowMs } : undefined;
+    const suspects = symptom === "silence" ? silenceSuspects(machine, nowMs) : latestChanges(machine, nowMs);
+    const next = isTroubled ? { machine, symptom, suspects, fromMs: nowMs } : undefined;
     if (next !== undefined) this.troubles.push(next);
     this.#ongoing.set(machine, { ...ongoing, [symptom]: next });
   }
@@ -169,20 +170,21 @@ export class Truth {
   }
 }
 
-function latestChanges({ changed, upgradeFailure, workload }: Machine, nowMs: number): Subject[] {
-  // A change overtakes earlier ones only if it has touched the device. A release that is still being downloaded or has
-  // been rolled back has not, and neither has a workload whose image the device could not download. The report of that
-  // failure replaces the report of the device's earlier workload and secret, which is a limit that the manual states.
-  const hasTouched: Record<Subject, boolean> = {
-    release: upgradeFailure === undefined && (changed.release?.untilMs ?? 0) < nowMs,
-    deployment: !workload.lacksImage,
-    secret: !workload.lacksImage,
-  };
-  const overtaking = SUBJECTS.filter((subject) => hasTouched[subject]).flatMap((subject) => changed[subject] ?? []);
+function latestChanges({ changed, upgradeFailure }: Machine, nowMs: number): Subject[] {
+  // A release that is still being downloaded, or has been rolled back, has overtaken no other change.
+  const isInstalled = upgradeFailure === undefined && (changed.release?.untilMs ?? 0) < nowMs;
+  const overtaking = Object.values(changed).filter((one) => one !== changed.release || isInstalled);
   // A change is sent a tick before the device reads it.
   const sentAtMs = overtaking.map(({ fromMs }) => fromMs - TICK_S * 1_000);
   const lastBeganMs = Math.max(nowMs - HOUR_MS, ...sentAtMs);
   return SUBJECTS.filter((subject) => (changed[subject]?.untilMs ?? 0) >= lastBeganMs);
+}
+
+/** A device that cannot download its workload reports no change of its containers, so none has overtaken its release. */
+function silenceSuspects(machine: Machine, nowMs: number): Subject[] {
+  const latest = latestChanges(machine, nowMs);
+  const isReleaseSuspect = machine.workload.lacksImage && (machine.changed.release?.untilMs ?? 0) >= nowMs - HOUR_MS;
+  return SUBJECTS.filter((subject) => latest.includes(subject) || (subject === "release" && isReleaseSuspect));
 }
 
 export function namesOf(machines: Iterable<Machine>): string {
