@@ -61,9 +61,9 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   const runs = stage === "done" && process !== undefined;
   const soak = runs ? continuedSoak(stored, process, facts.nowMs) : undefined;
   // A restart remains the attempt's result, even if the device goes offline afterwards.
-  if (runs && soak === undefined) return { result: prior === "failing" ? "inconclusive" : "restarted", soak: stored };
+  if (runs && soak === undefined && prior !== "failing") return { result: "restarted", soak: stored };
   if (!target.isOnline) return { result: "paused", soak: stored && pausedAt(stored, heartbeatAtMs ?? facts.nowMs) };
-  if (soak === undefined) return { result: "underWay", soak: stored };
+  if (soak === undefined) return { result: runs ? "inconclusive" : "underWay", soak: stored };
   // Time alone proves nothing: the process must have been heard from after the soak.
   const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
   if (hasPassed) return { result: "passed", soak };

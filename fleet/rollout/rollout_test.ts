@@ -11,7 +11,19 @@ import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
-import { CANARY, CRASHED, DONE, factsOf, openRecord, START_MS, target } from "../../testing/samples/rollout_samples.ts";
+import {
+  CANARY,
+  CRASHED,
+  DONE,
+  factsOf,
+  type Group,
+  HOUR_MS,
+  MINUTE_MS,
+  openRecord,
+  silentAfter,
+  START_MS,
+  target,
+} from "../../testing/samples/rollout_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
 import { placesOf } from "./gate.ts";
 import { newCohort } from "./places.ts";
@@ -38,6 +50,33 @@ Deno.test("a paused rollout gives no place and no slot to the devices that wait"
   const cohorts = [newCohort("x86_64")];
   const next = nextRollout(openRecord({ cohorts }), factsOf([[20, { stage: "waiting", slot: undefined }]], { change }));
   assertEquals([next.cohorts?.flatMap(placesOf), next.inFlight], [[], []]);
+});
+
+const RESTARTED = { process: { id: 2, sinceMs: START_MS } };
+const SOAKED = { heartbeatAtMs: START_MS + MINUTE_MS };
+const SILENT = { ...silentAfter(MINUTE_MS), fault: "laterChange" } as const;
+
+/** The record after ten devices have begun to soak, and then turn out as the groups say. */
+function afterSoak(changes: Partial<RolloutRecord>, nowMs: number, groups: readonly Group[]): RolloutRecord {
+  const begun = nextRollout(openRecord({ cohorts: [newCohort("x86_64")], ...changes }), factsOf([[10, DONE]]));
+  return nextRollout(begun, factsOf(groups, { nowMs }));
+}
+
+Deno.test("three devices that restarted during the soak hold the rollout, even after they have gone offline", () => {
+  const next = afterSoak({}, START_MS + MINUTE_MS, [[3, DONE, RESTARTED, SILENT], [7, DONE, SOAKED], [60]]);
+  assertEquals(next.hold?.reason, "WaveFailed");
+});
+
+Deno.test("a wave waits for its silent devices, although some of them had restarted", () => {
+  const groups: Group[] = [[2, DONE, RESTARTED, SILENT], [2, DONE, SILENT], [6, DONE, SOAKED], [60]];
+  const next = afterSoak({}, START_MS + MINUTE_MS, groups);
+  assertEquals([next.hold, next.cohorts?.[0]?.wave], [undefined, 1]);
+});
+
+Deno.test("after success, shipped devices give up their places, although they restarted before they left", () => {
+  const groups: Group[] = [[6, DONE, RESTARTED, silentAfter(MINUTE_MS)], [4, DONE, SOAKED], [5]];
+  const next = afterSoak({ phase: "Succeeded" }, START_MS + 25 * HOUR_MS, groups);
+  assertEquals([next.hold, next.cohorts?.[0]?.offered.length], [undefined, 5]);
 });
 
 Deno.test("a device that crashes during its soak is no longer shown as soaking", () => {

@@ -26,7 +26,7 @@ const LOST_ONE_IN = 2;
 /** How long an attempt may stand still before its wave stops counting on it, in ms: longer than a slow download. */
 const LATE_AFTER_MS = 3_600_000;
 
-/** What a device means to its wave. */
+/** What a device means to its wave. A silent device is `paused`, even if it had restarted before it fell silent. */
 type Role = "passed" | "busy" | "paused" | "late" | "lost";
 
 interface Place {
@@ -67,7 +67,7 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
   // After success, many new devices are switched off for shipping as soon as they are ready.
   const isShipped = ({ result, target }: Place) =>
-    record.phase === "Succeeded" && result === "paused" && target?.stage === "done";
+    record.phase === "Succeeded" && result !== "passed" && target?.stage === "done" && !target.isOnline;
   const { impaired = [], healthy = [] } = Object.groupBy(
     all.filter((place) => place.result === "inconclusive" || isShipped(place)),
     ({ target }) => target !== undefined && isImpaired(target) ? "impaired" : "healthy",
@@ -113,7 +113,7 @@ function roleOf(result: Result, target: Target | undefined, nowMs: number): Role
   const { deferral, isOnline, silentSinceMs, stage, toldAtMs } = target ?? {};
   // A device that took the change before a retry has not been told again.
   const isLate = nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
-  if (result === "paused") return isLate ? "lost" : "paused";
+  if (result === "paused" || (result === "restarted" && !isOnline)) return isLate ? "lost" : "paused";
   if (result !== "underWay") return "lost";
   // A soak may be as long as the spec says.
   return isLate && isOnline && stage !== "done" && deferral === undefined ? "late" : "busy";
