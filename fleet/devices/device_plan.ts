@@ -96,7 +96,6 @@ export interface ReleaseFacts {
 /** The writes that a device needs. */
 export interface DevicePlan {
   readonly status: DeviceStatus;
-  readonly statusChanged: boolean;
   /** The status records a failure whose report the attempt will overwrite, so it must be stored first. */
   readonly statusFirst: boolean;
   /** The attempt to write over the intent; null when there is nothing to write. */
@@ -176,7 +175,6 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   const status = withMetered(withGoodBinaries(withPast, previous), facts);
   return {
     status,
-    statusChanged: previous === undefined || !sameJson(previous, status),
     statusFirst: quarantined !== (previous?.quarantined ?? false) ||
       failures.notRetried.join() !== (previous?.notRetried ?? previous?.failedIdentities ?? []).join(),
     attempt: decision?.write ?? null,
@@ -194,6 +192,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
 /** Whether the next status says nothing new except that the device has been sent an attempt. */
 export function onlyAnnouncesAttempt(previous: DeviceStatus | undefined, { attempt, status }: DevicePlan): boolean {
   if (attempt !== null || status.desiredReason !== "Pending") return false;
+  if (previous?.desiredReason === "Pending" && previous.desiredRelease === status.desiredRelease) return false;
   return sameJson({ ...previous, desiredReason: "Pending", desiredRelease: status.desiredRelease }, status);
 }
 

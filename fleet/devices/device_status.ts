@@ -89,7 +89,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     step: reported?.step,
     blocked: reported?.blocked,
     liveness: liveness.liveness,
-    livenessSince: new Date(liveness.sinceMs).toISOString(),
+    livenessSince: instantOr(previous?.livenessSince, liveness.sinceMs),
     // These fields are listed one by one. A spread would make this literal, which every plan builds, several times
     // slower.
     credentialsExpireAt: vitals?.credentialsExpireAt,
@@ -109,6 +109,11 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     conditions: conditions.length === 0 ? undefined : conditions,
     observedGeneration: facts.generation,
   });
+}
+
+/** Keeps the stored text if it names this time. Every plan asks, and formatting a date costs far more than parsing one. */
+function instantOr(stored: string | undefined, atMs: number): string {
+  return stored !== undefined && Date.parse(stored) === atMs ? stored : new Date(atMs).toISOString();
 }
 
 function latest(stored: string | undefined, seenMs: number | undefined): string | undefined {

@@ -231,9 +231,10 @@ export class Devices implements DeviceAccess {
       plan = this.#plan(record.documents, device, groups);
       this.#context.releases.onDevice(id);
       // A device that is online answers within a moment, and one write then shows both the attempt and the answer.
-      if (plan.statusChanged && onlyAnnouncesAttempt(device.status, plan)) this.#throttle.mark(id);
+      if (onlyAnnouncesAttempt(device.status, plan)) this.#throttle.mark(id);
     }
-    const { retryMs = null } = plan.statusChanged ? await this.#writeStatus(device, plan.status, watchedSinceMs) : {};
+    const isChanged = !sameJson(device.status, plan.status);
+    const { retryMs = null } = isChanged ? await this.#writeStatus(device, plan.status, watchedSinceMs) : {};
     if (!await deliverMetering(this.#context, device, plan.status)) return LOST_RACE_PAUSE_MS;
     // Thrown last: a failing group source blocks a device's release, but not its status.
     if (groups.error !== undefined) throw groups.error;
@@ -280,11 +281,13 @@ export class Devices implements DeviceAccess {
 
   #plan(documents: DeviceRecord["documents"], device: Device, groups: Groups, isGated = true): DevicePlan {
     const { bounds, fleet, releases, time } = this.#context;
+    const { watchedSinceMs } = time;
+    const cached = fleet.device(device.metadata.name);
     const heartbeat = documents[BUCKETS.deviceHeartbeat];
     const intent = documents[BUCKETS.upgradeIntent];
     const facts: DeviceFacts = {
       nowMs: time.nowMs(),
-      watchedSinceMs: time.watchedSinceMs === null ? null : Math.max(time.watchedSinceMs, this.#heartbeatsLostAtMs),
+      watchedSinceMs: watchedSinceMs === null ? null : Math.max(watchedSinceMs, this.#heartbeatsLostAtMs),
       device,
       info: documents[BUCKETS.deviceInfo]?.value ?? null,
       // Even a malformed heartbeat shows that the device is alive.
@@ -295,8 +298,8 @@ export class Devices implements DeviceAccess {
         : { revision: intent.revision, attempt: intent.value, receivedAtMs: intent.receivedAtMs },
       upgrade: documents[BUCKETS.upgradeStatus]?.value ?? null,
       joined: this.#context.joins?.joinOf(device.metadata.name),
-      idIsShared: isShared(fleet.device(device.metadata.name)?.beats),
-      restarts: fleet.device(device.metadata.name)?.restarts,
+      idIsShared: isShared(cached?.beats),
+      restarts: cached?.restarts,
       malformed: DEVICE_BUCKETS.flatMap((bucket) => {
         const problem = documents[bucket]?.problem;
         return problem === undefined ? [] : [`${bucket}: ${problem}`];

@@ -40,7 +40,7 @@ export class Standings<S> {
 
   /** The resources with which the device had a standing. */
   namesOf(id: string): string[] {
-    return this.#known.entries().filter(([, { standings }]) => standings.has(id)).map(([name]) => name).toArray();
+    return [...this.#known.keys()].filter((name) => this.#known.get(name)?.standings.has(id));
   }
 
   /** Something about the device has changed. */
