@@ -17,6 +17,7 @@ import type { ProtocolStream } from "./nats_core.ts";
 
 /** The read buffer doubles whenever a read fills it. A device at rest never needs more than the first size. */
 const READ_BUFFER_BYTES = { first: 2_048, max: 65_536 };
+const LINE_FEED = 0x0a;
 /** The slowest link that is supported, in bytes per ms: 32 kbit/s. */
 const SLOWEST_LINK_BYTES_PER_MS = 4;
 /** A smaller frame leaves even that link within a few seconds, which every timeout allows for. In bytes. */
@@ -64,13 +65,21 @@ export class BusTransport implements ProtocolStream {
     try {
       yield this.#dialed.greeting;
       let buffer = new Uint8Array(READ_BUFFER_BYTES.first);
+      let heldBytes = 0;
       while (this.#isOpen) {
-        const count = await this.#dialed.conn.read(buffer);
+        const count = await this.#dialed.conn.read(buffer.subarray(heldBytes));
         if (count === null) break;
         this.heardAtMs = systemClock.monotonicMs();
+        const received = buffer.subarray(0, heldBytes + count);
+        // The library parses a control line that comes in two parts byte by byte, which is slow. Every message ends
+        // with a line feed, so the bytes after the last one can wait for the next read without delaying a message.
+        const end = received.lastIndexOf(LINE_FEED) + 1 || received.length;
         // Callers keep views of these bytes; an exact-size copy avoids pinning the whole buffer.
-        yield buffer.slice(0, count);
-        if (count === buffer.length && count < READ_BUFFER_BYTES.max) buffer = new Uint8Array(2 * count);
+        yield received.slice(0, end);
+        const isFull = received.length === buffer.length;
+        if (isFull && buffer.length < READ_BUFFER_BYTES.max) buffer = new Uint8Array(2 * buffer.length);
+        buffer.set(received.subarray(end));
+        heldBytes = received.length - end;
       }
       reason = "the server closed the connection";
     } catch (error) {
