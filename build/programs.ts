@@ -88,7 +88,7 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
       `--allow-env=SSL_CERT_FILE,SSL_CERT_DIR,KUBERNETES_SERVICE_*,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
     ],
     // What a batch of reconciles allocates must die young, or the old space takes it.
-    v8Flags: ["--max-semi-space-size=16"],
+    v8Flags: ["--max-semi-space-size=32"],
   },
   "fleetctl": {
     name: "fleetctl",
