@@ -111,7 +111,7 @@ export class BlameReferee {
     const targets = truth.targets(kind);
     const takers = subject === "secret"
       ? targets.filter((machine) => !truth.lacksSecret(machine))
-      : truth.startedSince(kind, 0);
+      : truth.startedSince(kind, 0).filter((machine) => !machine.failedToDownload(kind));
     // A device may have fallen silent after an earlier content, and then cannot explain its own silence.
     const suffering = silences.map(({ machine }) => machine);
     const baseline = targets.filter((machine) => !takers.includes(machine) && !suffering.includes(machine));

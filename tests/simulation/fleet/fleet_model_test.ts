@@ -66,6 +66,7 @@ const SEEDS = [
   30426,
   30600,
   31671,
+  34165,
 ];
 
 for (const seed of SEEDS) {

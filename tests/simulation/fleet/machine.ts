@@ -100,6 +100,10 @@ export class Machine {
     return kind === "release" ? this.#upgrade !== undefined : this.workload.isPulling;
   }
 
+  failedToDownload(kind: Kind): boolean {
+    return kind === "release" ? this.upgradeFailure?.reason === "FetchStatus" : this.workload.lacksImage;
+  }
+
   /** The updater never resumes an upgrade that it finds unfinished when it starts. */
   reboot(): void {
     if (this.#upgrade !== undefined) {
