@@ -72,7 +72,7 @@ export class BusTransport implements ProtocolStream {
         this.heardAtMs = systemClock.monotonicMs();
         const received = buffer.subarray(0, heldBytes + count);
         // The library parses a control line that comes in two parts byte by byte, which is slow. Every message ends
-        // with a line feed, so the bytes after the last one can wait for the next read without delaying a message.
+        // with a line feed, so the bytes after the last one are incomplete, and can wait for the next read.
         const end = received.lastIndexOf(LINE_FEED) + 1 || received.length;
         // Callers keep views of these bytes; an exact-size copy avoids pinning the whole buffer.
         yield received.slice(0, end);
