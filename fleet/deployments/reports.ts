@@ -29,6 +29,8 @@ export interface Report extends Pick<DeploymentStatus, "download" | "missed"> {
   readonly error?: string;
   /** When the device entered this phase, by its own clock. */
   readonly spell?: number;
+  /** How long a failure had lasted when the device wrote this report. Each restart of a container brings a new report. */
+  readonly failedForMs?: number;
   /** When the broker received it. */
   readonly receivedAtMs: number;
 }
@@ -36,19 +38,9 @@ export interface Report extends Pick<DeploymentStatus, "download" | "missed"> {
 export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report {
   const { download, error, generation, missed, phase, reason, revision: specRevision, since, values, version } = status;
   const spell = Math.max(0, Date.parse(since));
-  return defined({
-    generation,
-    version,
-    specRevision,
-    values,
-    phase,
-    reason,
-    error,
-    spell,
-    receivedAtMs,
-    download,
-    missed,
-  });
+  const failedForMs = phase === "failed" ? Math.max(0, Date.parse(status.updatedAt) - spell) : undefined;
+  const times = { spell, failedForMs, receivedAtMs };
+  return defined({ generation, version, specRevision, values, phase, reason, error, download, missed, ...times });
 }
 
 /** The same, from what `fleetctl` reads. */
@@ -126,8 +118,9 @@ export function hasCrashed(report: Report | undefined): boolean {
 }
 
 /** A device that fails again soon after a retry has been failing for longer than its report shows. */
-export function failingSinceMs(entry: DeviceEntry | undefined, { receivedAtMs }: Report): number {
-  return entry?.suspect === "device" && receivedAtMs - entry.receivedAtMs < SOON_AFTER_MS ? 0 : receivedAtMs;
+export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0, receivedAtMs }: Report): number {
+  const sinceMs = receivedAtMs - failedForMs;
+  return entry?.suspect === "device" && sinceMs - entry.receivedAtMs < SOON_AFTER_MS ? 0 : sinceMs;
 }
 
 /** When the device's containers changed to what it reports. Undefined if they have not. */

@@ -1,6 +1,8 @@
 import { assertEquals } from "@std/assert";
 import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
-import { changedAtMs, entryState, failingSinceMs, type Report, reportedVersion } from "./reports.ts";
+import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { instantAt } from "../../contracts/formats.ts";
+import { changedAtMs, entryState, failingSinceMs, type Report, reportedVersion, reportOf } from "./reports.ts";
 
 function report(changes: Partial<Report> = {}): Report {
   return { generation: 2, phase: "ready", receivedAtMs: 1_000, ...changes };
@@ -42,6 +44,14 @@ Deno.test("a failure is an old one only if it soon follows an entry that found t
   const since = (receivedAtMs: number) => failingSinceMs(entry, report({ phase: "failed", receivedAtMs }));
   assertEquals([since(60_000), since(7_200_000)], [0, 7_200_000]);
   assertEquals(failingSinceMs({ ...entry, suspect: "version" }, report()), 1_000);
+});
+
+Deno.test("a failure began when the device's report says so, whatever the time on the device's clock", () => {
+  const status = { phase: "failed", since: instantAt(5_000), updatedAt: instantAt(65_000) } as DeploymentStatus;
+  const sinceMs = (changes: Partial<DeploymentStatus>) =>
+    failingSinceMs(undefined, reportOf({ ...status, ...changes }, 900_000));
+  assertEquals(sinceMs({}), 840_000);
+  assertEquals(sinceMs({ updatedAt: instantAt(0) }), 900_000, "its clock was set back");
 });
 
 Deno.test("the version of an older agent's report is that of the entry with its generation", () => {
