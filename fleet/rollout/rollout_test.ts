@@ -22,6 +22,7 @@ import {
   openRecord,
   silentAfter,
   START_MS,
+  startingRecord,
   target,
 } from "../../testing/samples/rollout_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
@@ -103,6 +104,13 @@ Deno.test("from 100 to 100,000 devices only counts change in the status, and the
   assertEquals([withoutCounts(large), large.canaries], [withoutCounts(soaking(100)), ROLLOUT_CANARIES_MAX]);
   assert(large.inFlight.length > ROLLOUT_CANARIES_MAX);
   assert(JSON.stringify(rolloutRecord(large, "")).length < 0.9 * ROLLOUT_MAX_BYTES);
+});
+
+Deno.test("a canary that crashes in an outage holds the rollout after an hour, so that a person can proceed", () => {
+  const groups: Group[] = [[1, CANARY, CRASHED], [6, { failingSinceMs: START_MS }], [4]];
+  const record = startingRecord({ phase: "Canaries", rule: "CanariesFirst", canaries: 1, members: [{ id: "d0" }] });
+  const reasonAfter = (ms: number) => nextRollout(record, factsOf(groups, { nowMs: START_MS + ms })).hold?.reason;
+  assertEquals([reasonAfter(59 * MINUTE_MS), reasonAfter(HOUR_MS)], [undefined, "CanaryFailed"]);
 });
 
 Deno.test("an imported release keeps its rollout, and a recreated one starts over", () => {

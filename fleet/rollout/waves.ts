@@ -9,7 +9,7 @@ import type { Cohort, RolloutRecord } from "../../contracts/rollout.ts";
 import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import { someNames } from "../display/format.ts";
 import { BRAKE_FAILURES_MIN } from "./analysis.ts";
-import type { Result } from "./attempt.ts";
+import { isOverdue, type Result } from "./attempt.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
 import type { Problem } from "./holds.ts";
 import { isHoldInherited } from "./migration.ts";
@@ -23,8 +23,6 @@ export const WAVE_GROWTH = 10;
 const SLOW_ONE_IN = 5;
 /** It widens although one in this many is lost. If the change is to blame, the analysis acts sooner. */
 const LOST_ONE_IN = 2;
-/** How long an attempt may stand still before its wave stops counting on it, in ms: longer than a slow download. */
-const LATE_AFTER_MS = 3_600_000;
 
 /** What a device means to its wave. A silent device is `paused`, even if it had restarted before it fell silent. */
 type Role = "passed" | "busy" | "paused" | "late" | "lost";
@@ -110,9 +108,8 @@ function judgePlaces(cohort: Cohort, facts: WaveFacts): Place[] {
 
 function roleOf(result: Result, target: Target | undefined, nowMs: number): Role {
   if (result === "passed") return "passed";
-  const { deferral, isOnline, silentSinceMs, stage, toldAtMs } = target ?? {};
-  // A device that took the change before a retry has not been told again.
-  const isLate = nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
+  const { deferral, isOnline, stage } = target ?? {};
+  const isLate = target !== undefined && isOverdue(target, nowMs);
   if (result === "paused" || (result === "restarted" && !isOnline)) return isLate ? "lost" : "paused";
   if (result !== "underWay") return "lost";
   // A soak may be as long as the spec says.
