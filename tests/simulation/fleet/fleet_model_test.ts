@@ -67,6 +67,9 @@ const SEEDS = [
   30600,
   31671,
   34165,
+  35446,
+  35865,
+  35954,
 ];
 
 for (const seed of SEEDS) {

@@ -57,7 +57,11 @@ export class HarmReferee {
         if (!isOnline && (changed[kind]?.untilMs ?? 0) >= backedUpAtMs) this.#forgottenChanges.add(changed[kind]);
       }
       const isUntold = ({ isSilenced, traits }: Machine) => isSilenced || (kind === "deployment" && traits.isOld);
-      if (this.#harmed(kind).some(isUntold)) this.#forgotten.add(truth.wishes[kind]?.content);
+      // A forgotten device that is no target just now may become one again, and then looks like an unchanged one.
+      const { content } = truth.wishes[kind] ?? {};
+      const harmed = this.#world.machines.values()
+        .filter(({ harmedSinceMs, runs }) => runs[kind]?.content === content && harmedSinceMs[kind] !== undefined);
+      if (harmed.some(isUntold)) this.#forgotten.add(content);
     }
     for (const toll of this.#tolls.values()) {
       const targets = truth.targets(toll.kind);

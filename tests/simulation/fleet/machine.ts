@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { equal } from "@std/assert";
 import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
 import { type BucketName, BUCKETS, meteringKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import type { SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts";
@@ -115,8 +116,12 @@ export class Machine {
   }
 
   /** An agent publishes again what the broker has lost. */
-  onBrokerRestored(): void {
-    for (const key of this.#said.keys()) this.#unsent.add(key);
+  onBrokerRestored(storedStatus: (key: string) => Uint8Array | undefined): void {
+    for (const [name, [bucket, key, value]] of this.#said) {
+      // An agent reads a deployment's status first, and leaves it alone if it is still true.
+      const isStored = bucket === BUCKETS.deploymentStatus && value !== null && equal(value, storedStatus(key));
+      if (!isStored) this.#unsent.add(name);
+    }
     this.pace.wake();
   }
 

@@ -213,7 +213,8 @@ export class World implements Surroundings, AsyncDisposable {
       }
     }
     this.#restoredAtMs = undefined;
-    for (const machine of this.machines.values()) machine.onBrokerRestored();
+    const statuses = new Map(backup.get(BUCKETS.deploymentStatus)?.map(({ key, value }) => [key, value]));
+    for (const machine of this.machines.values()) machine.onBrokerRestored((key) => statuses.get(key));
   }
 
   #createBuckets(): void {
