@@ -46,7 +46,7 @@ Deno.test("a failure is an old one only if it soon follows an entry that found t
   assertEquals(failingSinceMs({ ...entry, suspect: "version" }, report()), 1_000);
 });
 
-Deno.test("a failure began when the device's report says so, whatever the time on the device's clock", () => {
+Deno.test("a failure began when the device's report says so, even if the device's clock is off", () => {
   const status = { phase: "failed", since: instantAt(5_000), updatedAt: instantAt(65_000) } as DeploymentStatus;
   const sinceMs = (changes: Partial<DeploymentStatus>) =>
     failingSinceMs(undefined, reportOf({ ...status, ...changes }, 900_000));

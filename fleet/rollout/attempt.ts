@@ -10,7 +10,7 @@ import type { Process, Target } from "./target.ts";
 /** Default soak, in heartbeats after the change: one could have been sent at the very start. */
 const SOAK_DEFAULT_HEARTBEATS = 2;
 /** How long an attempt may stand still before the rollout stops counting on it, in ms: longer than a slow download. */
-const LATE_AFTER_MS = 3_600_000;
+export const LATE_AFTER_MS = 3_600_000;
 
 /** Half an interval less, so that jitter does not add a heartbeat. It is also how late a heartbeat may be. */
 export function defaultSoakMs(heartbeatIntervalMs: number): number {
@@ -71,11 +71,6 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   if (hasPassed) return { result: "passed", soak };
   // A power cut or a system upgrade may reboot any device, but a change that crashes the machine does so again.
   return { result: (soak.reboots ?? 0) > 1 ? "rebooted" : "underWay", soak };
-}
-
-/** A device that took the change before a retry has not been told again, so its silence counts instead. */
-export function isOverdue({ silentSinceMs, toldAtMs }: Target, nowMs: number): boolean {
-  return nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
 }
 
 function pausedAt(soak: Soak, atMs: number): Soak {

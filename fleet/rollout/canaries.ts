@@ -8,7 +8,7 @@ import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
 import { type Canary, HOLD_REASONS, type HoldReason, type RolloutRecord } from "../../contracts/rollout.ts";
 import { someNames } from "../display/format.ts";
-import { isOverdue, judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";
+import { judgeAttempt, LATE_AFTER_MS, type Result, type SoakFacts } from "./attempt.ts";
 import { isReturn, type RolloutFacts } from "./change.ts";
 import { listedIn } from "./gate.ts";
 import type { Problem } from "./holds.ts";
@@ -70,14 +70,14 @@ export function judgeCanaries(record: RolloutRecord, facts: RolloutFacts & SoakF
 }
 
 function holdOf(result: Result, target: Target, { change, nowMs }: RolloutFacts): JudgedCanary["hold"] {
-  const { deferral, heartbeatAtMs = 0, isOnline, problem, stage } = target;
+  const { deferral, heartbeatAtMs = 0, isOnline, problem, stage, tookAtMs = 0 } = target;
   if (result === "failed" || result === "inconclusive") return ["CanaryFailed", problem ?? "keeps restarting"];
   if (result === "restarted") return ["CanaryRestarted", `restarted ${change.processText}`];
   if (result === "rebooted") return ["CanaryRestarted", "rebooted more than once during its soak"];
   if (result === "withdrawn") return ["CanaryWithdrawn", "is on hold"];
   if (!isOnline) return ["CanarySilent", "has stopped sending heartbeats"];
   // An outage, or another change, excuses a failure only for a while. Without a hold, nobody could proceed.
-  if (result === "paused" && isOverdue(target, nowMs)) return ["CanaryFailed", problem];
+  if (result === "paused" && nowMs - tookAtMs >= LATE_AFTER_MS) return ["CanaryFailed", problem];
   if (stage === "incapable") return ["CanaryIncapable", problem];
   if (stage === "done" || deferral === undefined) return undefined;
   const isTooLong = heartbeatAtMs - deferral.sinceMs >= CANARY_DEFERRAL_MAX_MS;

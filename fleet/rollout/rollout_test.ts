@@ -106,8 +106,9 @@ Deno.test("from 100 to 100,000 devices only counts change in the status, and the
   assert(JSON.stringify(rolloutRecord(large, "")).length < 0.9 * ROLLOUT_MAX_BYTES);
 });
 
-Deno.test("a canary that crashes in an outage holds the rollout after an hour, so that a person can proceed", () => {
-  const groups: Group[] = [[1, CANARY, CRASHED], [6, { failingSinceMs: START_MS }], [4]];
+Deno.test("a canary that crashes in an outage holds the rollout an hour after its change, even if it reconnects", () => {
+  const reconnected = { toldAtMs: START_MS + 30 * MINUTE_MS };
+  const groups: Group[] = [[1, CANARY, CRASHED, reconnected], [6, { failingSinceMs: START_MS }], [4]];
   const record = startingRecord({ phase: "Canaries", rule: "CanariesFirst", canaries: 1, members: [{ id: "d0" }] });
   const reasonAfter = (ms: number) => nextRollout(record, factsOf(groups, { nowMs: START_MS + ms })).hold?.reason;
   assertEquals([reasonAfter(59 * MINUTE_MS), reasonAfter(HOUR_MS)], [undefined, "CanaryFailed"]);

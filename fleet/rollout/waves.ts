@@ -9,7 +9,7 @@ import type { Cohort, RolloutRecord } from "../../contracts/rollout.ts";
 import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import { someNames } from "../display/format.ts";
 import { BRAKE_FAILURES_MIN } from "./analysis.ts";
-import { isOverdue, type Result } from "./attempt.ts";
+import { LATE_AFTER_MS, type Result } from "./attempt.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
 import type { Problem } from "./holds.ts";
 import { isHoldInherited } from "./migration.ts";
@@ -108,8 +108,9 @@ function judgePlaces(cohort: Cohort, facts: WaveFacts): Place[] {
 
 function roleOf(result: Result, target: Target | undefined, nowMs: number): Role {
   if (result === "passed") return "passed";
-  const { deferral, isOnline, stage } = target ?? {};
-  const isLate = target !== undefined && isOverdue(target, nowMs);
+  const { deferral, isOnline, silentSinceMs, stage, toldAtMs } = target ?? {};
+  // A device that took the change before a retry has not been told again.
+  const isLate = nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
   if (result === "paused" || (result === "restarted" && !isOnline)) return isLate ? "lost" : "paused";
   if (result !== "underWay") return "lost";
   // A soak may be as long as the spec says.
