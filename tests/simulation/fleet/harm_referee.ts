@@ -57,11 +57,7 @@ export class HarmReferee {
         if (!isOnline && (changed[kind]?.untilMs ?? 0) >= backedUpAtMs) this.#forgottenChanges.add(changed[kind]);
       }
       const isUntold = ({ isSilenced, traits }: Machine) => isSilenced || (kind === "deployment" && traits.isOld);
-      // A forgotten device that is no target just now may become one again, and then looks like an unchanged one.
-      const { content } = truth.wishes[kind] ?? {};
-      const harmed = this.#world.machines.values()
-        .filter(({ harmedSinceMs, runs }) => runs[kind]?.content === content && harmedSinceMs[kind] !== undefined);
-      if (harmed.some(isUntold)) this.#forgotten.add(content);
+      if (this.#harmed(kind).some(isUntold)) this.#forgotten.add(truth.wishes[kind]?.content);
     }
     for (const toll of this.#tolls.values()) {
       const targets = truth.targets(toll.kind);
@@ -175,6 +171,8 @@ export class HarmReferee {
     const truth = this.#truth;
     const flaw = truth.flawOf(kind);
     if (flaw === undefined || this.#forgotten.has(truth.wishes[kind]?.content)) return false;
+    // A silenced device that was no target at the restore, and has become one again, looks like an outage.
+    if (this.#harmed(kind).some((one) => one.isSilenced && this.#forgottenChanges.has(one.changed[kind]))) return false;
     const noticedMs = 1_000 * this.noticedWithinS(kind);
     if (this.#world.nowMs() - Math.max(truth.outageUntilMs, truth.unattendedUntilMs) < noticedMs) return false;
     // To this change, the devices that the other one silences are an outage.
