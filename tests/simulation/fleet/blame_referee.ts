@@ -9,7 +9,7 @@ import { RESTARTS_IN_A_ROW_MIN } from "../../../fleet/devices/vitals.ts";
 import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
 import { SOON_AFTER_MS } from "../../../fleet/rollout/target.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
-import { contentIn, isTypo, type Kind, KINDS, type Subject } from "./changes.ts";
+import { contentIn, isTypo, KINDS, type Subject } from "./changes.ts";
 import { findingsOn, HARMED_MIN, statusOf } from "./harm_referee.ts";
 import type { Machine } from "./machine.ts";
 import { RESTLESS_PERIOD_S, type Trouble, type Truth } from "./truth.ts";
@@ -88,8 +88,8 @@ export class BlameReferee {
     );
     const silences = own.filter(({ suspects, symptom }) => symptom === "silence" && suspects.includes(subject));
     const isAsBefore = silences.every((trouble) => this.#isHabit(trouble));
-    const isExplained = isAsBefore || this.#isOutage(subject === "secret" ? "deployment" : subject, silences, subject);
-    const counted = own.filter((trouble) => !isExplained || !silences.includes(trouble));
+    const explained = isAsBefore ? silences : this.#duringOutage(subject, silences);
+    const counted = own.filter((trouble) => !explained.includes(trouble));
     // An agent restarts with its machine, whatever makes that reboot.
     const rebooting = this.#world.machines.values()
       .filter((machine) => subject === "release" && bootsAfterRelease(machine) >= RESTARTS_IN_A_ROW_MIN);
@@ -105,9 +105,10 @@ export class BlameReferee {
     return machine.isUnhealthy ? !this.#truth.isNewlyUnhealthy(machine) : !machine.canDownload;
   }
 
-  /** Whether the devices without the change fell silent as much, at the same moments, and as noticeably. */
-  #isOutage(kind: Kind, silences: readonly Trouble[], subject: Subject): boolean {
+  /** The silences that an outage explains: devices without the change fell silent as much, as noticeably, and no earlier. */
+  #duringOutage(subject: Subject, silences: readonly Trouble[]): readonly Trouble[] {
     const truth = this.#truth;
+    const kind = subject === "secret" ? "deployment" : subject;
     const targets = truth.targets(kind);
     const takers = subject === "secret"
       ? targets.filter((machine) => !truth.lacksSecret(machine))
@@ -116,13 +117,13 @@ export class BlameReferee {
     const suffering = silences.map(({ machine }) => machine);
     const baseline = targets.filter((machine) => !takers.includes(machine) && !suffering.includes(machine));
     const moments = new Set(silences.map(({ fromMs }) => fromMs));
-    const hit = baseline.filter((machine) =>
-      !machine.pace.isMetered &&
-      truth.troubles.some((one) =>
-        one.machine === machine && one.symptom === "silence" && one.untilMs === undefined && moments.has(one.fromMs)
-      )
+    const hit = truth.troubles.filter(({ fromMs, machine, symptom, untilMs }) =>
+      baseline.includes(machine) && !machine.pace.isMetered &&
+      symptom === "silence" && untilMs === undefined && moments.has(fromMs)
     );
-    return hit.length >= HARMED_MIN && hit.length * takers.length >= silences.length * baseline.length;
+    const isOutage = hit.length >= HARMED_MIN && hit.length * takers.length >= silences.length * baseline.length;
+    const endMs = Math.max(...hit.map(({ fromMs }) => fromMs));
+    return isOutage ? silences.filter(({ fromMs }) => fromMs <= endMs) : [];
   }
 }
 

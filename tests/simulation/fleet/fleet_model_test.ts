@@ -70,6 +70,8 @@ const SEEDS = [
   35446,
   35865,
   35954,
+  37520,
+  37986,
 ];
 
 for (const seed of SEEDS) {

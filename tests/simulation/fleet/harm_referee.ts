@@ -230,9 +230,12 @@ export class HarmReferee {
   async judgeStatus(kind: Kind): Promise<void> {
     const truth = this.#truth;
     const content = truth.wishes[kind]?.content;
+    // The operator has not counted a failure of this very tick yet.
+    const recent = truth.troubles.filter(({ fromMs }) => fromMs > this.#world.nowMs() - REPORTED_WITHIN_MS);
+    const failing = truth.failing(kind).filter((one) => !recent.some(({ machine }) => machine === one));
     const victims = truth.targets(kind).filter((machine) =>
       machine.flawOf(content) && machine.hasNetwork && truth.startedSince(kind, 0).includes(machine) &&
-      (truth.failing(kind).includes(machine) || this.#harmed(kind, 1_000 * NOTICED_WITHIN_S).includes(machine))
+      (failing.includes(machine) || this.#harmed(kind, 1_000 * NOTICED_WITHIN_S).includes(machine))
     );
     if (victims.length === 0) return;
     const { code, findings } = await statusOf(this.#world);
