@@ -71,6 +71,7 @@ Deno.test("an unreadable report counts as pending", () => {
     receivedAtMs: 1_000,
     reason: "ImageUnavailable",
     spell: Date.parse(REPORT.since),
+    failedForMs: 0,
     phase: "failed",
     name: "web",
     generation: 3,
