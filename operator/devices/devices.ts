@@ -250,8 +250,9 @@ export class Devices implements DeviceAccess {
       log.state(`lost ${id}`, "a device's resource is missing; apply or import it", { device: id }, "warn");
       return null;
     }
-    // Its info may have been deleted just before its resource, and the two watches keep no order between them.
-    if (fleet.isDeleted(id) && !await this.#documents.hasInfo(id)) return null;
+    // Its info may have been deleted or lost together with its resource, and the two watches keep no order between them.
+    const wasKnown = fleet.isDeleted(id) || fleet.lost.has(id);
+    if (wasKnown && !await this.#documents.hasInfo(id)) return null;
     if (await joins?.isJoining(id)) return null;
     // Only a device with groups gets an intent. So an intent without a resource tells an operator that started after
     // the loss that the device is lost.

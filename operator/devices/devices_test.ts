@@ -225,13 +225,14 @@ Deno.test("a revoked device gets no attempt, even if the watch lags", async () =
   }
 });
 
-Deno.test("a deleted device comes back only while its info exists, even if the watch lags", async () => {
-  for (const keepsInfo of [true, false]) {
+Deno.test("a deleted or lost device comes back only while its info exists, even if the watch lags", async () => {
+  for (const [isLost, keepsInfo] of [[false, true], [false, false], [true, true], [true, false]]) {
     const world = await World.open();
     await world.device("d1");
-    await world.store.delete("Device", "d1");
     await world.see("d1");
-    world.cache.markDeleted("d1");
+    await world.store.delete("Device", "d1");
+    if (!isLost) world.cache.markDeleted("d1");
+    world.cache.dropDevice("d1", null);
     if (!keepsInfo) await (await world.bus.bucket(BUCKETS.deviceInfo)).delete("d1");
     await world.reconciler.reconcile("d1");
     assertEquals(await world.store.get("Device", "d1") !== null, keepsInfo);
