@@ -28,4 +28,40 @@ if (Deno.version.deno.startsWith("2.6.")) {
       clearTimeout(timer);
     }
   };
+  /*
+   * The older runtime collects a signal from `AbortSignal.any()` even while it has listeners, which then never hear of an
+   * abort. Here the signals that it depends on keep it alive, until it aborts or its last listener is removed.
+   */
+  const { any } = AbortSignal;
+  const rootsOf = new WeakMap();
+  const keptBy = new WeakMap();
+  AbortSignal.any = (sources) => {
+    const signal = any.call(AbortSignal, sources);
+    // A source that is itself combined can be collected too, so it cannot keep anything alive.
+    const roots = sources.flatMap((source) => rootsOf.get(source) ?? [source]);
+    rootsOf.set(signal, roots);
+    const listeners = new Set();
+    const update = () => {
+      for (const root of roots) {
+        if (!keptBy.has(root)) keptBy.set(root, new Set());
+        if (listeners.size > 0 && !signal.aborted) keptBy.get(root).add(signal);
+        else keptBy.get(root).delete(signal);
+      }
+    };
+    const add = signal.addEventListener.bind(signal);
+    const remove = signal.removeEventListener.bind(signal);
+    signal.addEventListener = (type, listener, options) => {
+      add(type, listener, options);
+      add("abort", update);
+      listeners.add(listener);
+      update();
+    };
+    signal.removeEventListener = (type, listener, options) => {
+      remove(type, listener, options);
+      listeners.delete(listener);
+      if (listeners.size === 0) remove("abort", update);
+      update();
+    };
+    return signal;
+  };
 }

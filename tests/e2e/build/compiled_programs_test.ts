@@ -19,7 +19,7 @@ import { buildLabProgram } from "../../../testing/builds/lab_program.ts";
 import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { tryProgram } from "../../../testing/run_program.ts";
+import { runProgram, tryProgram } from "../../../testing/run_program.ts";
 
 const BUILD = new URL("../../../build/main.ts", import.meta.url).pathname;
 const DEVICE_ID = "device-1";
@@ -62,6 +62,44 @@ Deno.test({
       "a device goes from them to the script form and back",
       () => checkForms(join(release, "bin", Deno.build.arch)),
     );
+  },
+});
+
+/** Prints which listeners heard of an abort after a garbage collection, and which signals were never collected. */
+const COMBINED_SIGNALS = `
+  const [stop, other, lasting] = [new AbortController(), new AbortController(), new AbortController()];
+  const heard = [];
+  const signals = [];
+  function listen(name, sources, isRemoved = false) {
+    const signal = AbortSignal.any([...sources, lasting.signal]);
+    const listener = () => heard.push(name);
+    signal.addEventListener("abort", listener, { once: true });
+    if (isRemoved) signal.removeEventListener("abort", listener);
+    signals.push([name, new WeakRef(signal)]);
+  }
+  // A weak reference holds its target until the current task ends.
+  const collect = () => new Promise((resolve) => setTimeout(() => resolve(gc())));
+  listen("plain", [stop.signal]);
+  (() => listen("nested", [AbortSignal.any([stop.signal])]))();
+  listen("removed", [other.signal], true);
+  await collect();
+  stop.abort();
+  await collect();
+  const kept = signals.filter(([, signal]) => signal.deref()).map(([name]) => name);
+  console.log(JSON.stringify({ heard, kept, areSourcesOpen: !other.signal.aborted && !lasting.signal.aborted }));
+`;
+
+Deno.test({
+  name: `the old runtime keeps a combined signal for as long as a listener waits for it${skipped}`,
+  ignore,
+  fn: async () => {
+    await using folder = await tempFolder();
+    const script = join(folder.dir, "signals.js");
+    await Deno.writeTextFile(script, await Deno.readTextFile(LAB_PRELUDE_PATH) + COMBINED_SIGNALS);
+    const { denoPath } = await labToolchain(() => {});
+    const args = ["run", "--no-config", "--v8-flags=--expose-gc", script];
+    const printed = await runProgram(denoPath, args, { env: { DENO_DIR: folder.dir, DENO_NO_UPDATE_CHECK: "1" } });
+    assertEquals(JSON.parse(printed), { heard: ["plain", "nested"], kept: [], areSourcesOpen: true });
   },
 });
 
