@@ -71,7 +71,7 @@ const COMBINED_SIGNALS = `
   const heard = [];
   const signals = [];
   function listen(name, sources, isRemoved = false) {
-    const signal = AbortSignal.any([...sources, lasting.signal]);
+    const signal = AbortSignal.any(sources);
     const listener = () => heard.push(name);
     signal.addEventListener("abort", listener, { once: true });
     if (isRemoved) signal.removeEventListener("abort", listener);
@@ -79,7 +79,7 @@ const COMBINED_SIGNALS = `
   }
   // A weak reference holds its target until the current task ends.
   const collect = () => new Promise((resolve) => setTimeout(() => resolve(gc())));
-  listen("plain", [stop.signal]);
+  listen("plain", [stop.signal, lasting.signal]);
   (() => listen("nested", [AbortSignal.any([stop.signal])]))();
   listen("removed", [other.signal], true);
   await collect();
