@@ -20,6 +20,7 @@ import {
 } from "../http/fetch_error.ts";
 import { type FetchRun, pauseBeforeRetry } from "../http/fetch_run.ts";
 import { encodingOf, isPage } from "../http/request.ts";
+import { cancelOnAbort } from "../http/response_body.ts";
 
 /** Read buffer for a response body, in bytes: the runtime delivers at most 16 KiB today, but may deliver more later. */
 export const FETCH_READ_BYTES = 64 * 1_024;
@@ -114,10 +115,14 @@ class WatchedBody {
   // Reusing one buffer costs half as much as letting the runtime allocate one per read.
   #buffer = new ArrayBuffer(FETCH_READ_BYTES);
   readonly #stall: IdleLimit;
+  readonly #connection: AbortSignal;
 
-  constructor(body: ReadableStream<Uint8Array>, stall: IdleLimit) {
+  /** @param connection Aborts at the latest when this try ends, which removes the listener added here */
+  constructor(body: ReadableStream<Uint8Array>, stall: IdleLimit, connection: AbortSignal) {
     this.#stall = stall;
+    this.#connection = connection;
     this.#reader = body.getReader({ mode: "byob" });
+    cancelOnAbort(this.#reader, connection);
   }
 
   /** The next bytes, at most `maxBytes`, valid until the next call; undefined at the end. */
@@ -133,6 +138,7 @@ class WatchedBody {
     this.#stall.renew();
     try {
       const { value, done } = await this.#reader.read(view, { min });
+      if (done) this.#connection.throwIfAborted();
       return done ? undefined : value;
     } finally {
       // Time spent by the consumer, on a slow disk for example, is not a stall.
@@ -177,7 +183,7 @@ async function* transferOnce(state: Transfer): AsyncGenerator<Uint8Array, string
       const stalled = fetchError(state, "E_FETCH_TIMEOUT", `no data within ${stallTimeoutMs} ms`, "environment");
       using stall = new IdleLimit(clock, stallTimeoutMs, stalled);
       onAbort(stall.signal, () => connection.abort(stalled));
-      endBytes = yield* readChunks(state, plan, new WatchedBody(response.body, stall));
+      endBytes = yield* readChunks(state, plan, new WatchedBody(response.body, stall, connection.signal));
     }
     // Without a length, a truncated body looks complete. The end is accepted once two responses end at the same offset.
     const isEnd = plan.hasEnd || (before > 0 && endBytes === before);

@@ -1,6 +1,7 @@
-import { assertEquals, assertThrows } from "@std/assert";
+import { assertEquals, assertRejects, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { type BodyPlan, type BodyRequest, planBody } from "./transfer.ts";
+import { openFetchRun } from "../http/fetch_run.ts";
+import { type BodyPlan, type BodyRequest, planBody, transfer } from "./transfer.ts";
 
 const MAX_BYTES = 1_000;
 const REST = { offsetBytes: 10, isRange: true };
@@ -86,4 +87,13 @@ Deno.test("planBody() skips the bytes it already has when the server sends the w
     assertEquals(plan({ ...REST, isRange }, 200, { "content-length": "100" }).skipBytes, 10);
     assertEquals(refusal({ ...REST, isRange }, 200, { "content-length": "9" }), "E_FETCH_RANGE environment");
   }
+});
+
+Deno.test("a body without a length that always stalls at the same offset is not taken for the whole file", async () => {
+  const bounds = { stallTimeoutMs: 1, resumeMinMs: 1, resumeMaxMs: 1 };
+  using run = openFetchRun({ shownUrl: "https://host/agent" }, { bounds }, new AbortController().signal);
+  const send = async () =>
+    new Response(new ReadableStream({ type: "bytes", start: (stream) => stream.enqueue(Uint8Array.of(0x7f)) }));
+  const chunks = transfer({ run, maxBytes: 100, offsetBytes: 0, isWhole: undefined, send });
+  await assertRejects(() => Array.fromAsync(chunks), Error, "no data within 1 ms");
 });

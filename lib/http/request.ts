@@ -10,6 +10,7 @@ import { withDeadline } from "../deadline.ts";
 import { tryConnection } from "./proxy.ts";
 import { bodyError, fetchError, pageError, requestError } from "./fetch_error.ts";
 import type { FetchRun } from "./fetch_run.ts";
+import { bodyChunks } from "./response_body.ts";
 
 export interface ServerRequest {
   readonly url: string;
@@ -111,7 +112,7 @@ export async function requestWhole(run: FetchRun, request: ServerRequest, maxByt
     const late = fetchError(run, "E_FETCH_TIMEOUT", `no answer within ${run.stallTimeoutMs} ms`, "environment");
     const bytes = await withDeadline(run.stallTimeoutMs, "read an answer", (signal) => {
       onAbort(signal, () => connection.abort(late));
-      return readWhole(run, response, maxBytes);
+      return readWhole(run, response, maxBytes, connection.signal);
     }, { clock: run.clock }).catch((error) => {
       throw connection.signal.aborted ? connection.signal.reason : error;
     });
@@ -125,6 +126,7 @@ async function readWhole(
   run: FetchRun,
   response: Response,
   maxBytes: number,
+  signal: AbortSignal,
 ): Promise<Uint8Array<ArrayBuffer>> {
   const announced = Number(response.headers.get("content-length") ?? 0);
   const tooLarge = () => fetchError(run, "E_FETCH_MANIFEST", `the response has more than ${maxBytes} bytes`, "policy");
@@ -133,7 +135,7 @@ async function readWhole(
   const chunks: Uint8Array<ArrayBuffer>[] = [];
   let sizeBytes = 0;
   try {
-    for await (const chunk of response.body ?? []) {
+    for await (const chunk of bodyChunks(response, signal)) {
       run.onReceived?.(chunk.byteLength);
       sizeBytes += chunk.byteLength;
       if (sizeBytes > maxBytes) throw tooLarge();

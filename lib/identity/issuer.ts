@@ -8,6 +8,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { withDeadline } from "../deadline.ts";
 import { retryAfterMs } from "../http/fetch_error.ts";
 import { createClient } from "../http/proxy.ts";
+import { bodyChunks } from "../http/response_body.ts";
 import { trustedAuthorities } from "../http/trusted_authorities.ts";
 
 /** Timeout of one request to the issuer, in ms: below the connect timeout, so that a failed login names the issuer. */
@@ -88,10 +89,11 @@ export function askIssuer({ url, caFile, form, api }: IssuerRequest, signal: Abo
       headers: { "authorization": `Bearer ${api.token}`, "content-type": "application/json" },
       ...api.json && { method: "POST", body: JSON.stringify(api.json) },
     };
-    const { body, headers, status } = await fetch(url, { ...post, ...call, client, signal, redirect: "manual" });
+    const response = await fetch(url, { ...post, ...call, client, signal, redirect: "manual" });
+    const { headers, status } = response;
     const chunks = [];
     let sizeBytes = 0;
-    for await (const chunk of body ?? []) {
+    for await (const chunk of bodyChunks(response, signal)) {
       sizeBytes += chunk.byteLength;
       if (sizeBytes > ISSUER_RESPONSE_MAX_BYTES) {
         throw new Error(`the response has more than ${ISSUER_RESPONSE_MAX_BYTES} bytes`);

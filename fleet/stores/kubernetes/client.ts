@@ -8,6 +8,7 @@ import { bounded } from "../../../contracts/formats.ts";
 import { onAbort } from "../../../lib/async.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
 import { busyPauseMs, retryAfterMs } from "../../../lib/http/fetch_error.ts";
+import { bodyChunks, bodyJson } from "../../../lib/http/response_body.ts";
 import { type ClusterAccess, OR_KUBECTL_PROXY } from "./kubeconfig.ts";
 import { Login } from "./login.ts";
 
@@ -103,7 +104,10 @@ export class KubeClient {
   async request<T = KubeObject>(request: Request): Promise<T> {
     // Outside the request's deadline, because an exec plugin may wait for a person.
     await this.#login.session();
-    return await this.#within(this.#timeoutMs, request, async (signal) => (await this.#send(request, signal)).json());
+    return await this.#within(this.#timeoutMs, request, async (signal) => {
+      const response = await this.#send(request, signal);
+      return await bodyJson<T>(response, signal);
+    });
   }
 
   /** A consistent, current list. It names no version: with `resourceVersion=0` the server would ignore the limit. */
@@ -165,14 +169,14 @@ export class KubeClient {
     const streaming = new AbortController();
     using _ = onAbort(request.signal, () => streaming.abort());
     try {
-      const { body } = await this.#within(this.#timeoutMs, request, () => this.#send(request, streaming.signal));
-      const reader = body?.getReader();
+      const response = await this.#within(this.#timeoutMs, request, () => this.#send(request, streaming.signal));
+      const chunks = bodyChunks(response, streaming.signal);
       const decoder = new TextDecoder();
       let rest = "";
       let isCut = false;
       const read = async () => {
         // Unlike silence or an answer that makes no sense, a broken connection may be resumed.
-        const bytes = (await reader?.read().catch(() => void (isCut = true)))?.value;
+        const bytes = (await chunks.next().catch(() => void (isCut = true)))?.value;
         if (bytes === undefined) return null;
         const lines = decoder.decode(bytes, { stream: true }).split("\n");
         lines[0] = rest + lines[0];
@@ -204,7 +208,7 @@ export class KubeClient {
       });
       if (response.ok) return response;
       const code = response.status;
-      const status: KubeStatus = { ...await response.json().catch(() => null), code };
+      const status: KubeStatus = { ...await bodyJson<KubeStatus>(response, signal).catch(() => null), code };
       // The API server's 404 for an unknown group is plain text, like a proxy's, but carries an audit id.
       if (code === 404 && status.kind !== "Status" && !response.headers.has("audit-id")) {
         const problem = "a proxy or another server answered with status 404; check the server's URL and its path";
