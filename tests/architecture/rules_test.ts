@@ -216,6 +216,18 @@ const CASES: readonly Case[] = [
     good: [file("fleetctl/changes/question.ts", [], "await terminal.confirm(question)")],
   },
   {
+    rule: texts.namedProgramsExist,
+    bad: [
+      file("bench/a.ts", [], "`${REPOSITORY_ROOT}/bench/moved.ts`"),
+      file("bench/a.ts", [], 'new URL("./moved.ts", import.meta.url)'),
+      file("bench/a.ts", [], 'import.meta.resolve("../moved.ts")'),
+    ],
+    good: [
+      file("bench/a.ts", [], "`${REPOSITORY_ROOT}/bench/support/b.ts`"),
+      file("bench/support/b.ts", [], 'new URL("../a.ts", import.meta.url)'),
+    ],
+  },
+  {
     rule: texts.quotedCommands,
     bad: [
       file("fleet/a.ts", [], "`journalctl -u ${unit}`"),

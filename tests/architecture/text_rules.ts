@@ -4,6 +4,7 @@
  * @module
  */
 
+import { dirname, join } from "node:path/posix";
 import { codeOnly } from "./code_only.ts";
 import { type ArchitectureRule, isProduct, isTest, type SourceGraph, type Violation } from "./source_graph.ts";
 
@@ -115,6 +116,24 @@ export const publicExportsByName: ArchitectureRule = {
     ),
 };
 
+const FROM_ROOT_REGEXP = /\$\{REPOSITORY_ROOT\}\/([\w/]+\.ts)\b/g;
+const FROM_FILE_REGEXP = /(?:new URL|import\.meta\.resolve)\(\s*"(\.[\w./]+\.ts)"/g;
+
+/** The type checker notices a moved import, but not a moved program that is started by its path. */
+export const namedProgramsExist: ArchitectureRule = {
+  name: "a source file that code names by its path exists",
+  check(graph) {
+    const paths = new Set(graph.map(({ path }) => path));
+    // The tests of these rules name files that they make up.
+    return graph.filter(({ path }) => !path.startsWith("tests/architecture/")).flatMap(({ path, text }) => {
+      const fromRoot = [...text.matchAll(FROM_ROOT_REGEXP)].map(([, named = ""]) => named);
+      const fromFile = [...text.matchAll(FROM_FILE_REGEXP)].map(([, named = ""]) => join(dirname(path), named));
+      const missing = [...fromRoot, ...fromFile].filter((named) => !paths.has(named));
+      return missing.map((named) => ({ path, message: `names ${named}, which does not exist` }));
+    });
+  },
+};
+
 /** All rules on texts and names. */
 export const TEXT_RULES: readonly ArchitectureRule[] = [
   tellingNames,
@@ -123,4 +142,5 @@ export const TEXT_RULES: readonly ArchitectureRule[] = [
   publicExportsByName,
   pureContracts,
   quotedCommands,
+  namedProgramsExist,
 ];

@@ -17,6 +17,7 @@ import { describeMachine, loadPerProcessor } from "../../measure/machine.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { type Link, startSlowLink } from "../../../testing/servers/slow_link.ts";
 
+const INSTALLER = `${REPOSITORY_ROOT}/bench/artifacts/support/install_artifact.ts`;
 const LINK: Link = { bytesPerMs: 125, roundTripMs: 100 };
 const ROUNDS = 5;
 const SEED = "device/fleet-agent-v1.0.0";
@@ -64,7 +65,7 @@ async function measure(directory: string, release: string, method: string, ports
   if (tool === undefined) {
     const output = await runProgram(Deno.execPath(), [
       ...["run", "--allow-all", `--v8-flags=${PROGRAMS["fleet-updater"].v8Flags}`],
-      ...[`${REPOSITORY_ROOT}/bench/install_artifact.ts`, `https://127.0.0.1:${ports.https}/plain/${release}`],
+      ...[INSTALLER, `https://127.0.0.1:${ports.https}/plain/${release}`],
       ...[`${directory}/ca.pem`, sha256, target],
     ]);
     [growthMib = NaN, ms = NaN] = output.split(" ").map(Number);
