@@ -14,6 +14,8 @@ import { type FleetRun, startHost, until } from "./processes.ts";
 import type { Readings } from "./report.ts";
 import { deviceIds } from "./simulated_device.ts";
 
+const JOIN_HOST = new URL("./join_host.ts", import.meta.url);
+
 /** Each kind comes first once, after a round that only warms up. */
 const ROUNDS = ["token", "key", "key", "token"] as const;
 
@@ -26,7 +28,7 @@ export async function measureJoins({ directory, size }: FleetRun): Promise<Readi
   const [joinPath, tokensPath] = [`${plane.dir}/join.json`, `${plane.dir}/tokens.json`];
   await succeeds(`${asAdmin(plane)} token create --group edge --uses ${size} --out ${joinPath}`);
   await Deno.writeTextFile(tokensPath, JSON.stringify(deviceIds(size).map((id) => plane.issuer.token(id))));
-  await using host = startHost("join_host.ts", plane.caFile, [joinPath, tokensPath]);
+  await using host = startHost(JOIN_HOST, plane.caFile, [joinPath, tokensPath]);
   const store = await openStore({ bus: await plane.connect("admin") });
 
   async function measure(command: string) {

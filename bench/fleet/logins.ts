@@ -12,6 +12,8 @@ import { type Readings, renderNumber } from "./report.ts";
 import { DEVICES_PER_HOST, type FleetRun, startHost, until } from "./processes.ts";
 import { deviceIds } from "./simulated_device.ts";
 
+const LOGIN_HOST = new URL("./login_host.ts", import.meta.url);
+
 async function pinToOneCore(pid: number): Promise<void> {
   const [, core = "0"] = /^Cpus_allowed_list:\s*(\d+)/m.exec(await Deno.readTextFile("/proc/self/status")) ?? [];
   await runProgram("taskset", ["--all-tasks", "--cpu-list", "--pid", core, `${pid}`]);
@@ -23,7 +25,7 @@ async function startDevices(stack: AsyncDisposableStack, plane: SecuredPlane, si
     const ids = deviceIds(Math.min(DEVICES_PER_HOST, size - first), first);
     const tokensFile = `${plane.dir}/tokens-${first}.json`;
     await Deno.writeTextFile(tokensFile, JSON.stringify(ids.map((id) => [id, plane.issuer.token(id)])));
-    hosts.push(stack.use(startHost("login_host.ts", plane.caFile, [plane.url, tokensFile])));
+    hosts.push(stack.use(startHost(LOGIN_HOST, plane.caFile, [plane.url, tokensFile])));
   }
   return hosts;
 }

@@ -20,6 +20,8 @@ import { forEachInTurn } from "./turns.ts";
 import { FleetOperator, type OperatorSetup } from "../../testing/operator/fleet_operator.ts";
 import { startTlsNatsServer } from "../../testing/servers/nats/tls_server.ts";
 
+const DEVICE_HOST = new URL("./device_host.ts", import.meta.url);
+
 /** Keeps each host within V8's default heap and its garbage collection pauses short. */
 export const DEVICES_PER_HOST = 2_500;
 const PHASE_TIMEOUT_MS = 1_200_000;
@@ -159,12 +161,11 @@ export async function deployToAll({ store }: Operator, size: number): Promise<vo
   });
 }
 
-/** Runs a program of this folder that opens many connections. */
-export function startHost(name: string, caFile: string, args: readonly string[]): LineServer {
+/** Runs a program that opens many connections. */
+export function startHost(program: URL, caFile: string, args: readonly string[]): LineServer {
   // Each connection parses the whole trust store, so it holds one certificate.
   const trust = ["DENO_TLS_CA_STORE=system", `SSL_CERT_FILE=${caFile}`, "SSL_CERT_DIR="];
-  const program = fileURLToPath(new URL(name, import.meta.url));
-  const command = [Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, program, ...args];
+  const command = [Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, fileURLToPath(program), ...args];
   return startLineServer("env", [...trust, HOST_MALLOC_SETTING, ...command]);
 }
 
@@ -189,7 +190,7 @@ export async function startHosts(
   for (let first = 0; first < size; first += DEVICES_PER_HOST) {
     const count = Math.min(DEVICES_PER_HOST, size - first);
     hosts.push(
-      stack.use(startHost("device_host.ts", caFile, [kind, url, root, `${first}`, `${count}`, `${heartbeatS}`])),
+      stack.use(startHost(DEVICE_HOST, caFile, [kind, url, root, `${first}`, `${count}`, `${heartbeatS}`])),
     );
   }
   await Promise.all(hosts.map((host) => host.readLine()));

@@ -20,6 +20,7 @@ import {
 } from "./processes.ts";
 import type { Readings } from "./report.ts";
 
+const TRAFFIC_HOST = new URL("./traffic_host.ts", import.meta.url);
 const ROUND_TRIP_MS = 600;
 const IMAGE = "registry.example/app:1";
 /** How long after the deployment is ready the count goes on, in s: a repeated download would have started by then. */
@@ -45,7 +46,7 @@ export async function measureSlowDeployment({ directory, report, size }: FleetRu
   const link = stack.use(await startSlowLink(server.port, { bytesPerMs: size / 8, roundTripMs: ROUND_TRIP_MS }));
   const args = [`tls://127.0.0.1:${link.port}`, caFile, await makeDeviceRoot(server), "1", "1", IMAGE];
   const startedS = nowS();
-  await stack.use(startHost("traffic_host.ts", caFile, args)).readLine();
+  await stack.use(startHost(TRAFFIC_HOST, caFile, args)).readLine();
   const readyS = nowS();
   await untilOnline(operator, 1);
 

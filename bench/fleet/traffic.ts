@@ -27,6 +27,8 @@ import {
 import type { Readings } from "./report.ts";
 import { deviceIds } from "./simulated_device.ts";
 
+const TRAFFIC_HOST = new URL("./traffic_host.ts", import.meta.url);
+
 /** Enough to even out the jitter of rereads. */
 const DEVICES = 3;
 const IMAGE = "registry.example/app:1";
@@ -74,7 +76,7 @@ async function measureLink({ directory, report, watchS }: TrafficRun, link: Link
   const operator = await startOperator(stack, broker, DEVICES);
   await registerDevices(operator, DEVICES);
   const root = await makeDeviceRoot(server);
-  const host = stack.use(startHost("traffic_host.ts", caFile, [url, caFile, root, `${DEVICES}`, `${speed}`, IMAGE]));
+  const host = stack.use(startHost(TRAFFIC_HOST, caFile, [url, caFile, root, `${DEVICES}`, `${speed}`, IMAGE]));
   await host.readLine();
   await releaseToAll(operator, DEVICES, [host]);
   await deploy(operator, "first");

@@ -5,7 +5,7 @@
  */
 import { measureOperator } from "./support/measure_operator.ts";
 
-await measureOperator("scrape_run.ts", [
+await measureOperator(new URL("./support/scrape_run.ts", import.meta.url), [
   { figure: "scrape-100k", unit: "ms", maxOurs: 50 },
   { figure: "scrape-100k-all-silent", unit: "ms", maxOurs: 50 },
 ]);

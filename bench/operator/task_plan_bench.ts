@@ -5,7 +5,7 @@
  */
 import { measureOperator } from "./support/measure_operator.ts";
 
-await measureOperator("task_plan_run.ts", [
+await measureOperator(new URL("./support/task_plan_run.ts", import.meta.url), [
   { figure: "task-plan-100k", unit: "ms", maxOurs: 1_000 },
   { figure: "task-plan-100k-memory-growth", unit: "MiB", maxOurs: 64 },
   { figure: "task-plan-100k-read-back", unit: "ms" },

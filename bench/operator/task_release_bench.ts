@@ -6,7 +6,7 @@
  */
 import { measureOperator } from "./support/measure_operator.ts";
 
-await measureOperator("task_release_run.ts", [
+await measureOperator(new URL("./support/task_release_run.ts", import.meta.url), [
   { figure: "task-release-100k", unit: "ms", maxOurs: 60_000 },
   // With the view of the fleet it stays within what the operator may take.
   { figure: "task-release-100k-memory-growth", unit: "MiB", maxOurs: 350 },

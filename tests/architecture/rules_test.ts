@@ -220,6 +220,7 @@ const CASES: readonly Case[] = [
     bad: [
       file("bench/a.ts", [], "`${REPOSITORY_ROOT}/bench/moved.ts`"),
       file("bench/a.ts", [], 'new URL("./moved.ts", import.meta.url)'),
+      file("bench/a.ts", [], 'new URL("was-moved.ts", import.meta.url)'),
       file("bench/a.ts", [], 'import.meta.resolve("../moved.ts")'),
     ],
     good: [

@@ -116,8 +116,8 @@ export const publicExportsByName: ArchitectureRule = {
     ),
 };
 
-const FROM_ROOT_REGEXP = /\$\{REPOSITORY_ROOT\}\/([\w/]+\.ts)\b/g;
-const FROM_FILE_REGEXP = /(?:new URL|import\.meta\.resolve)\(\s*"(\.[\w./]+\.ts)"/g;
+const FROM_ROOT_REGEXP = /\$\{REPOSITORY_ROOT\}\/([\w/-]+\.ts)\b/g;
+const FROM_FILE_REGEXP = /(?:new URL|import\.meta\.resolve)\(\s*"([\w./-]+\.ts)"/g;
 
 /** The type checker notices a moved import, but not a moved program that is started by its path. */
 export const namedProgramsExist: ArchitectureRule = {

@@ -20,10 +20,10 @@ export interface OperatorFigure {
 /**
  * Measures; skipped, with the reason, where there is no `nats-server`.
  *
- * @param program A program beside this file that takes the number of devices, and prints one number for each figure
+ * @param program A program that takes the number of devices, and prints one number for each figure
  * @param figures The figures, in the order in which they are printed
  */
-export async function measureOperator(program: string, figures: readonly OperatorFigure[]): Promise<void> {
+export async function measureOperator(program: URL, figures: readonly OperatorFigure[]): Promise<void> {
   const whyAbsent = await findNatsServer().then(() => null, (error: Error) => error.message);
   if (whyAbsent !== null) {
     for (const { figure } of figures) writeNote({ kind: "skipped", figure, why: whyAbsent });
@@ -35,7 +35,7 @@ export async function measureOperator(program: string, figures: readonly Operato
     "--no-check",
     "--allow-all",
     `--v8-flags=${PROGRAMS["fleet-operator"].v8Flags.join(",")}`,
-    new URL(program, import.meta.url).pathname,
+    program.pathname,
     String(FLEET_SIZE_MAX),
   ]);
   const printed = output.trim().split(" ").map(Number);
