@@ -9,7 +9,7 @@ import { transfer } from "../../../lib/fetch/transfer.ts";
 import { openFetchRun } from "../../../lib/http/fetch_run.ts";
 import { openResponse, requestWhole } from "../../../lib/http/request.ts";
 import { askIssuer } from "../../../lib/identity/issuer.ts";
-import { assertRejects } from "@std/assert";
+import { assert, assertRejects } from "@std/assert";
 
 const MAX_BYTES = 1_024;
 const COLLECTIONS = 5;
@@ -52,7 +52,9 @@ for (const [name, read] of Object.entries(CLIENTS)) {
   closed = Promise.withResolvers();
   answered = Promise.withResolvers();
   const stop = new AbortController();
-  const failed = assertRejects(() => read(stop.signal));
+  const failed = assertRejects(() => read(stop.signal)).then(() => {
+    assert(stop.signal.aborted, `${name} failed before the abort`);
+  });
   await answered.promise;
   // A weak reference holds its target until the current task ends, and one collection does not always free it.
   for (let round = 0; round < COLLECTIONS; round++) {

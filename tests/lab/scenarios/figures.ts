@@ -98,8 +98,8 @@ async function noteGaps(lab: LabFleet, form: BinaryForm, note: NoteFigure): Prom
   const gaps = (await gapsMs(lab, AGENT, STOPPING, STARTED)).slice(before);
   assertEquals(gaps.length, 2 * ROUNDS, "one stop and start for each upgrade and each restart");
   // A stop that waits for its timeout slows upgrades and restarts alike, so their ratio would not show it.
-  const timedOut = await device.sh(`journalctl -q -b -o cat -u ${AGENT} | grep 'cannot close a connection' || true`);
-  assertEquals(timedOut, "");
+  const log = await device.sh(`journalctl -q -b -o cat -u ${AGENT}`);
+  assertEquals(log.split("\n").filter((line) => line.includes("cannot close a connection")), []);
   const cutoverMs = median(gaps.filter((_, index) => index % 2 === 0));
   const plainMs = median(gaps.filter((_, index) => index % 2 === 1));
   note("trivial_restart_ms", median(await gapsMs(lab, TRIVIAL, STOPPING, STARTED)));
