@@ -119,6 +119,20 @@ token confirm --all
 token create --group edge --label a=b --prefix pump --uses 5 --expires 7d --require-approval --device-server tls://a.example --dir d --out join.json
 token list --output json
 token revoke 3fa85f64
+demo --skip-story
+deployment skip-window web --dry-run --yes
+device reboot device-1 --dry-run --yes
+device reboot device-1 --group edge
+device replace device-1 device-2 --keep-name --dir d
+get devices --agent-version 1.4.0 --containers --group edge --image app --search till
+logs device-1 --host agent
+nats init --yes
+nats move --withdraw --dry-run --yes
+nats restore folder --dry-run --yes
+restart device-1 web/app
+task run night --group edge --reboot
+token extend 3fa85f64 --expires 7d --uses 5
+token revoke 3fa85f64 --dry-run --yes
 `.trim().split("\n");
 
 Deno.test("every command and option of the earlier fleetctl is accepted", async () => {

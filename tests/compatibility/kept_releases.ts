@@ -13,7 +13,10 @@ export const SECOND_RELEASE = "8843483531e575f64fe0fda716fb7c549c3f0119";
 /** The first with join tokens, secrets, moves, and waves for deployments. */
 export const THIRD_RELEASE = "437d2d72cc14fbfc2c370e78359e0688deff3a70";
 
-export const LATER_RELEASES: readonly string[] = [SECOND_RELEASE, THIRD_RELEASE];
+/** The first with entries of schema 5, stable versions, reboot tasks and change windows. */
+export const FOURTH_RELEASE = "e81a09f43153b90888276cc91ed54d6284258a8f";
+
+export const LATER_RELEASES: readonly string[] = [SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE];
 
 /**
  * The releases that differ most from today's. A test that takes many seconds runs only with these, and

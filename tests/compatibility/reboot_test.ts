@@ -7,7 +7,7 @@ import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
 import { fails } from "../../testing/fleetctl/run_command.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
-import { testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
+import { OLDEST_RELEASES, testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
 import { MixedFleet, resource, until } from "./mixed_fleet.ts";
 
 testWithRelease("today's device reboots and stays unpatched, and earlier programs are too old", async (release) => {
@@ -62,6 +62,7 @@ testWithRelease(
     const spec = { allowedGroups: ["edge"], targetSelector: {}, deadlineSeconds: 900, rebootV1: {} };
     assertThrows(() => taskRunSpec(spec, ""), Error, "systemUpgradeV1: is missing");
   },
+  { only: [...OLDEST_RELEASES, THIRD_RELEASE] },
 );
 
 testWithRelease("fleetctl says that an earlier operator is too old for a reboot task", async ({ programs }) => {

@@ -9,8 +9,12 @@
  *
  * @module
  */
-import { BUCKETS, deviceKey, runKey } from "../../contracts/buckets.ts";
+import { gzipSync } from "node:zlib";
+import { BUCKETS, deviceKey, runKey, systemUpgradeFilter } from "../../contracts/buckets.ts";
+import { REBOOT_V1 } from "../../contracts/reboot.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
+import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { buildRelease } from "../../testing/builds/earlier_release.ts";
 import { MixedFleet, resource, until } from "./mixed_fleet.ts";
@@ -81,6 +85,50 @@ async function addScheduleAndHold(mixed: MixedFleet): Promise<void> {
   await mixed.run("device", "hold", "device-1", "--reason", "new disk", "--until", "1h");
 }
 
+/** A deployment whose entries need schema 5, with two stable versions. */
+async function addStableVersions(mixed: MixedFleet): Promise<void> {
+  const rollouts = await mixed.fleet.bus.bucket(BUCKETS.releaseRollout);
+  for (const edition of [1, 2]) {
+    const container = {
+      name: "app",
+      image: "localhost/app:1",
+      env: { EDITION: `${edition}` },
+      volumes: [{ type: "named", source: "data", target: "/data", uid: 1_000, gid: 1_000 }],
+      files: [{ target: "/etc/app.conf", gzip: gzipSync("port = 80\n").toString("base64") }],
+    };
+    await mixed.apply(resource("FleetDeployment", "owned", {
+      allowedGroups: ["edge"],
+      targetSelector: {},
+      soakSeconds: 0,
+      podmanV0: { containers: [container] },
+    }));
+    await until(`edition ${edition} to be stable`, async () => {
+      const entry = await rollouts.get(`${STABLE_VERSIONS_PREFIX.FleetDeployment}owned`);
+      return entry !== null && JSON.parse(new TextDecoder().decode(entry.value)).versions.length === edition;
+    });
+  }
+}
+
+/** A reboot that has succeeded, one whose device has not answered yet, and a schedule for more. */
+async function addReboots(mixed: MixedFleet, { ScriptedDevice }: Modules, signal: AbortSignal): Promise<void> {
+  const { bus } = mixed.fleet;
+  await mixed.run("task", "run", "rebooted", "--group", "edge", "--reboot", "--yes");
+  await mixed.run("wait", "task", "rebooted", "--for", "condition=Complete", "--timeout", "2m");
+  void new ScriptedDevice(bus, "mute", { capabilities: [REBOOT_V1] }).run(signal);
+  await mixed.apply(
+    resource("Device", "mute", { groups: ["mute"] }),
+    resource("TaskSchedule", "leap-reboot", {
+      schedule: { cron: "0 4 29 2 *" },
+      template: { allowedGroups: ["edge"], targetSelector: {}, deadlineSeconds: 900, rebootV1: {} },
+    }),
+  );
+  const command = ["task", "run", "rebooting", "--group", "mute", "--reboot", "--deadline", "60s"];
+  await until("a target", async () => JSON.parse(await mixed.run(...command, "-o", "json", "--dry-run")).targets === 1);
+  await mixed.run(...command, "--yes");
+  const intents = await bus.bucket(BUCKETS.systemUpgradeIntent);
+  await until("the intent", async () => (await snapshotMap(intents, systemUpgradeFilter("mute"))).size > 0);
+}
+
 /** Ledgers of a machine that is about to boot again, and of one whose upgrade failed. */
 async function recordLedgers(modules: Modules): Promise<void> {
   const { liveOnMachine, MACHINE_SCENARIOS, newDisk, newMachine, PATHS } = modules;
@@ -106,13 +154,16 @@ const { programs } = release;
 // The recorded upgrades lead to 0.2.0 and 0.3.0, so the device begins below them, whatever the release's own version.
 await using folder = await tempFolder();
 const agent = { version: "0.1.0", path: (await modules.buildAgent(folder.dir, { version: "0.1.0" })).path };
+// The release's own updater, on a machine that it can reboot.
+await using machines = await modules.SimulatedMachines.start(folder.dir, ["device-1"]);
 await using mixed = await MixedFleet.start({
-  devices: { "device-1": { agent, updater: [programs["fleet-updater"].path] } },
+  devices: { "device-1": { agent, updater: machines.setupOf("device-1").updater } },
   operator: programs["fleet-operator"],
   fleetctl: programs.fleetctl,
 });
 const { bus, directory } = mixed.fleet;
 const device = mixed.fleet.device("device-1");
+machines.attach([device]);
 const groups = new TextEncoder().encode(JSON.stringify({ schema: 1, groups: ["edge"] }));
 await (await bus.bucket(BUCKETS.deviceGroups)).put(deviceKey(device.id), groups);
 await mixed.place();
@@ -126,8 +177,12 @@ await mixed.releaseProgram("0.2.0", await modules.buildAgent(directory, { versio
 await mixed.ends("0.2.0");
 await mixed.releaseProgram("0.3.0", await modules.buildAgent(directory, { version: "0.3.0", defect: "exits-1" }));
 await mixed.ends("0.3.0");
+await addStableVersions(mixed);
+const ending = new AbortController();
+await addReboots(mixed, modules, ending.signal);
 await addScheduleAndHold(mixed);
 await recordRuns(mixed, modules);
+ending.abort();
 await recording.write("journal.json", await Deno.readFile(device.paths.journal));
 await recording.write("last-drain.json", await Deno.readFile(device.paths.lastDrain));
 await recording.write("agent-process.json", await Deno.readFile(device.paths.processRecord));

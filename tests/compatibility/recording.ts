@@ -7,7 +7,7 @@ import { dirname } from "node:path";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
+import { type EarlierRelease, importFrom } from "../../testing/builds/earlier_release.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { importTestSupport } from "./earlier_test_support.ts";
@@ -25,7 +25,9 @@ export async function modulesOf(release: EarlierRelease) {
     "scripted_workloads",
   ];
   const modules = await Promise.all(names.map((name) => importTestSupport(release, `${name}.ts`)));
-  return Object.assign({}, ...modules) as
+  const demo = await importFrom(release, "demo/simulation/simulated_machines.ts");
+  return Object.assign({}, demo, ...modules) as
+    & typeof import("../../demo/simulation/simulated_machines.ts")
     & typeof import("../../testing/builds/agent_builds.ts")
     & typeof import("../../testing/scripted/scripted_device.ts")
     & typeof import("../../testing/fakes/memory_file_system.ts")

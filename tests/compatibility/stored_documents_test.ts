@@ -18,13 +18,14 @@ import { storedDeploymentChange, workloadKey } from "../../contracts/history_wor
 import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
+import { taskAttempt } from "../../contracts/reboot.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/stable_versions.ts";
 import { deliveredLogin, deliveredSecret } from "../../contracts/secrets.ts";
 import { serverMove } from "../../contracts/server_move.ts";
 import { storedSecret } from "../../contracts/stored_secret.ts";
-import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import { systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/task_run.ts";
 import { KEYS, REVOCATIONS, TOKENS } from "../../fleet/logins/records.ts";
 import { decodeDocument } from "../../fleet/stores/resource_document.ts";
@@ -62,7 +63,7 @@ const DECODERS: Readonly<
   "device-heartbeat": () => heartbeat,
   "agent-upgrade-intent": () => agentUpgradeAttempt,
   "agent-upgrade-status": () => agentUpgradeStatus,
-  "system-upgrade-intent": () => systemUpgradeAttempt,
+  "system-upgrade-intent": () => taskAttempt,
   "system-upgrade-status": () => systemUpgradeStatus,
   "task-plan": (key) => key.includes(".") ? taskPlanChunk : taskPlanManifest,
   "release-rollout": (key) => {
