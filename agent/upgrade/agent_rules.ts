@@ -30,7 +30,7 @@ import {
 } from "../../contracts/updater_protocol.ts";
 import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
 import type { Decision, Intent, Rejection, ValidIntent } from "./intent_loop.ts";
-import { clockDeferral, defer, type Deferral, DEFERRALS, type DeviceTime } from "./updater_client.ts";
+import { clockDeferral, defer, type Deferral, DEFERRALS } from "./updater_client.ts";
 
 /**
  * Identifies an attempt by its UUID and content digest, so that a reused UUID is a different attempt. An intent without
@@ -81,7 +81,8 @@ export function readIntent(value: Uint8Array, revision: number): AgentIntent {
   }
 }
 
-export interface IntentFacts extends DeviceTime {
+export interface IntentFacts {
+  readonly nowMs: number;
   readonly deviceId: string;
   readonly arch: Architecture;
   /** Null while the updater is unreachable. */
@@ -112,7 +113,7 @@ export function decideIntent(intent: AgentIntent, facts: IntentFacts): IntentDec
   if (intent.kind === "invalid") return { kind: "reject", rejection: policy(intent.reason, intent.error) };
   const rejection = mismatch(intent, facts) ?? lostTransaction(intent, facts);
   if (rejection !== undefined) return { kind: "reject", rejection };
-  const clock = clockDeferral(facts);
+  const clock = clockDeferral(facts.nowMs);
   if (clock !== undefined) return clock;
   const neededBytes = installBytes(intent.attempt);
   if (freeBytes !== null && freeBytes < neededBytes) {

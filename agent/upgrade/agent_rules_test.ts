@@ -1,12 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
-import {
-  ATTEMPT_MAX_BYTES,
-  CLOCK_EARLIEST_MS,
-  CLOCK_SKEW_MAX_MS,
-  INSTALL_RESERVE_BYTES,
-} from "../../contracts/limits.ts";
+import { ATTEMPT_MAX_BYTES, CLOCK_EARLIEST_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
 import { JOURNAL_CORRUPT, UPDATER_ERROR_CODES, type UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import {
@@ -109,7 +104,6 @@ const FACTS: IntentFacts = {
   updater: updaterStateOf(),
   published: null,
   nowMs: CLOCK_EARLIEST_MS,
-  clockSkewMs: 0,
   freeBytes: null,
 };
 
@@ -205,13 +199,9 @@ Deno.test("decideIntent() defers everything while the updater is down, busy or q
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`decideIntent() checks a clock that is ${extra} ms from its limits`, () => {
+  Deno.test(`decideIntent() checks a clock that is ${extra} ms from counting as set`, () => {
     const earliest = decide(attemptOf(1), { nowMs: CLOCK_EARLIEST_MS + extra });
     assertEquals(brief(earliest), extra < 0 ? "defer ClockInsane" : "forward");
-    for (const sign of [1, -1]) {
-      const skewed = decide(attemptOf(1), { clockSkewMs: sign * (CLOCK_SKEW_MAX_MS + extra) });
-      assertEquals(brief(skewed), extra > 0 ? "defer ClockInsane" : "forward");
-    }
   });
 
   Deno.test(`decideIntent() checks free space with ${extra} bytes to spare`, () => {
@@ -220,14 +210,9 @@ for (const extra of [-1, 0, 1]) {
   });
 }
 
-Deno.test("decideIntent() does not defer when the clock skew is unknown", () => {
-  assertEquals(brief(decide(attemptOf(1), { clockSkewMs: null })), "forward");
-});
-
 Deno.test("decideIntent() keeps the deferral's text stable, so that it is logged once", () => {
   const changing: Partial<IntentFacts>[][] = [
     [{ nowMs: 1_000 }, { nowMs: 2_000 }],
-    [{ clockSkewMs: CLOCK_SKEW_MAX_MS + 1 }, { clockSkewMs: CLOCK_SKEW_MAX_MS + 2 }],
     [{ freeBytes: 4_096 }, { freeBytes: 8_192 }],
   ];
   for (const [before = {}, after = {}] of changing) {

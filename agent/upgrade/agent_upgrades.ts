@@ -187,15 +187,15 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
     if (this.#request !== null) {
       return this.#request.intent.identity === intent.identity ? { kind: "known" } : DEFERRALS.busy;
     }
-    const { bus, clock, deviceId, facts: { arch }, space } = this.#options;
+    const { clock, deviceId, facts: { arch }, space } = this.#options;
     const facts = { deviceId, arch, updater, published: await this.status.read(), nowMs: clock.nowMs() };
-    // Clock skew and disk space are measured only if they can change the decision.
-    const decision = decideIntent(intent, { ...facts, clockSkewMs: null, freeBytes: null });
+    // Disk space is measured only if it can change the decision.
+    const decision = decideIntent(intent, { ...facts, freeBytes: null });
     if (decision.kind !== "forward") return decision;
     // This agent is not READY. Whatever it waits for would also fail the new agent, and the release would be blamed.
     if (!this.isReady) return DEFERRALS.notReady;
     const free = await space.freeFor(decision.intent.attempt);
-    return decideIntent(intent, { ...facts, clockSkewMs: await bus.clockSkewMs(), freeBytes: free });
+    return decideIntent(intent, { ...facts, freeBytes: free });
   }
 
   protected async reject(intent: AgentIntent, rejection: AgentRejection): Promise<boolean> {

@@ -168,7 +168,7 @@ Deno.test("AgentUpgrades rejects a UUID that was used with different content", (
     assertEquals([await phaseOf(device), device.script.began.length], ["1 failed UuidReused", 2]);
   }));
 
-Deno.test("AgentUpgrades defers while the clock is wrong, the disk is low or the updater is quarantined", () =>
+Deno.test("AgentUpgrades defers while the clock is unset, the disk is low or the updater is quarantined", () =>
   onDevice(async (device, life) => {
     const untilDeferred = (reason: string) => device.until(reason, () => life.loop.deferred?.reason === reason);
     device.freeBytes = 0;
@@ -190,6 +190,16 @@ Deno.test("AgentUpgrades defers while the clock is wrong, the disk is low or the
     assertEquals(await phaseOf(device), "1 rollback-failed");
     assertEquals(device.script.requests, 1);
   }));
+
+for (const skewMs of [-3_600_000, 3_600_000]) {
+  Deno.test(`AgentUpgrades forwards an attempt although the clock is ${skewMs} ms off`, () =>
+    onDevice(async (device) => {
+      device.skewMs = skewMs;
+      await device.intend(attemptOf(1));
+      await untilBegan(device, 1);
+      assertEquals(device.script.requests, 1);
+    }));
+}
 
 Deno.test("AgentUpgrades reports an updater that is down, changes nothing, and keeps the intent", () =>
   onDevice(async (device, life) => {

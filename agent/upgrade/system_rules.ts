@@ -120,7 +120,7 @@ function expiry(
 ): SystemIntentDecision | undefined {
   const { nowMs, clockSkewMs, lastDeferral } = facts;
   // Go by the server's clock if it is known, and never by a clock that is obviously wrong.
-  if (clockSkewMs === null && clockDeferral(facts) !== undefined) return undefined;
+  if (clockSkewMs === null && clockDeferral(nowMs) !== undefined) return undefined;
   if (Date.parse(expiresAt) > nowMs - (clockSkewMs ?? 0)) return undefined;
   return reject({
     reason: "Expired",
@@ -141,7 +141,8 @@ function decideByUpdater(intent: ValidSystemIntent, facts: SystemIntentFacts): S
   if (updater.busy) return DEFERRALS.busy;
   if (updater.quarantined) return DEFERRALS.quarantined;
   if (updater.hold !== undefined) return DEFERRALS.onHold;
-  const clock = clockDeferral(facts);
+  // Drift needs no check here: `expiry` goes by the server's clock, and the updater guards its own ledger.
+  const clock = clockDeferral(facts.nowMs);
   if (clock !== undefined) return clock;
   const low = ([
     ["/usr", freeBytes.usr, UPGRADE_ROOT_RESERVE_BYTES],

@@ -216,6 +216,18 @@ Deno.test("SystemUpgrades neither expires nor forwards an attempt while the cloc
     await device.until("the run", () => device.ledger.began.length === 1);
   }));
 
+for (const skewMs of [-30 * MINUTE_MS, 30 * MINUTE_MS]) {
+  Deno.test(`SystemUpgrades forwards only an unexpired attempt while the clock is ${skewMs} ms off`, () =>
+    onDevice(async (device) => {
+      device.skewMs = skewMs;
+      await device.intend(1, { expiresAt: new Date(device.broker.nowMs).toISOString() });
+      await device.untilStatus(1, "failed", "Expired");
+      await device.intend(2);
+      await device.untilStatus(2, "checking");
+      assertEquals(device.ledger.began, [runUid(2)]);
+    }));
+}
+
 Deno.test("SystemUpgrades never sends an attempt that may have run before the ledger was lost", async () => {
   const device = await new FakeSystemDevice().prepare();
   const before = new SystemUpgradeLife(device);

@@ -10,12 +10,7 @@ import type { DeferReason } from "../../contracts/device_blockers.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { Inventory } from "../../contracts/inventory.ts";
-import {
-  CLOCK_EARLIEST_MS,
-  CLOCK_SKEW_MAX_MS,
-  SOCKET_STATUS_TIMEOUT_MS,
-  SOCKET_WATCH_MS,
-} from "../../contracts/limits.ts";
+import { CLOCK_EARLIEST_MS, SOCKET_STATUS_TIMEOUT_MS, SOCKET_WATCH_MS } from "../../contracts/limits.ts";
 import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt } from "../../contracts/reboot.ts";
 import {
   UPDATER_PROTOCOL,
@@ -227,18 +222,13 @@ export function errorDeferral(error: unknown): Deferral {
 
 export interface DeviceTime {
   readonly nowMs: number;
-  /** Device clock minus server clock; null if unknown, which defers nothing. */
+  /** Device clock minus server clock; null if unknown. */
   readonly clockSkewMs: number | null;
 }
 
-export function clockDeferral({ nowMs, clockSkewMs }: DeviceTime): Deferral | undefined {
-  if (nowMs < CLOCK_EARLIEST_MS) {
-    return defer(
-      "ClockInsane",
-      `the clock has never been set: it is before ${new Date(CLOCK_EARLIEST_MS).toISOString()}`,
-    );
-  }
-  if (clockSkewMs === null || Math.abs(clockSkewMs) <= CLOCK_SKEW_MAX_MS) return undefined;
-  const direction = clockSkewMs > 0 ? "ahead of" : "behind";
-  return defer("ClockInsane", `the clock is more than ${CLOCK_SKEW_MAX_MS} ms ${direction} the server's`);
+/** Defers on a clock that was never set. A clock that has merely drifted is no reason to wait. */
+export function clockDeferral(nowMs: number): Deferral | undefined {
+  if (nowMs >= CLOCK_EARLIEST_MS) return undefined;
+  const earliest = new Date(CLOCK_EARLIEST_MS).toISOString();
+  return defer("ClockInsane", `the clock has never been set: it is before ${earliest}`);
 }

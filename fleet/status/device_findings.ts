@@ -56,7 +56,7 @@ const WORDING: Readonly<Record<DeviceProblemCode, Wording>> = {
   ClocksWrong: {
     what: "The clock is wrong on",
     why: "Time synchronization is off, or cannot reach its servers",
-    next: "Upgrades may wait, and certificates may be refused",
+    next: "System upgrades may start late or expire, and certificates may be refused",
   },
   DevicesQuarantined: {
     what: "The previous agent could not be restored on",

@@ -27,7 +27,9 @@ const HOUR_MS = 3_600_000;
 /** The broker, the updater and the clock of a device, which outlive an agent. */
 export class FakeSystemDevice {
   readonly clock = new FakeClock();
-  readonly broker = new MemoryBroker(() => this.clock.nowMs());
+  /** How far the device's clock is ahead of the broker's, in ms. */
+  skewMs = 0;
+  readonly broker = new MemoryBroker(() => this.clock.nowMs() - this.skewMs);
   readonly ledger = new FakeLedger(() => this.clock.nowMs());
   readonly operator: MemoryBus = this.broker.connect();
   /** The log of the agents that start from now on. */
@@ -65,7 +67,7 @@ export class FakeSystemDevice {
 
   /** Writes an intent of a run, which expires in an hour. */
   async intend(index: number, overrides: Record<string, unknown> = {}): Promise<void> {
-    const nowMs = this.clock.nowMs();
+    const { nowMs } = this.broker;
     const attempt = sampleSystemAttempt({
       attemptId: runUid(index),
       deviceId: DEVICE_ID,
@@ -128,7 +130,7 @@ export class SystemUpgradeLife {
    */
   constructor(device: FakeSystemDevice, bootId = "boot-1") {
     const { client, clock } = device;
-    this.bus = device.broker.connect();
+    this.bus = device.broker.connect({ nowMs: () => clock.nowMs() });
     this.blockers = new Blockers();
     const { blockers, bus } = this;
     const common = { bounds: DEFAULT_BOUNDS, blockers, client, clock, log: device.log };

@@ -31,7 +31,9 @@ import { ScriptedUpdater } from "../scripted/scripted_updater.ts";
 /** The broker, the updater and the clock of a device, which outlive an agent. */
 export class FakeDevice {
   readonly clock = new FakeClock();
-  readonly broker = new MemoryBroker(() => this.clock.nowMs());
+  /** How far the device's clock is ahead of the broker's, in ms. */
+  skewMs = 0;
+  readonly broker = new MemoryBroker(() => this.clock.nowMs() - this.skewMs);
   readonly script = new ScriptedUpdater(() => this.clock.nowMs());
   /** Connection of the test, as the operator. */
   readonly operator: MemoryBus = this.broker.connect();
@@ -194,7 +196,7 @@ export class UpgradeLife {
     lastDrain: LastDrain | null = null,
     hears: Hearing = "all",
   ): Promise<UpgradeLife> {
-    const bus = device.broker.connect();
+    const bus = device.broker.connect({ nowMs: () => device.clock.nowMs() });
     const upgradeIntent = heard(await bus.bucket(BUCKETS.upgradeIntent), hears);
     const upgradeStatus = await bus.bucket(BUCKETS.upgradeStatus);
     return new UpgradeLife(device, bus, { upgradeIntent, upgradeStatus }, lastDrain);

@@ -99,15 +99,17 @@ interface ClockFacts {
   readonly createdAtMs: number;
 }
 
-/** Why the device's clock is implausible, if it is. */
+/** Why the device's clock is implausible, if it is. The text stays the same, so that the agent logs it once. */
 export function clockProblem({ nowMs, ledgerClockMs, createdAtMs }: ClockFacts): string | undefined {
   const iso = (ms: number) => new Date(ms).toISOString();
-  if (nowMs < CLOCK_EARLIEST_MS) return `the clock says ${iso(nowMs)}, so it has never been set`;
+  if (nowMs < CLOCK_EARLIEST_MS) return "the clock has never been set";
   if (nowMs < ledgerClockMs - CLOCK_SKEW_MAX_MS) {
-    return `the clock says ${iso(nowMs)}, but an attempt was accepted at ${iso(ledgerClockMs)}`;
+    return `the clock has yet to reach ${iso(ledgerClockMs)}, when an attempt was accepted`;
   }
+  // A renewed ledger refuses only attempts created up to this long after the renewal. An attempt that was accepted
+  // any earlier could run again if the ledger were lost.
   if (nowMs < createdAtMs - CLOCK_SKEW_MAX_MS) {
-    return `the clock says ${iso(nowMs)}, but the attempt was created at ${iso(createdAtMs)}`;
+    return `the clock has yet to reach ${iso(createdAtMs)}, when the attempt was created`;
   }
   return undefined;
 }

@@ -83,6 +83,18 @@ Deno.test("admitUpgrade() refuses an attempt that may have run before a repair l
   assertEquals(decisions, ["E_LEDGER_LOST", "E_LEDGER_LOST", "admit"]);
 });
 
+Deno.test("admitUpgrade() admits an attempt on a drifted clock, and not again after the ledger is lost", () => {
+  const hourMs = 3_600_000;
+  const attempt = { createdAt: iso(START), expiresAt: iso(START + 4 * hourMs) };
+  const slowestMs = START - CLOCK_SKEW_MAX_MS;
+  assertEquals(decide(EMPTY_LEDGER, attempt, { nowMs: slowestMs - 1 }), "E_CLOCK_INSANE");
+  for (const nowMs of [slowestMs, START + 4 * hourMs - 1]) {
+    assertEquals(decide(EMPTY_LEDGER, attempt, { nowMs }), "admit");
+    const renewed = { ...EMPTY_LEDGER, clockMs: nowMs, lostUntilMs: nowMs };
+    assertEquals(decide(renewed, attempt, { nowMs }), "E_LEDGER_LOST");
+  }
+});
+
 Deno.test("admitUpgrade() defers an attempt for temporary obstacles", () => {
   assertEquals(decide(EMPTY_LEDGER, {}, { stopping: true }), "E_STOPPING");
   assertEquals(decide(EMPTY_LEDGER, {}, { quarantined: true }), "E_QUARANTINED");
