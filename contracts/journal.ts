@@ -76,8 +76,18 @@ export interface Transaction {
   readonly invocationId?: string;
 }
 
+/** An agent that an upgrade has committed, and the agent that it replaced. */
+export interface Commit {
+  readonly path: string;
+  readonly sha256: string;
+  /** Has no digest unless an upgrade installed it too. */
+  readonly previous?: { readonly path: string; readonly sha256?: string };
+}
+
 export interface UpdaterRecord {
   readonly transaction: Transaction | null;
+  /** The last commit before the transaction. An older updater ignores it, and drops it when it writes. */
+  readonly earlierCommit?: Commit;
   /** Oldest first. */
   readonly history: readonly AttemptOutcome[];
 }
@@ -109,8 +119,15 @@ const transactionShape = object({
   invocationId: optional(shortText),
 });
 
+const commitShape = object({
+  path: absolutePath,
+  sha256: sha256Hex,
+  previous: optional(object({ path: absolutePath, sha256: optional(sha256Hex) })),
+});
+
 const recordShape = object({
   transaction: nullable(transactionShape),
+  earlierCommit: optional(commitShape),
   history: list(attemptOutcome, JOURNAL_HISTORY_MAX),
 });
 
@@ -124,7 +141,10 @@ function stepFits(phase: DurablePhase, step: Step): boolean {
 export function recordDecoder(paths: Pick<ManagedPaths, "binariesDirectory">): Decoder<UpdaterRecord> {
   return (value, path) => {
     const record = recordShape(value, path);
-    const { transaction } = record;
+    const { earlierCommit, transaction } = record;
+    for (const agent of [earlierCommit, earlierCommit?.previous]) {
+      if (agent !== undefined) versionOfBinary(paths, agent.path);
+    }
     if (transaction === null) return record;
     versionOfBinary(paths, transaction.previousPath);
     if (transaction.targetPath !== binaryPath(paths, transaction.attempt.targetVersion)) {
@@ -173,6 +193,18 @@ export function isActive({ transaction }: UpdaterRecord): boolean {
 /** Whether the device refuses every attempt until root repairs it. */
 export function isQuarantined({ transaction }: UpdaterRecord): boolean {
   return transaction?.phase === "rollback-failed";
+}
+
+/** The last upgrade that was committed. A later attempt that fails does not change it. */
+export function lastCommit({ earlierCommit, transaction }: UpdaterRecord): Commit | undefined {
+  if (transaction?.phase !== "committed") return earlierCommit;
+  const { attempt: { artifact: { sha256 } }, previousPath, targetPath: path } = transaction;
+  // An attempt for the agent that was already running has replaced nothing.
+  if (previousPath === path) {
+    return defined({ path, sha256, previous: earlierCommit?.path === path ? earlierCommit.previous : undefined });
+  }
+  const known = [earlierCommit, earlierCommit?.previous].find((agent) => agent?.path === previousPath);
+  return { path, sha256, previous: defined({ path: previousPath, sha256: known?.sha256 }) };
 }
 
 /** Whether a switch or rollback is being retried. It may never finish unless root steps in. */

@@ -155,6 +155,7 @@ pure("limits: the journal holds the whole history and the largest transaction", 
       previousPath: path,
       ...status,
     },
+    earlierCommit: { path, sha256: digest, previous: { path, sha256: digest } },
     history: Array(JOURNAL_HISTORY_MAX).fill(outcome),
   };
   assertLess(sizeBytes({ schema: 1, seq: Number.MAX_SAFE_INTEGER, sha256: digest, body }), JOURNAL_MAX_BYTES);

@@ -365,7 +365,6 @@ function* vitalsAdvice({ heartbeat, nowMs }: DeviceDetails): Iterable<Advice> {
       `${mount} has ${byteSize(freeBytes[mount] ?? 0)} free, below the ${byteSize(INSTALL_RESERVE_BYTES)} reserve`,
       [
         `on the device, see what uses the space: ${shell`du -xh ${mount} | sort -h | tail`}`,
-        "old agent binaries in /usr/lib/harmony-fleet can be removed; keep the current and the previous one",
       ],
     );
   }

@@ -4,10 +4,10 @@
  * @module
  */
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
+import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { EMPTY_RECORD, type Failure, type Transaction, type UpdaterRecord } from "../../contracts/journal.ts";
 import { binaryPath, managedPaths } from "../../contracts/managed_paths.ts";
-import type { AgentEvent } from "../../updater/agent_upgrade/transitions.ts";
+import { type AgentEvent, transition } from "../../updater/agent_upgrade/transitions.ts";
 
 /** Paths of the samples. */
 export const SAMPLE_PATHS = managedPaths("");
@@ -78,6 +78,31 @@ export const SAMPLE_RECORDS: Readonly<Record<string, UpdaterRecord>> = {
   "failed (restart)": transaction({ phase: "failed", step: "restart", finding: ENVIRONMENT_FAILURE }),
   "rollback-failed": transaction({ phase: "rollback-failed", finding: VERSION_FAILURE, detail: "it is not there" }),
 };
+
+/**
+ * The record after one more attempt, by the real transitions. An artifact's digest is that of its version.
+ *
+ * @param from The selected version
+ * @param to The target
+ */
+export function afterUpgrade(
+  record: UpdaterRecord,
+  from: string,
+  to: string,
+  end: "complete" | "failed" = "complete",
+): UpdaterRecord {
+  const artifact = { ...sampleAttempt().artifact, sha256: sha256Hex(to) };
+  const attempt = sampleAttempt({ targetVersion: to, artifact });
+  const paths = { previousPath: binaryPath(SAMPLE_PATHS, from), targetPath: binaryPath(SAMPLE_PATHS, to) };
+  const rest: AgentEvent[] = end === "complete"
+    ? [{ kind: "ProbePassed" }, { kind: "ServiceStopped" }, { kind: "ServiceStarted" }]
+    : [{ kind: "ProbeFailed", failure: VERSION_FAILURE }];
+  const events: AgentEvent[] = [
+    { kind: "AttemptAccepted", attempt, digest: canonicalDigest(attempt), ...paths, alreadySelected: from === to },
+    ...rest,
+  ];
+  return events.reduce((now, event) => transition(now, { ...event, atMs: SAMPLE_START_MS }).record, record);
+}
 
 const nextAttempt = sampleAttempt({ attemptId: "1b9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f", targetVersion: "3.0.0" });
 const accepted = {

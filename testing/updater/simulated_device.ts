@@ -41,6 +41,8 @@ export interface Scenario {
   readonly outageStarts?: number;
   /** Stops that leave a process behind. */
   readonly refusedStops?: number;
+  /** Versions that earlier releases have left, on a disk with so little room that they must go. */
+  readonly oldAgents?: readonly string[];
   /** Another attempt than the one before, for the same version. */
   readonly next?: boolean;
   /** Public phase in which the attempt ends when nothing is interrupted. */
@@ -99,6 +101,9 @@ export async function setUpDisk(disk: LinkedFileSystem, { previous = "ready" }: 
   await (await JournalStore.open(disk, PATHS)).store.refillReserve();
 }
 
+/** 128 MiB: enough for an upgrade, and too little to keep old agents. */
+const SMALL_DISK_FREE_BLOCKS = 32_768;
+
 const ENVIRONMENT = { retry: "transient", failureClass: "environment" } as const;
 
 /** A device before its upgrade. */
@@ -115,6 +120,10 @@ export interface SimulatedDevice {
 export async function newDevice(scenario: Scenario): Promise<SimulatedDevice> {
   const disk = new MemoryFileSystem();
   await setUpDisk(disk, scenario);
+  for (const version of scenario.oldAgents ?? []) {
+    await replaceFile(disk, binaryPath(PATHS, version), agentBinary(version), { mode: 0o755 });
+  }
+  if (scenario.oldAgents !== undefined) disk.setFreeBlocks(SMALL_DISK_FREE_BLOCKS);
   disk.syncAll();
   return { disk, process: runningAgent(scenario) };
 }
@@ -196,6 +205,7 @@ export function live(options: LifeOptions, killed: Promise<void> = new Promise((
     if (boot) await services.boot();
     proceed();
     await machine.settled();
+    await machine.deleteOldAgents();
     let response: UpdaterResponse | undefined;
     if (send && !isActive(machine.record)) {
       const service = new UpgradeService({
@@ -215,6 +225,7 @@ export function live(options: LifeOptions, killed: Promise<void> = new Promise((
       const attempt = attemptOf(scenario);
       response = await service.upgrade(attempt, attempt, new AbortController().signal);
       await machine.settled();
+      await machine.deleteOldAgents();
     }
     await store.refillReserve();
     return response === undefined ? { kind: "idle" } : { kind: "idle", response };

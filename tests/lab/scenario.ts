@@ -116,7 +116,7 @@ export async function journalPhase(lab: LabFleet): Promise<string | undefined> {
 const BINARY = "fleet-agent-v";
 
 /**
- * Checks the installed binaries: none that was there before has gone, each is root's and was published, and those that the
+ * Checks the installed binaries: none that the journal names has gone, each is root's and was published, and those that the
  * transaction was about, the way back among them, have the published bytes.
  */
 async function assertBinaries(lab: LabFleet, { version }: Expected): Promise<void> {
@@ -132,9 +132,12 @@ async function assertBinaries(lab: LabFleet, { version }: Expected): Promise<voi
     assertEquals(kind, "root:root:755 regular file", name);
     assert(lab.published.has(name), `nobody published ${name}`);
   }
-  assertEquals([...lab.installed, version].filter((name) => !binaries.has(name)), [], "versions that have gone");
-  lab.installed = [...binaries.keys()];
   const { previousPath = "", targetPath = "" } = await journalTransaction(lab) ?? {};
+  const needed = lab.installed.filter((name) =>
+    [previousPath, targetPath].some((path) => path.endsWith(BINARY + name))
+  );
+  assertEquals([...needed, version].filter((name) => !binaries.has(name)), [], "versions that have gone");
+  lab.installed = [...binaries.keys()];
   for (const path of [previousPath, targetPath]) {
     const name = path.slice(path.lastIndexOf(BINARY) + BINARY.length);
     // A candidate that could not be fetched is not there.

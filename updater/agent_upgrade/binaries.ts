@@ -48,24 +48,37 @@ export async function selectedBinary(fs: LinkedFileSystem, paths: ManagedPaths):
   }
 }
 
-interface InstalledBinary {
+export interface InstalledBinary {
   readonly version: string;
   readonly path: string;
   readonly sizeBytes: number;
 }
 
-/** The first {@link BINARIES_SHOWN_MAX} managed binaries by name, and how many more there are. */
-export async function installedBinaries(
-  fs: FileSystem,
-  paths: ManagedPaths,
-): Promise<{ readonly binaries: InstalledBinary[]; readonly moreBinaries: number }> {
+/** Orders the names of binaries, lowest version first. */
+export function byVersion(a: string, b: string): number {
+  // A numeric collator would load ICU's tables into the updater. The tilde puts 1.0.0 after 1.0.0-rc.1.
+  const key = (name: string) => `${name.replace(/\d+/g, (digits) => digits.padStart(10, "0"))}~`;
+  return key(a) < key(b) ? -1 : 1;
+}
+
+/** All managed binaries, lowest version first. The times of their files mean nothing on a device without a clock. */
+export async function installedAgents(fs: FileSystem, paths: ManagedPaths): Promise<InstalledBinary[]> {
   const found: InstalledBinary[] = [];
-  for (const name of (await fs.list(paths.binariesDirectory)).sort()) {
+  for (const name of (await fs.list(paths.binariesDirectory)).sort(byVersion)) {
     const path = `${paths.binariesDirectory}/${name}`;
     const version = managedVersion(paths, path);
     const info = version === undefined ? null : await fs.stat(path);
     if (version !== undefined && info?.kind === "file") found.push({ version, path, sizeBytes: info.sizeBytes });
   }
+  return found;
+}
+
+/** The first {@link BINARIES_SHOWN_MAX} managed binaries, and how many more there are. */
+export async function installedBinaries(
+  fs: FileSystem,
+  paths: ManagedPaths,
+): Promise<{ readonly binaries: InstalledBinary[]; readonly moreBinaries: number }> {
+  const found = await installedAgents(fs, paths);
   const binaries = found.slice(0, BINARIES_SHOWN_MAX);
   return { binaries, moreBinaries: found.length - binaries.length };
 }

@@ -13,6 +13,7 @@ import { joinPath } from "../../lib/durable/path.ts";
 import { type BlockIndex, indexBlocks } from "../../lib/fetch/block_index.ts";
 import type { IndexedArtifact } from "../../lib/fetch/fetcher.ts";
 import { DELTA_CHUNK_BYTES } from "../../lib/fetch/transfer.ts";
+import { byVersion } from "./binaries.ts";
 
 /** Installed binaries that are searched for blocks: each takes seconds to read from an SD card. */
 const DELTA_SEEDS_MAX = 3;
@@ -31,10 +32,8 @@ interface Segment {
 
 /** The binaries worth searching: the running one, then the highest versions. Scripts are too small to count. */
 export async function findSeeds(fs: FileSystem, directory: string, runningPath?: string): Promise<string[]> {
-  // A numeric collator would load ICU's tables into the updater.
-  const key = (name: string) => name.replace(/\d+/g, (digits) => digits.padStart(10, "0"));
   const installed = (await fs.list(directory)).filter((name) => name.startsWith("fleet-agent-v"))
-    .sort((a, b) => key(a) < key(b) ? 1 : -1).map((name) => joinPath(directory, name));
+    .sort(byVersion).reverse().map((name) => joinPath(directory, name));
   const seeds: string[] = [];
   for (const path of new Set(runningPath === undefined ? installed : [runningPath, ...installed])) {
     const info = await fs.stat(path);

@@ -14,6 +14,7 @@ import {
   differsOnlyInDetail,
   type Failure,
   isActive,
+  isQuarantined,
   publicPhase,
   statusOf,
   type UpdaterRecord,
@@ -23,7 +24,7 @@ import { reasonOfCode } from "../../contracts/upgrade_reasons.ts";
 import { Backoff } from "../../lib/async.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import type { FileSystem } from "../../lib/durable/file_system.ts";
+import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import { selectLink } from "../../lib/durable/replace_file.ts";
 import type { Fetcher } from "../../lib/fetch/fetcher.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -33,6 +34,7 @@ import type { ServiceManager } from "../services/service_manager.ts";
 import { prepareCandidate } from "./candidate.ts";
 import type { JournalStore } from "./journal_store.ts";
 import type { Prober } from "./probe.ts";
+import { deleteSurplusAgents } from "./retention.ts";
 import { type AgentEffect, type AgentEvent, recover, transition } from "./transitions.ts";
 import { judgeStart, judgeStop } from "./verdict.ts";
 
@@ -43,7 +45,7 @@ const WITHDRAWN: Failure = {
 };
 
 interface EffectContext {
-  readonly fs: FileSystem;
+  readonly fs: LinkedFileSystem;
   readonly paths: ManagedPaths;
   readonly fetcher: Fetcher;
   readonly prober: Prober;
@@ -123,6 +125,21 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
     const { log } = this.#context;
     if (store.problem === undefined) log.state("journal", "the journal is writable", {}, "debug");
     else log.state("journal", "upgrades are blocked until the journal is writable", { error: store.problem }, "error");
+  }
+
+  /** Deletes old agents if they take too much space. Does nothing while an upgrade or a repair may still need any. */
+  deleteOldAgents(): Promise<void> {
+    return this.betweenCommits(async () => {
+      if (isActive(this.record) || isQuarantined(this.record)) return;
+      // After a failed write, the journal on disk may name other agents than the record in memory.
+      if (this.#store.problem !== undefined) return;
+      try {
+        await deleteSurplusAgents(this.#context, this.record);
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        this.#context.log.warn("cannot delete old agents", { error: errorText(error) });
+      }
+    });
   }
 
   protected override async persist(next: UpdaterRecord): Promise<void> {

@@ -12,6 +12,7 @@ import { bounded, instantAt } from "../../contracts/formats.ts";
 import {
   type Failure,
   JOURNAL_HISTORY_MAX,
+  lastCommit,
   publicPhase,
   type Step,
   type Transaction,
@@ -248,8 +249,9 @@ function begin(record: UpdaterRecord, event: EventOf<"AttemptAccepted">): AgentO
     transitions: [{ phase: "preparing", at }],
     bootId,
   });
-  if (event.alreadySelected) return { record: ended(record, moveTo(transaction, atMs, { phase: "committed" })) };
-  return { record: { ...record, transaction }, effect: { kind: "PrepareCandidate", attempt, targetPath } };
+  const begun = defined({ ...record, transaction, earlierCommit: lastCommit(record) });
+  if (event.alreadySelected) return { record: ended(begun, moveTo(transaction, atMs, { phase: "committed" })) };
+  return { record: begun, effect: { kind: "PrepareCandidate", attempt, targetPath } };
 }
 
 /** Rolls back an upgrade that had finished, so that it ends as failed and the operator does not repeat it. */
@@ -338,7 +340,7 @@ function moveTo(now: Transaction, atMs: number, { phase, step = "none", failure 
 }
 
 /** Adds the outcome to the history. An attempt has one entry, so a repair replaces its `rollback-failed`. */
-function ended({ history }: UpdaterRecord, transaction: Transaction): UpdaterRecord {
+function ended(record: UpdaterRecord, transaction: Transaction): UpdaterRecord {
   const outcome: AttemptOutcome = defined({
     attemptId: transaction.attempt.attemptId,
     attemptDigest: transaction.digest,
@@ -346,8 +348,8 @@ function ended({ history }: UpdaterRecord, transaction: Transaction): UpdaterRec
     at: transaction.updatedAt,
     reason: transaction.finding?.reason,
   });
-  const others = history.filter(({ attemptId }) => attemptId !== outcome.attemptId);
-  return { transaction, history: [...others, outcome].slice(-JOURNAL_HISTORY_MAX) };
+  const others = record.history.filter(({ attemptId }) => attemptId !== outcome.attemptId);
+  return { ...record, transaction, history: [...others, outcome].slice(-JOURNAL_HISTORY_MAX) };
 }
 
 function probe({ targetPath, attempt }: Transaction): AgentEffect {

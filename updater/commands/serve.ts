@@ -43,6 +43,7 @@ import type { UpgradeHost } from "../system_upgrade/ports.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
 import type { BootFacts } from "../system_upgrade/transitions.ts";
 import { readHold } from "./hold.ts";
+import { isInstallerRunning, keepDeletingOldAgents } from "./old_agents.ts";
 import { readPackageProblem, trialEnded } from "./takeover.ts";
 
 /** Least time between checks of the journal and the reserves, in ms. A request on the socket triggers the next. */
@@ -283,7 +284,11 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   systemUpgrades.proceed();
   // Recovery starts the agent itself, and would only stop one that was started here.
   if (!isActive(machine.record)) services.ensureRunning();
-  const maintenance = maintainStores(updater, { requested, announce: socket.readState }, log, closing.signal);
+  const isInstalling = () => isInstallerRunning(paths);
+  const maintenance = Promise.all([
+    maintainStores(updater, { requested, announce: socket.readState }, log, closing.signal),
+    keepDeletingOldAgents({ machine, clock: systemClock, isInstalling }, closing.signal),
+  ]);
   const fatal = await Promise.race([updater.failed, aborted(signal)]);
 
   await notifier.notify({ stopping: true });

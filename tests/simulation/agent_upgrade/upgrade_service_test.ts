@@ -17,6 +17,9 @@ import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";
+import { keepDeletingOldAgents } from "../../../updater/commands/old_agents.ts";
+import { installedAgents } from "../../../updater/agent_upgrade/binaries.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { NO_SYSTEM_UPGRADES } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 
 const [GOOD] = SCENARIOS;
@@ -291,4 +294,45 @@ Deno.test("a withdrawn attempt never replaces the agent, and withdrawing another
     assert(response.ok);
     assertEquals([response.outcome?.phase, response.outcome?.reason, process.running?.version], expected);
   }
+});
+
+/** An updater on a nearly full disk that also holds two old agents. */
+async function withOldAgents(held = false): Promise<Updater & { readonly versions: () => Promise<string[]> }> {
+  const updater = await openUpdater(held);
+  const { disk } = updater;
+  for (const version of ["0.8.0", "0.9.0"]) {
+    await replaceFile(disk, binaryPath(PATHS, version), agentBinary(version), { mode: 0o755 });
+  }
+  disk.setFreeBlocks(32_768);
+  return { ...updater, versions: async () => (await installedAgents(disk, PATHS)).map(({ version }) => version) };
+}
+
+Deno.test("keepDeletingOldAgents() waits for the installer, then deletes at once and after each upgrade", async () => {
+  const { machine, service, versions } = await withOldAgents();
+  const clock = new FakeClock();
+  const ending = new AbortController();
+  let installs = true;
+  const loop = keepDeletingOldAgents({ machine, clock, isInstalling: () => Promise.resolve(installs) }, ending.signal);
+  await clock.advance(60_000);
+  assertEquals(await versions(), ["0.8.0", "0.9.0", "1.0.0"]);
+  installs = false;
+  await clock.advance(60_000);
+  assertEquals(await versions(), ["0.9.0", "1.0.0"]);
+  await service.upgrade(attemptWith(), attemptWith(), NEVER);
+  await clock.advance(1);
+  assertEquals(await versions(), ["1.0.0", "2.0.0"]);
+  ending.abort();
+  await loop;
+});
+
+Deno.test("deleteOldAgents() deletes nothing during an upgrade, or while the link selects no agent", async () => {
+  const { disk, machine, release, service, versions } = await withOldAgents(true);
+  const upgrade = service.upgrade(attemptWith(), attemptWith(), NEVER);
+  await machine.until(({ transaction }) => transaction !== null, NEVER);
+  await machine.deleteOldAgents();
+  release();
+  await upgrade;
+  await disk.remove(PATHS.agentLink);
+  await machine.deleteOldAgents();
+  assertEquals(await versions(), ["0.8.0", "0.9.0", "1.0.0", "2.0.0"]);
 });

@@ -44,6 +44,12 @@ export async function assertLegalEnd(
   assertEquals(selected, binaryPath(PATHS, version), `${what}: selects ${selected} in ${phase}`);
   const agent = await readAgent(disk, selected ?? "");
   assertEquals(agent?.version, version, `${what}: the selected binary is not whole`);
+  const previous = await readAgent(disk, binaryPath(PATHS, "1.0.0"));
+  assertEquals(previous?.version, "1.0.0", `${what}: the previous agent is gone`);
+  // Of the old agents, only the one before the selected agent may stay.
+  for (const old of scenario.oldAgents?.slice(0, phase === "complete" ? undefined : -1) ?? []) {
+    assertEquals(await disk.stat(binaryPath(PATHS, old)), null, `${what}: ${old} is left`);
+  }
   // A previous agent that cannot start is not brought back by anything; its own scenario is about that.
   if (version === "2.0.0" || scenario.previous !== "exits-1") {
     assertEquals(process.running?.version, version, `${what}: the agent does not run`);

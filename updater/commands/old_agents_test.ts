@@ -1,0 +1,21 @@
+import { assertEquals } from "@std/assert";
+import { managedPaths } from "../../contracts/managed_paths.ts";
+import { acquireLock } from "../../lib/durable/process_lock.ts";
+import { isInstallerRunning } from "./old_agents.ts";
+
+Deno.test("isInstallerRunning() follows the lock that install.sh takes", async () => {
+  const script = await Deno.readTextFile(new URL("../../install.sh", import.meta.url));
+  const [, lockPath] = /exec 9>"\$root(.+)"/.exec(script) ?? [];
+  const root = await Deno.makeTempDir();
+  try {
+    const paths = managedPaths(root);
+    await Deno.mkdir(paths.runDirectory, { recursive: true });
+    assertEquals(await isInstallerRunning(paths), false);
+    const lock = await acquireLock(`${root}${lockPath}`);
+    assertEquals(await isInstallerRunning(paths), true);
+    lock?.release();
+    assertEquals(await isInstallerRunning(paths), false);
+  } finally {
+    await Deno.remove(root, { recursive: true });
+  }
+});
