@@ -1,12 +1,13 @@
 /**
- * When a change window opens and closes in a time zone. It uses `Intl`, because compiled programs may run on a runtime
- * without `Temporal`.
+ * When a change window opens and closes in a time zone.
  *
  * @module
  */
 import { type ChangeWindow, WEEKDAYS } from "../contracts/change_window.ts";
 import { decodeError } from "../contracts/codec.ts";
 import type { FleetError } from "../contracts/errors.ts";
+import { isBuiltInTimeZone, loadTimeZone } from "./time_zones.ts";
+import type { ZoneOffsets } from "./tzif.ts";
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
@@ -14,8 +15,10 @@ const DAY_MS = 86_400_000;
 const OFFSET_STEP_MS = 15 * MINUTE_MS;
 /** How far away a window can be, in days: two weeks, if daylight saving time skips a weekly one. */
 const SEARCHED_DAYS = 16;
-/** How many answers of `Intl`, which is slow, are remembered. Devices choose the zones, so there must be a limit. */
+/** How many zones and times, which are slow to find, are remembered. Devices choose the zones, so there must be a limit. */
 const REMEMBERED_MAX = 4_096;
+/** How long they are remembered, in ms. An operator may run for years, and tzdata is upgraded meanwhile. */
+const REMEMBERED_MS = 60 * MINUTE_MS;
 
 /** One occurrence of a window. */
 export interface Opening {
@@ -23,33 +26,31 @@ export interface Opening {
   readonly closesMs: number;
 }
 
-const formats = new Map<string, Intl.DateTimeFormat | null>();
+const zones = new Map<string, ZoneOffsets | null>();
 const instants = new Map<string, number>();
+let rememberedSinceMs = performance.now();
 
 function remembered<V>(known: Map<string, V>, key: string, find: () => V): V {
+  if (performance.now() - rememberedSinceMs >= REMEMBERED_MS) {
+    zones.clear();
+    instants.clear();
+    rememberedSinceMs = performance.now();
+  }
   if (known.size >= REMEMBERED_MAX) known.clear();
   if (!known.has(key)) known.set(key, find());
   return known.get(key) as V;
 }
 
-function formatOf(timeZone: string): Intl.DateTimeFormat | null {
-  return remembered(formats, timeZone, () => {
-    try {
-      return new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
-    } catch (error) {
-      if (!(error instanceof RangeError)) throw error;
-      return null;
-    }
-  });
+function zoneOf(name: string): ZoneOffsets | null {
+  return remembered(zones, name, () => loadTimeZone(name));
 }
 
 export function isTimeZone(name: string): boolean {
-  return formatOf(name) !== null;
+  return zoneOf(name) !== null;
 }
 
 function offsetMs(timeZone: string, atMs: number): number {
-  const [, sign, time = "00:00"] = /GMT([+-])(\d\d:\d\d)/.exec(formatOf(timeZone)?.format(atMs) ?? "") ?? [];
-  return sign === "-" ? -sinceMidnightMs(time) : sinceMidnightMs(time);
+  return zoneOf(timeZone)?.(atMs) ?? 0;
 }
 
 function sinceMidnightMs(time: string): number {
@@ -105,10 +106,10 @@ export function localTimeText(timeZone: string, atMs: number): string {
   return `${WEEKDAYS[local.getUTCDay()]} ${local.toISOString().slice(0, 16).replace("T", " ")}`;
 }
 
-/** What the decoder cannot know without the runtime's list of zones. */
+/** What the decoder cannot know without the runtime's list of zones. A manifest is valid on every machine or on none. */
 export function timeZoneProblems(window: ChangeWindow | undefined, path: string): FleetError[] {
   const name = window?.timeZone;
   // A fixed offset is an hour off for half of the year, and the sign of Etc/GMT+2 is the opposite of the usual one.
-  if (name === undefined || (isTimeZone(name) && !/^EST$|^MST$|[+-]\d/i.test(name))) return [];
+  if (name === undefined || (isBuiltInTimeZone(name) && !/^EST$|^MST$|[+-]\d/i.test(name))) return [];
   return [decodeError(`${path}.timeZone`, "must be UTC or the time zone of a place, such as Europe/Berlin")];
 }

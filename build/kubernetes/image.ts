@@ -10,6 +10,7 @@ import { parseArgs, promisify } from "node:util";
 import { errorText } from "../../contracts/errors.ts";
 import { version as versionText } from "../../contracts/formats.ts";
 import { OCI_ARCHITECTURES, OCI_MANIFEST_TYPE, type OciDescriptor, ociTag } from "../../contracts/oci_artifact.ts";
+import { TZDATA_DIRECTORY } from "../../lib/time_zones.ts";
 import { REPOSITORY_ROOT } from "../bundle.ts";
 import { putDocument, writeIndex } from "../oci_layout.ts";
 import { PROGRAMS } from "../programs.ts";
@@ -21,7 +22,7 @@ import { denoArguments } from "../script_header.ts";
 
 const USAGE = `usage: ./dev image [--version V] [--out DIR]
 
-Makes the operator's container image for this machine's architecture. Needs Linux with glibc, and GNU tar.
+Makes the operator's container image for this machine's architecture. Needs Linux with glibc, GNU tar and tzdata.
 
   --version V  the operator's version, and the image's tag; default: the one in deno.json
   --out DIR    the OCI layout, replaced whole; default: dist/image`;
@@ -32,11 +33,13 @@ const OPERATOR = "/usr/lib/harmony-fleet/fleet-operator";
 const MARK = "fleet-operator.digest";
 /** Before 2.34, glibc loads these for the first name lookup, so ldd does not list them. */
 const RESOLVER_LIBRARIES = ["libnss_dns.so.2", "libnss_files.so.2", "libresolv.so.2"];
+/** Second copies of all zones, and a link to this machine's own zone. */
+const NOT_ZONES = new Set(["posix", "right", "localtime"]);
 const REPRODUCIBLE_TAR = ["--format=ustar", "--sort=name", "--mtime=@0", "--owner=0", "--group=0", "--numeric-owner"];
 
 const run = promisify(execFile);
 
-/** Returns the image's digest. The same sources, deno and C libraries give the same one. */
+/** Returns the image's digest. The same sources, deno, C libraries and tzdata give the same one. */
 export async function buildImage(version: string, outDir: string): Promise<string> {
   let digest = "";
   await replaceFolder(outDir, { mark: MARK }, async (folder) => {
@@ -99,6 +102,20 @@ async function addOperator(root: string, version: string): Promise<void> {
   const notices = await thirdPartyNotices([PROGRAMS["fleet-operator"]]);
   await Deno.writeTextFile(join(root, dirname(OPERATOR), NOTICES_FILE), notices);
   await buildScript({ program: "fleet-operator", version, outPath: join(root, OPERATOR), denoPath: DENO });
+  if (!existsSync(join(TZDATA_DIRECTORY, "UTC"))) {
+    throw new Error(`Cannot build the image: ${TZDATA_DIRECTORY} has no time zones; install tzdata`);
+  }
+  await addTimeZones(root, TZDATA_DIRECTORY);
+}
+
+/** Change windows follow these rules, which are newer than Deno's. Links become files. */
+async function addTimeZones(root: string, directory: string): Promise<void> {
+  for await (const { name } of Deno.readDir(directory)) {
+    if (NOT_ZONES.has(name)) continue;
+    const path = join(directory, name);
+    if ((await Deno.stat(path)).isDirectory) await addTimeZones(root, path);
+    else await copy(path, join(root, path));
+  }
 }
 
 async function copy(source: string, target: string): Promise<void> {

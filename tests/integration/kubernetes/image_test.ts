@@ -7,6 +7,8 @@ import { assert, assertEquals } from "@std/assert";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { buildImage } from "../../../build/kubernetes/image.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
+import { TZDATA_DIRECTORY } from "../../../lib/time_zones.ts";
+import { runProgram } from "../../../testing/run_program.ts";
 import { ApiServer, missingApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
 import { sampleOf } from "../../../testing/samples/resource_corpus.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
@@ -77,7 +79,7 @@ Deno.test.afterAll(() => Deno.remove(imageParent, { recursive: true }));
 const IMAGE = `${imageParent}/image`;
 let built: Promise<string> | undefined;
 
-/** Its digest. Both tests take the same first build. */
+/** Its digest. The tests take the same first build. */
 const firstBuild = () => built ??= buildImage(VERSION, IMAGE);
 
 const missing = missingApiServer() ?? await podmanMissing();
@@ -121,6 +123,14 @@ Deno.test({
     await podman("stop", "--time=60", "operator");
     assertEquals(await podman("inspect", "--format={{.State.ExitCode}}", "operator"), "0");
   },
+});
+
+Deno.test("the image has this machine's time zones", async () => {
+  const blob = (digest: string) => `${IMAGE}/blobs/${digest.replace(":", "/")}`;
+  const { layers } = JSON.parse(await Deno.readTextFile(blob(await firstBuild())));
+  const zone = `${TZDATA_DIRECTORY}/America/Vancouver`;
+  await runProgram("tar", ["-xf", blob(layers.at(-1).digest), "-C", imageParent, `.${zone}`]);
+  assertEquals(await Deno.readFile(imageParent + zone), await Deno.readFile(zone));
 });
 
 Deno.test("the same sources give the same image", async () => {

@@ -1,0 +1,58 @@
+/**
+ * Finds a time zone's rules. Governments change them every year. The machine's tzdata gets those changes with its
+ * system upgrades, whereas the rules inside the runtime are as old as the program, so they are only the fallback.
+ *
+ * @module
+ */
+import { readFileSync } from "node:fs";
+import { accepts } from "../contracts/codec.ts";
+import { timeZoneName } from "../contracts/inventory.ts";
+import { parseTzif, type ZoneOffsets } from "./tzif.ts";
+
+/** Where Linux and macOS install tzdata. */
+export const TZDATA_DIRECTORY = "/usr/share/zoneinfo";
+
+const MINUTE_MS = 60_000;
+
+/** Null if neither tzdata nor the runtime knows the zone. */
+export function loadTimeZone(name: string, directory = TZDATA_DIRECTORY): ZoneOffsets | null {
+  const installed = installedZone(name, directory);
+  if (installed !== null) return installed;
+  const format = builtInFormat(name);
+  if (format === null) return null;
+  // The runtime also takes other spellings, and old names such as Canada/Pacific, which Debian 13 no longer installs.
+  return installedZone(format.resolvedOptions().timeZone, directory) ?? ((atMs) => builtInOffsetMs(format, atMs));
+}
+
+/** Reads no file, so it needs no permission. */
+export function isBuiltInTimeZone(name: string): boolean {
+  return builtInFormat(name) !== null;
+}
+
+function installedZone(name: string, directory: string): ZoneOffsets | null {
+  // Devices choose the name. A valid one has no dot, so it cannot lead out of the directory.
+  if (!accepts(timeZoneName, name)) return null;
+  let bytes: Uint8Array;
+  try {
+    bytes = readFileSync(`${directory}/${name}`);
+  } catch {
+    return null;
+  }
+  return parseTzif(bytes);
+}
+
+/** It uses `Intl`, because compiled programs may run on a runtime without `Temporal`. */
+function builtInFormat(timeZone: string): Intl.DateTimeFormat | null {
+  try {
+    return new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    return null;
+  }
+}
+
+function builtInOffsetMs(format: Intl.DateTimeFormat, atMs: number): number {
+  const [, sign, hours = 0, minutes = 0] = /GMT([+-])(\d\d):(\d\d)/.exec(format.format(atMs)) ?? [];
+  const offsetMs = (Number(hours) * 60 + Number(minutes)) * MINUTE_MS;
+  return sign === "-" ? -offsetMs : offsetMs;
+}
