@@ -376,7 +376,10 @@ function* vitalsAdvice({ heartbeat, nowMs }: DeviceDetails): Iterable<Advice> {
   const leftMs = credentialsExpireAt === undefined ? Infinity : Date.parse(credentialsExpireAt) - nowMs;
   if (leftMs < CREDENTIALS_EXPIRY_WARNING_MS) {
     const problem = `A credential or certificate ${leftMs < 0 ? "expired" : "expires"} at ${credentialsExpireAt}`;
-    yield advise("CredentialsExpire", problem, ["renew it, or the device will be unable to reconnect"]);
+    yield advise("CredentialsExpire", problem, [
+      "replace it while the device still connects",
+      "if it is the CA of NATS: fleetctl nats move --trust FILE",
+    ]);
   }
 }
 

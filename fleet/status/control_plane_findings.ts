@@ -11,7 +11,7 @@ import { age, counted, joined, partialList } from "../display/format.ts";
 import { type Finding, instantOf } from "./finding.ts";
 import { joinFindings } from "./join_findings.ts";
 
-/** Time left from which expiring credentials are urgent, in ms: a weekend. Afterwards the device needs a visit. */
+/** Time left from which expiring credentials are urgent, in ms: a weekend. Afterwards the device may be locked out. */
 export const CREDENTIALS_EXPIRY_URGENT_MS = 2 * 24 * 3_600_000;
 
 /** What follows when no operator works, whatever keeps it from working. */

@@ -211,7 +211,7 @@ function* credentials({ counts, firstToExpire }: FleetView, nowMs: number): Iter
     what: `A credential or certificate expires within ${age(withinMs)} on ${devices}`,
     why: [`The first ${atMs < nowMs ? "expired" : "expires"} at ${instantOf(atMs)}, on ${firstToExpire}`],
     since: instantOf(atMs - withinMs),
-    next: "Unless it is renewed, the device cannot reconnect and needs a visit",
+    next: "Replace it while the device still connects; 'fleetctl nats move' replaces the CA of NATS without a visit",
     command: shell`fleetctl describe device ${firstToExpire}`,
   };
 }

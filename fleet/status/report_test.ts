@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import type { TaskScheduleStatus } from "../../contracts/task_schedule.ts";
@@ -194,6 +194,11 @@ Deno.test("credentials are reported two weeks ahead, and are urgent in the last 
     fleetOf([1, { credentialsExpireAt: ago(-DAY_MS) }], [1, { credentialsExpireAt: ago(123) }]),
   );
   assertEquals(findings[0]?.command, "fleetctl describe device g1-1");
+});
+
+Deno.test("a device that still connects with an expired certificate is said to need nats move, and no visit", async () => {
+  const { findings: [finding] } = await reportOf(fleetOf([1, { credentialsExpireAt: ago(DAY_MS) }]));
+  assertMatch(finding?.next ?? "", /'fleetctl nats move' .* without a visit/);
 });
 
 Deno.test("work left undone reveals a stopped operator", async () => {
