@@ -143,13 +143,18 @@ export class MixedFleet implements AsyncDisposable {
   }
 
   /** Makes an agent that is built already the release `agent` of all devices. */
-  async releaseProgram(version: string, { path, sha256, sizeBytes }: BuiltScript): Promise<void> {
+  async releaseProgram(
+    version: string,
+    { path, sha256, sizeBytes }: BuiltScript,
+    settings: Manifest = {},
+  ): Promise<void> {
     const url = await this.fleet.publishFile(path);
     await this.apply(resource("AgentRelease", "agent", {
       version,
       artifacts: [{ arch: Deno.build.arch, form: "script", url, sha256, maxBytes: sizeBytes }],
       allowedGroups: ["edge"],
       targetSelector: {},
+      ...settings,
     }));
   }
 

@@ -139,10 +139,7 @@ class Recorder {
         prepared: isQuick || isKiosk ? Promise.resolve() : new Promise(() => {}),
       });
       const deployments = new modules.ScriptedWorkloads(bus, id, {
-        outcome: (name) => {
-          if (isQuick || !this.#isChanging) return "ready";
-          return name === "web-held" ? "failed" : "pending";
-        },
+        outcome: () => isQuick || !this.#isChanging ? "ready" : "pending",
       });
       return [device.run(signal), deployments.run(signal)];
     });
@@ -192,10 +189,10 @@ class Recorder {
     for (const name of ["web", "web-held", "db", "db-held"]) await untilWave(name, 10, 4);
     const crash = { phase: "failed", reason: "ContainerRestarts", error: "app: restarted 3 times" } as const;
     for (const id of SHOPS) await this.#fleet.endPending(id, "db-held", crash);
-    for (const name of ["agent-held", "db-held"]) await untilHeld(name);
+    const exit = { phase: "failed", reason: "ContainerFailed", error: "app: exited with 1" } as const;
+    for (const id of SHOPS) await this.#fleet.endPending(id, "web-held", exit);
+    for (const name of ["agent-held", "db-held", "web-held"]) await untilHeld(name);
     for (const id of LATE) await this.#admin(`device unhold ${id}`);
-    // A failed wave holds a rollout only once a device waits for the next.
-    await untilHeld("web-held");
     await untilWave("agent", 10, 3);
     await this.#apply(deployment("soaking", ["kiosks"], { env: { EDITION: "2" } }, SOAK_SECONDS));
     const rollouts = await this.#fleet.bus.bucket(BUCKETS.releaseRollout);

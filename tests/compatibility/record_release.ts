@@ -85,9 +85,16 @@ async function addScheduleAndHold(mixed: MixedFleet): Promise<void> {
   await mixed.run("device", "hold", "device-1", "--reason", "new disk", "--until", "1h");
 }
 
+async function untilStable({ fleet }: MixedFleet, key: string, count: number): Promise<void> {
+  const rollouts = await fleet.bus.bucket(BUCKETS.releaseRollout);
+  await until(`${count} versions in ${key}`, async () => {
+    const entry = await rollouts.get(key);
+    return entry !== null && JSON.parse(new TextDecoder().decode(entry.value)).versions.length === count;
+  });
+}
+
 /** A deployment whose entries need schema 5, with two stable versions. */
 async function addStableVersions(mixed: MixedFleet): Promise<void> {
-  const rollouts = await mixed.fleet.bus.bucket(BUCKETS.releaseRollout);
   for (const edition of [1, 2]) {
     const container = {
       name: "app",
@@ -102,10 +109,7 @@ async function addStableVersions(mixed: MixedFleet): Promise<void> {
       soakSeconds: 0,
       podmanV0: { containers: [container] },
     }));
-    await until(`edition ${edition} to be stable`, async () => {
-      const entry = await rollouts.get(`${STABLE_VERSIONS_PREFIX.FleetDeployment}owned`);
-      return entry !== null && JSON.parse(new TextDecoder().decode(entry.value)).versions.length === edition;
-    });
+    await untilStable(mixed, `${STABLE_VERSIONS_PREFIX.FleetDeployment}owned`, edition);
   }
 }
 
@@ -173,8 +177,9 @@ await mixed.apply(resource("FleetDeployment", "broken", {
   podmanV0: { containers: [{ name: "app", image: "registry.example/none:1" }] },
 }));
 await untilReported(bus, ["broken 1 failed ImageUnavailable", "web 1 ready"], device.id);
-await mixed.releaseProgram("0.2.0", await modules.buildAgent(directory, { version: "0.2.0" }));
+await mixed.releaseProgram("0.2.0", await modules.buildAgent(directory, { version: "0.2.0" }), { soakSeconds: 0 });
 await mixed.ends("0.2.0");
+await untilStable(mixed, `${STABLE_VERSIONS_PREFIX.AgentRelease}agent`, 1);
 await mixed.releaseProgram("0.3.0", await modules.buildAgent(directory, { version: "0.3.0", defect: "exits-1" }));
 await mixed.ends("0.3.0");
 await addStableVersions(mixed);

@@ -39,10 +39,12 @@ Deno.test(`${stored.name}: today's operator and fleetctl take over`, async (t) =
     assertEquals((await store.get("Device", "device-1"))?.status?.systemUpgradedAt, undefined);
   });
 
-  await t.step("an undo goes back to the earlier stable version", async () => {
+  await t.step("an undo goes back to the stable version of a deployment or a release", async () => {
     await succeeds(`--config ${configFile} deployment undo owned --yes`);
     const [container] = (await store.get("FleetDeployment", "owned"))?.spec.podmanV0.containers ?? [];
     assertEquals([container?.env, container?.volumes?.[0]?.uid], [{ EDITION: "1" }, 1_000]);
+    await succeeds(`--config ${configFile} release undo agent --yes`);
+    assertEquals((await store.get("AgentRelease", "agent"))?.spec.version, "0.2.0");
   });
 });
 
