@@ -331,7 +331,7 @@ const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>
   ProtectedRemoval: FIND_CONFLICT,
   IndexRefreshFailed: "fix or remove the unreachable repository in /etc/apt/sources.list*",
   SignatureInvalid: "install the repository's new keyring on the device",
-  RebootRefused: "on the device, see what is blocking the reboot: systemd-inhibit --list",
+  RebootRefused: "on the device, see what is blocking the reboot: systemd-inhibit --list; lslocks | grep dpkg",
 };
 
 /** Only the latest upgrade counts: a success supersedes earlier failures. */

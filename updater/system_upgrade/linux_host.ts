@@ -13,6 +13,7 @@ import type { Logger } from "../../lib/log.ts";
 import { REBOOT_RETRY_MS, REBOOT_RETRY_WINDOW_MS, type UpdaterBounds } from "../config.ts";
 import { PROCESS_POLL_MS } from "../services/processes.ts";
 import { isSystemStopping, SYSTEM_TOOL_TIMEOUT_MS, type SystemTool } from "../services/systemd/system_tool.ts";
+import { dpkgLockHolder } from "./dpkg_lock.ts";
 import type { StepResult, UnitCommand, UpgradeHost } from "./ports.ts";
 import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
 
@@ -82,9 +83,8 @@ export class LinuxHost implements UpgradeHost {
     const endMs = clock.monotonicMs() + loweredBound(REBOOT_RETRY_WINDOW_MS, bounds?.rebootRetryWindowMs);
     for (;;) {
       if (await this.#isStopping(signal)) return await this.#waitToBeStopped(signal);
-      const [inhibitor] = parseInhibitors(await this.#askLogind("call", "ListInhibitors", signal));
-      let problem = `inhibited by ${inhibitor}`;
-      if (inhibitor === undefined) {
+      let problem = await this.#obstacle(signal);
+      if (problem === undefined) {
         const run = await command(REBOOT, APT_LOOK_TIMEOUT_MS, signal);
         if (await this.#waitForShutdown(signal)) return await this.#waitToBeStopped(signal);
         problem = run.lines.at(-1) ?? (run.succeeded ? "the request was accepted but had no effect" : "no output");
@@ -96,6 +96,14 @@ export class LinuxHost implements UpgradeHost {
       }
       await clock.sleep(loweredBound(REBOOT_RETRY_MS, bounds?.rebootRetryMs), signal);
     }
+  }
+
+  /** What a shutdown would interrupt now. */
+  async #obstacle(signal: AbortSignal): Promise<string | undefined> {
+    const [inhibitor] = parseInhibitors(await this.#askLogind("call", "ListInhibitors", signal));
+    if (inhibitor !== undefined) return `inhibited by ${inhibitor}`;
+    const holder = await dpkgLockHolder(this.#options.tool, signal);
+    return holder === undefined ? undefined : `the package database is locked by ${holder}`;
   }
 
   /** A delay inhibitor can postpone the shutdown after the request is accepted. */

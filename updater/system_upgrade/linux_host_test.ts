@@ -3,16 +3,17 @@ import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
-import { REBOOT_RETRY_WINDOW_MS } from "../config.ts";
+import { REBOOT_RETRY_MS, REBOOT_RETRY_WINDOW_MS } from "../config.ts";
 import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, type ToolRun } from "../services/systemd/system_tool.ts";
 import { LinuxHost, parseInhibitors, REBOOT_UNDER_WAY_MS } from "./linux_host.ts";
 
 /** A machine that goes down, or does not, some time after it was told to. */
-function machine({ inhibited = false, refused = false, delayMs = 0 }) {
+function machine({ inhibited = false, refused = false, delayMs = 0, dpkgRunsMs = 0, hasPerl = true }) {
   const clock = new FakeClock();
   const disk = new MemoryFileSystem();
   let orderedMs = Number.POSITIVE_INFINITY;
   let orders = 0;
+  const dpkgEndMs = clock.monotonicMs() + dpkgRunsMs;
   const answer = (text: string): Promise<ToolRun> =>
     Promise.resolve({ end: "exit", exitCode: 0, stdout: new TextEncoder().encode(`${text}\n`), message: "" });
   const host = new LinuxHost({
@@ -20,6 +21,10 @@ function machine({ inhibited = false, refused = false, delayMs = 0 }) {
     clock,
     log: silentLogger,
     tool: (program, args) => {
+      if (program === "perl") {
+        if (!hasPerl) return Promise.resolve({ end: "broken", exitCode: -1, stdout: new Uint8Array(), message: "" });
+        return answer(clock.monotonicMs() < dpkgEndMs ? "dpkg (pid 812)" : "");
+      }
       if (args.includes("ListInhibitors")) {
         return answer(inhibited ? 'a(ssssuu) 1 "shutdown" "lab" "busy" "block" 0 7' : "a(ssssuu) 0");
       }
@@ -55,6 +60,29 @@ Deno.test("reboot() respects an inhibitor and names it", async () => {
   const result = await clock.advanceUntil(host.reboot(NEVER), 2 * REBOOT_RETRY_WINDOW_MS);
   assertEquals(result.ok ? "ok" : result.failure.error, "the device was not rebooted: inhibited by lab (busy)");
   assertEquals(orders(), 0);
+});
+
+Deno.test("reboot() waits until dpkg has ended", async () => {
+  const { clock, host, orders } = machine({ dpkgRunsMs: 60_000 });
+  const running = host.reboot(NEVER);
+  await clock.advance(59_000);
+  assertEquals(orders(), 0);
+  await clock.advance(REBOOT_RETRY_MS);
+  assertEquals(orders(), 1);
+  await clock.advanceUntil(running, 2 * REBOOT_UNDER_WAY_MS);
+});
+
+Deno.test("reboot() fails and names dpkg if dpkg does not end", async () => {
+  const { clock, host, orders } = machine({ dpkgRunsMs: Infinity });
+  const result = await clock.advanceUntil(host.reboot(NEVER), 2 * REBOOT_RETRY_WINDOW_MS);
+  const error = "the device was not rebooted: the package database is locked by dpkg (pid 812)";
+  assertEquals([result.ok ? "ok" : result.failure.error, orders()], [error, 0]);
+});
+
+Deno.test("reboot() goes ahead if it cannot look at dpkg's locks", async () => {
+  const { clock, host, orders } = machine({ hasPerl: false });
+  await clock.advanceUntil(host.reboot(NEVER), 2 * REBOOT_UNDER_WAY_MS);
+  assertEquals(orders(), 1);
 });
 
 Deno.test("reboot() waits for shutdown once it has begun, even if inhibitors delay it", async () => {

@@ -175,8 +175,8 @@ Deno.test("the oldest supported systemd supports everything that we use at run t
   assertEquals(await unknownTo(SETTINGS, settings), []);
   const options = [...found(updater, /"(--?[a-z][a-z-]*)["=]/g), ...found(installer, / (--?[a-z][a-z-]*)/g)];
   assert(options.length > 20);
-  // Those of sh and id.
-  assertEquals(await unknownTo(OPTIONS, options.filter((option) => !["-c", "-u"].includes(option))), []);
+  // Those of sh, perl and id.
+  assertEquals(await unknownTo(OPTIONS, options.filter((option) => !["-c", "-e", "-u"].includes(option))), []);
   assertEquals(await unknownTo(PROPERTIES, UNIT_PROPERTIES), []);
 });
 

@@ -301,6 +301,30 @@ const refusedReboot: Scenario = {
   },
 };
 
+const rebootAfterDpkg: Scenario = {
+  name: "apt-reboot-waits-for-dpkg",
+  title: "a dpkg that somebody else has started postpones the reboot until it has ended",
+  options: { updaterBounds: { ...FAST_APT, rebootRetryWindowMs: 120_000 } },
+  async run(lab) {
+    const { device } = lab;
+    await withApt(lab, [APP], async (apt) => {
+      await apt.repository.add(APP_2);
+      // The inhibitor keeps the device up after its upgrade, until dpkg has its locks. dpkg then waits for input.
+      await device.sh("systemd-run --quiet --unit=lab-inhibitor systemd-inhibit --what=shutdown sleep 1000");
+      const attempt = await apt.request();
+      await apt.inPhase(attempt, "rebooting");
+      await device.sh("systemd-run --quiet --unit=lab-dpkg sh -c 'sleep 1000 | dpkg --set-selections'");
+      await waitUntil("dpkg's lock", async () => (await device.sh("lslocks")).includes("dpkg"));
+      await device.sh("systemctl stop lab-inhibitor");
+      const updaterLog = () => device.sh("journalctl -b -u fleet-updater");
+      await waitUntil("the updater to wait", async () => (await updaterLog()).includes("locked by dpkg (pid "));
+      await device.sh("systemctl stop --no-block lab-dpkg");
+      await apt.reboots();
+      await apt.ended(attempt, "succeeded Upgraded");
+    });
+  },
+};
+
 const expiry: Scenario = {
   name: "apt-expiry",
   title: "an expired intent never starts, and one that waits for an unset clock starts once it is set",
@@ -358,6 +382,7 @@ export const SYSTEM_UPGRADES: readonly Scenario[] = ([
   systemUpgradeCuts,
   oldKernels,
   refusedReboot,
+  rebootAfterDpkg,
   expiry,
   corruptLedger,
 ] satisfies Scenario[]).map((scenario) => ({ ...scenario, tools: REPOSITORY_TOOLS }));

@@ -1,5 +1,5 @@
 /**
- * Runs systemd's command-line tools with limits on time and output, and with a fixed locale and format.
+ * Runs the system's command-line tools with limits on time and output, and with a fixed locale and format.
  *
  * @module
  */
@@ -26,7 +26,7 @@ export interface ToolRun {
 
 /** Never throws. */
 export type SystemTool = (
-  program: "systemctl" | "journalctl" | "systemd-run" | "busctl" | "/lib/systemd/systemd",
+  program: "systemctl" | "journalctl" | "systemd-run" | "busctl" | "/lib/systemd/systemd" | "perl",
   args: readonly string[],
   timeoutMs: number,
   signal: AbortSignal,
