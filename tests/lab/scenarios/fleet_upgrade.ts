@@ -7,12 +7,12 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import config from "../../../deno.json" with { type: "json" };
-import { buildRelease as buildEarlier } from "../../../testing/builds/earlier_release.ts";
+import { buildRelease as buildEarlier, nameOf } from "../../../testing/builds/earlier_release.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
-import { SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
+import { FOURTH_RELEASE, SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/kept_releases.ts";
 import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -22,8 +22,22 @@ import { buildRelease } from "../lab_release.ts";
 import { copy, shows, type } from "../root_shell.ts";
 import type { Scenario } from "../scenario.ts";
 
-const LOGINS = ["password", "zitadel", "token"] as const;
-type Login = (typeof LOGINS)[number];
+type Login = "password" | "zitadel" | "token";
+
+/** A fleet before its upgrade. */
+interface EarlierFleet {
+  readonly name: string;
+  readonly login: Login;
+  /** Of the release that sets it up. */
+  readonly commit: string;
+}
+
+const EARLIER_FLEETS: readonly EarlierFleet[] = [
+  { name: "password", login: "password", commit: SECOND_RELEASE },
+  { name: "zitadel", login: "zitadel", commit: SECOND_RELEASE },
+  { name: "token", login: "token", commit: THIRD_RELEASE },
+  { name: "latest", login: "token", commit: FOURTH_RELEASE },
+];
 
 const HOST = "nats.example.com";
 const ID = "device-7";
@@ -51,10 +65,10 @@ async function untilReady(server: Device, resource: string): Promise<void> {
 }
 
 /** Boots two empty machines with both release folders. They trust an issuer, and a web server that has today's folder. */
-async function prepare(lab: LabFleet, login: Login, stack: AsyncDisposableStack) {
+async function prepare(lab: LabFleet, commit: string, stack: AsyncDisposableStack) {
   await lab.device.cut();
   const [earlier, release] = [`${lab.fleet.directory}/earlier`, `${lab.fleet.directory}/release`];
-  const { source } = await buildEarlier(login === "token" ? THIRD_RELEASE : SECOND_RELEASE);
+  const { source } = await buildEarlier(commit);
   // An agent release replaces only an agent that has another version number.
   await buildRelease(earlier, source, ["--version", "0.1.0"]);
   await buildRelease(release);
@@ -140,9 +154,9 @@ async function stateOf(server: Device, device: Device) {
   return { authority, containers, resources };
 }
 
-async function upgradeFleet(lab: LabFleet, login: Login): Promise<void> {
+async function upgradeFleet(lab: LabFleet, { commit, login }: EarlierFleet): Promise<void> {
   await using stack = new AsyncDisposableStack();
-  const site = await prepare(lab, login, stack);
+  const site = await prepare(lab, commit, stack);
   const { device, releaseUrl, server } = site;
   await installEarlier(site, login);
   const before = await stateOf(server, device);
@@ -177,9 +191,11 @@ async function upgradeFleet(lab: LabFleet, login: Login): Promise<void> {
   assertMatch(await type(server, "fleetctl status"), /Nothing needs you/);
 }
 
-export const FLEET_UPGRADES: readonly Scenario[] = LOGINS.map((login) => ({
-  name: `upgrade-${login}-fleet`,
-  title: `a fleet that an earlier release set up with ${login} logins is upgraded, and no container restarts`,
+export const FLEET_UPGRADES: readonly Scenario[] = EARLIER_FLEETS.map((fleet) => ({
+  name: `upgrade-${fleet.name}-fleet`,
+  title: `a fleet that ${
+    nameOf(fleet.commit)
+  } set up with ${fleet.login} logins is upgraded, and no container restarts`,
   tools: ["git"],
-  run: (lab) => upgradeFleet(lab, login),
+  run: (lab) => upgradeFleet(lab, fleet),
 }));
