@@ -36,6 +36,12 @@ export function readFleet(
   });
 }
 
+interface ReviewOptions extends ChangeOptions {
+  readonly neverRemoves?: true;
+  /** Completes "This would …". It is worth a question even if no device would change anything. */
+  readonly directEffect?: string | undefined;
+}
+
 /**
  * Prints a change's effect for a dry run. Otherwise asks for confirmation if it affects running devices, but only on a
  * terminal, so that scripts keep working. Scripts are still told how many devices lose containers.
@@ -46,12 +52,12 @@ export function readFleet(
  */
 export async function reviewChange<K extends ResourceKind>(
   verb: string,
-  options: Target<K> & ChangeOptions & { readonly neverRemoves?: true },
+  options: Target<K> & ReviewOptions,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
   context: CommandContext,
 ): Promise<FleetImpact | undefined> {
   const { terminal } = context;
-  const { dryRun, kind, names, neverRemoves } = options;
+  const { directEffect, dryRun, kind, names, neverRemoves } = options;
   if (!dryRun && !willAsk(options, terminal)) {
     if (!neverRemoves) await noteRemovals(await countRemovals(options, change, context), terminal);
     return undefined;
@@ -61,8 +67,9 @@ export async function reviewChange<K extends ResourceKind>(
   const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
   const action = `${verb} ${partialList(shown, named.size)}`;
   const lines = startLines(effectiveStarts(impact), terminal.paint, named.size === 1 ? shown[0] : undefined);
-  if (dryRun || hasEffect(impact)) {
-    const effect = dryRun ? `${impactText(impact)} ${GROUPS_CAVEAT}` : impactText(impact);
+  if (dryRun || directEffect !== undefined || hasEffect(impact)) {
+    const effects = directEffect === undefined ? impactText(impact) : `${directEffect}, and ${impactText(impact)}`;
+    const effect = dryRun ? `${effects} ${GROUPS_CAVEAT}` : effects;
     await reviewConsequence({ action, effect, details: lines }, options, terminal);
   }
   return impact;

@@ -1,11 +1,12 @@
 /**
  * `--dry-run`, `--yes`, and the one way in which commands ask. Without a terminal nobody is asked and the command goes
- * ahead, so that scripts keep working.
+ * ahead, so that scripts keep working. The exceptions call {@link requireConfirmation}.
  *
  * @module
  */
 import type { Command } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
+import { inputError } from "../../lib/program.ts";
 import { indentedLines } from "../render/description.ts";
 import type { Terminal } from "../render/terminal.ts";
 
@@ -24,6 +25,23 @@ export function addYesOption(command: Command): Command {
 
 export function willAsk({ dryRun, yes }: ChangeOptions, terminal: Terminal): boolean {
   return !dryRun && !yes && terminal.canAsk;
+}
+
+/**
+ * Stops a command that would otherwise go ahead unasked.
+ *
+ * @param action Completes "Cannot …"
+ * @param why What makes the command look like a mistake
+ * @throws {FleetError} `E_USAGE` if there is neither `--yes` nor a terminal to ask on
+ */
+export function requireConfirmation(
+  action: string,
+  why: string,
+  { dryRun, yes }: ChangeOptions,
+  terminal: Terminal,
+): void {
+  if (dryRun || yes || terminal.canAsk) return;
+  throw inputError(`Cannot ${action}: ${why}; confirm on a terminal, or pass --yes`);
 }
 
 /** For an offer that the user may turn down without ending the command. */

@@ -10,6 +10,7 @@ import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { overdueLiveness, staleAtMs } from "../../fleet/liveness.ts";
 import {
   giveName,
   type Handover,
@@ -32,7 +33,7 @@ import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { conflictError } from "../changes/plan.ts";
 import { removalText } from "../changes/preview.ts";
-import { type ChangeOptions, reviewConsequence, willAsk } from "../changes/question.ts";
+import { type ChangeOptions, requireConfirmation, reviewConsequence, willAsk } from "../changes/question.ts";
 import { countRemovals, noteRemovals } from "../changes/removals.ts";
 import { changeFields } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -129,10 +130,17 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
 
 async function review(old: Device, fresh: Holder, plan: Handover, options: Options, context: Context): Promise<void> {
   const { passwordFolder, terminal } = context;
-  const { metadata: { labels, name }, spec, status } = old;
+  const { metadata: { labels, name }, spec } = old;
   const { replaced, revokedAt } = plan;
   const warn = (text: string) => note(terminal, `warning: ${text}`);
-  if (status?.liveness === "Online") await warn(`${name} is still listed as online; check its name`);
+  const login = passwordFolder === undefined ? "key" : "password";
+  const isOnline = !plan.isDone && revokedAt === undefined && await isHeard(old, context);
+  const endsLogin = passwordFolder !== undefined || replaced.some(({ record }) => record.state === "admitted");
+  if (isOnline && endsLogin) {
+    const why = `it is online, and this would lock out its ${login} for good`;
+    requireConfirmation(`replace ${qualifiedName("Device", name)}`, why, options, terminal);
+  }
+  if (isOnline) await warn(`${name} is still listed as online; check its name`);
   if (replaced.length === 0 && passwordFolder === undefined) {
     await warn(`${name} has no key; if it has a user at an issuer, deactivate that; if a password, ${WITH_FOLDER}`);
   }
@@ -148,13 +156,22 @@ async function review(old: Device, fresh: Holder, plan: Handover, options: Optio
   });
   const removals = await countRemovals({ kind: "Device", names: [fresh.id] }, asOld, context);
   const effects = [
-    `lock out the old ${passwordFolder === undefined ? "key" : "password"} of ${name} for good`,
+    `lock out the old ${login} of ${name} for good`,
+    ...isOnline ? ["disconnect the machine that is online under that name"] : [],
     ...spec.retired === undefined ? [] : ["reinstate the name"],
     ...removals === 0 ? [] : [removalText(removals)],
   ];
   const action = `Give the name ${name} to ${qualifiedName("Device", fresh.id)}`;
   await reviewConsequence({ action, effect: effects.join(", and ") }, options, terminal);
   if (!options.dryRun && !willAsk(options, terminal)) await noteRemovals(removals, terminal);
+}
+
+/** By its heartbeats too, because no operator may be running to keep its status current. */
+async function isHeard({ metadata: { name }, status }: Device, { fleet }: Context): Promise<boolean> {
+  const heard = (await fleet.heartbeatTimes([name])).found.get(name);
+  if (heard === undefined) return status?.liveness === "Online";
+  if (status === undefined || status.liveness === "Unknown") return fleet.nowMs() <= staleAtMs(heard);
+  return (overdueLiveness(status, heard, fleet.nowMs()) ?? status.liveness) === "Online";
 }
 
 /**

@@ -8,12 +8,13 @@ import { defined } from "../../contracts/defined.ts";
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { isPlacedOn } from "../../fleet/placement.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { secretText } from "../../fleet/secrets/catalog.ts";
 import { checkedName } from "../arguments.ts";
 import { reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
-import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
+import { addChangeOptions, type ChangeOptions, requireConfirmation } from "../changes/question.ts";
 import { retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
@@ -35,6 +36,9 @@ The old device is retired. If the old device was revoked, fleetctl lists its sec
 With --keep-name, a reflashed device that has joined or waits for approval takes the old device's name instead,
 and the old key is refused permanently. If the old device has a password, run the command on the machine that
 has the control plane's folder (--dir), so that it can delete the password.
+
+Without a terminal, the command needs --yes to change a label of a new device that runs deployments, or to
+lock out an old device that is online.
 Exit code 10 means that the replacement is not finished; the output says what is left to do.`;
 
 export function addReplace(device: Command, runner: CommandRunner): void {
@@ -67,6 +71,11 @@ async function replaceCommand(
   const [old, present] = await Promise.all([store.get("Device", from), store.get("Device", to)]);
   if (old === null) return await notFound("Device", from, context);
   const { labels, spec } = successor(old, to, present);
+  const relabeling = await relabelingInService(present, labels, context);
+  if (relabeling !== undefined) {
+    const why = `${to} runs deployments, and this would ${relabeling}`;
+    requireConfirmation(`replace ${qualifiedName("Device", from)}`, why, options, terminal);
+  }
   if (present?.status?.agentVersion === undefined) {
     await note(terminal, `warning: ${to} has never reported; check its name${hostNameHint(to)}`);
   }
@@ -83,7 +92,8 @@ async function replaceCommand(
     device.metadata.name === from
       ? changed(device, retire)
       : { ...device, metadata: { ...device.metadata, labels }, spec };
-  await reviewChange("Swap", { ...options, kind: "Device", names: [from, to] }, after, context);
+  const directEffect = relabeling && `retire ${from}, ${relabeling}`;
+  await reviewChange("Swap", { ...options, kind: "Device", names: [from, to], directEffect }, after, context);
   if (dryRun) {
     for (const secret of kept) {
       await terminal.out(`${secretText(secret)} would be passed on, unless ${to} has its own\n`);
@@ -101,6 +111,33 @@ async function replaceCommand(
   });
   await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
   return await changeDevices([from], retire, context);
+}
+
+/**
+ * A successor that is at work under other labels, such as those of another site, is probably the wrong device.
+ *
+ * @returns the changes of its labels, to complete "This would …". Undefined if none changes, or if it runs nothing
+ */
+async function relabelingInService(
+  device: Device | null,
+  labels: Readonly<Record<string, string>>,
+  context: CommandContext,
+): Promise<string | undefined> {
+  if (device === null) return undefined;
+  const changes = Object.entries(device.metadata.labels ?? {})
+    .filter(([key, value]) => key !== DEVICE_ID_LABEL && labels[key] !== value)
+    .map(([key, value]) => `from ${key}=${value} to ${key}=${labels[key]}`);
+  if (changes.length === 0 || !await runsDeployments(device, context)) return undefined;
+  return `relabel ${device.metadata.name} ${changes.join(" and ")}`;
+}
+
+/** Its reports count too, because the operator may take its groups from another source. */
+async function runsDeployments(device: Device, { fleet }: CommandContext): Promise<boolean> {
+  if (device.status?.agentVersion === undefined) return false;
+  const { name } = device.metadata;
+  const reported = (await fleet.deploymentStatuses([name])).found.get(name) ?? [];
+  if (reported.length > 0) return true;
+  return (await fleet.store.list("FleetDeployment")).some((deployment) => isPlacedOn(deployment, device));
 }
 
 /** Whoever has a revoked device knows its secrets, so they must not stay in use. */

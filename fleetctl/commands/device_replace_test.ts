@@ -1,7 +1,8 @@
 import { assertEquals, assertMatch, assertNotEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { REVOCATIONS } from "../../fleet/logins/records.ts";
-import { ago, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../errors.ts";
 
@@ -60,4 +61,54 @@ Deno.test("replace says so if it cannot read the secrets", async () => {
   const { code, err } = await run("device replace d1 d9");
   assertEquals(code, EXIT.ok);
   assertMatch(err, /cannot tell whether d1 has secrets of its own/);
+});
+
+/** `d1` and `d2` are online at two sites. */
+async function openSites() {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("d1", ["edge"], sampleDeviceStatus(), { site: "north", floor: "1" });
+  await fleet.device("d2", ["edge"], sampleDeviceStatus(), { site: "south", model: "pi4" });
+  const siteOfSuccessor = async () => (await fleet.store.get("Device", "d2"))?.metadata.labels?.["site"];
+  return { fleet, siteOfSuccessor };
+}
+
+Deno.test("replace needs --yes in a script to change a label of a successor that runs deployments", async () => {
+  const { fleet, siteOfSuccessor } = await openSites();
+  await fleet.deployment("web");
+  const refused = await runLine(fleet, "device replace d1 d2");
+  assertStringIncludes(refused.err, "d2 runs deployments, and this would relabel d2 from site=south to site=north;");
+  assertEquals([refused.code, await siteOfSuccessor()], [EXIT.usage, "south"]);
+  assertEquals((await fleet.store.get("Device", "d1"))?.spec.retired, undefined);
+  const preview = await runLine(fleet, "device replace d1 d2 --dry-run");
+  assertStringIncludes(preview.out, "would retire d1, relabel d2 from site=south to site=north, and remove containers");
+  const { code } = await runLine(fleet, "device replace d1 d2 --yes");
+  assertEquals([code, await siteOfSuccessor()], [EXIT.ok, "north"]);
+  assertEquals((await runLine(fleet, "device replace d1 d2")).code, EXIT.ok);
+});
+
+Deno.test("replace asks once about such a label, also if only the successor's reports show a deployment", async () => {
+  const { fleet, siteOfSuccessor } = await openSites();
+  await fleet.deployment("web", { allowedGroups: ["from-a-bucket"] });
+  const deploymentId = await fleet.uidOf("web");
+  const status = { schema: 1, deviceId: "d2", deploymentId, phase: "ready", containers: [] };
+  const times = { since: ago(0), updatedAt: ago(0) };
+  await fleet.reportAt(BUCKETS.deploymentStatus, `d2.${deploymentId}`, { ...status, ...times }, 0);
+  for (const [answer, site] of [[false, "south"], [true, "north"]] as const) {
+    const terminal = new MemoryTerminal();
+    terminal.answer = answer;
+    await runLine(fleet, "device replace d1 d2", { terminal });
+    assertEquals([terminal.questions.length, await siteOfSuccessor()], [1, site]);
+    assertStringIncludes(terminal.questions.join(), "relabel d2 from site=south to site=north");
+  }
+});
+
+Deno.test("replace needs no --yes if the successor runs nothing, has never reported, or only gains labels", async () => {
+  const { fleet } = await openSites();
+  await fleet.deployment("web", { targetSelector: { matchLabels: { site: "north" } } });
+  assertEquals((await runLine(fleet, "device replace d1 d2")).code, EXIT.ok);
+  await fleet.deployment("everywhere");
+  await fleet.device("d3", ["edge"], sampleDeviceStatus(), { site: "north" });
+  assertEquals((await runLine(fleet, "device replace d2 d3")).code, EXIT.ok);
+  await fleet.device("d4", ["edge"], undefined, { site: "stock" });
+  assertEquals((await runLine(fleet, "device replace d3 d4")).code, EXIT.ok);
 });

@@ -16,9 +16,8 @@ import { holdRule } from "../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../fleet/secrets/catalog.ts";
 import { deleted, undone, withValue } from "../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../lib/printable.ts";
-import { inputError } from "../../lib/program.ts";
 import { checked, outputOption, type OutputOptions } from "../arguments.ts";
-import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
+import { addChangeOptions, type ChangeOptions, confirmChange, requireConfirmation } from "../changes/question.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indentedLines } from "../render/description.ts";
 import { renderTable } from "../render/table.ts";
@@ -223,11 +222,11 @@ async function review(
       );
       return EXIT.ok;
     }
-    if (touchesDevices && !terminal.canAsk) {
+    if (touchesDevices) {
       await terminal.err(indentedLines(lines));
-      throw inputError(`Cannot ${action}: it is in use; confirm on a terminal, or pass --yes`);
+      requireConfirmation(action, "it is in use", options, terminal);
+      await confirmChange(`${action}?`, [], terminal);
     }
-    if (touchesDevices) await confirmChange(`${action}?`, lines, terminal);
   }
   const awaited = wait ? preview?.deployments : undefined;
   const marks = new Map<string, string>();

@@ -9,6 +9,7 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { CALLOUT_HEARTBEAT_KEY, KEYS, REVOCATIONS } from "../../../fleet/logins/records.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadConfig } from "../../../operator/config.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
 import { asAdmin, fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startOperator } from "../../../testing/operator/start_operator.ts";
 import { JoiningDevice } from "../../../testing/servers/identity/joining_device.ts";
@@ -103,6 +104,25 @@ Deno.test("a reflashed device", async (t) => {
     await fails(keepName(await successor.waitsAs()), 0, "fleetctl secret set pump-key --device pump-7");
     await assertHandedTo(successor);
     assertEquals(await secrets(), ["rotated"]);
+  });
+
+  await t.step("needs --yes to lock out a key that sends heartbeats, unless that key is revoked", async () => {
+    const heartbeats = await admin.bucket(BUCKETS.deviceHeartbeat);
+    const beat = { schema: 1, deviceId: "pump-7", agentVersion: "1.0.0", bootId: "boot", sequence: 1, uptimeMs: 0 };
+    await heartbeats.put("pump-7", bytesOf(JSON.stringify({ ...beat, at: new Date().toISOString() })));
+    const successor = new JoiningDevice(plane, file);
+    const id = await successor.waitsAs();
+    await fails(keepName(id), 2, "it is online, and this would lock out its key for good", "--yes");
+    await fails(`${keepName(id)} --dry-run`, 0, "disconnect the machine that is online");
+    await (await current.logIn()).close();
+    await succeeds(`${keepName(id)} --yes`);
+    await assertHandedTo(successor);
+
+    await succeeds(`${ctl} device revoke pump-7`);
+    const next = new JoiningDevice(plane, file);
+    await succeeds(keepName(await next.waitsAs()));
+    await assertHandedTo(next);
+    await heartbeats.delete("pump-7");
   });
 
   await t.step("keeps its predecessor out through a revocation and its undoing, and through a restore", async () => {
