@@ -16,8 +16,9 @@ import {
   generationKey,
 } from "../../contracts/buckets.ts";
 import { type StagedEntry, workloadVersion } from "../../contracts/deployment_rollout.ts";
+import type { Device } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import type { DesiredDeployment, DesiredGeneration, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { DesiredDeployment, DesiredGeneration } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import type { PlacementSubject } from "../../contracts/placement.ts";
 import {
@@ -34,7 +35,6 @@ import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type Recipient, refsFor } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
-import { getOrSalvage, isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { soonest } from "../../lib/async.ts";
 import { BucketRoom } from "../../lib/bus/bucket_room.ts";
 import { BucketFullError } from "../../lib/bus/bus_error.ts";
@@ -43,14 +43,13 @@ import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { type DeploymentCache, type KnownDeployment } from "../cache/deployment_cache.ts";
 import type { HeldEntry } from "../cache/deployment_documents.ts";
 import { isEssentialEntry } from "../cache/essential_entries.ts";
-import { isSameSpec } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore } from "../cache/stored_device.ts";
 import type { OperatorContext } from "../controller/context.ts";
-import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import type { Secrets } from "../secrets/secrets.ts";
+import { type PlanBasis, PlanCheck } from "./plan_check.ts";
 import type { Staging } from "./staging.ts";
 
 type DesiredPlan = Plan<KnownDeployment>;
@@ -70,29 +69,29 @@ export class DesiredStateReconciler {
   readonly #staging: Staging;
   readonly #room: BucketRoom;
   readonly #onChange: (id: string, uid: string) => void;
-  readonly #deployments: RecentReads<MaybeReadable<"FleetDeployment"> | null>;
+  readonly #check: PlanCheck;
 
   /** @param onChange Called for each deployment with which a device may stand differently now */
   constructor(context: Context, cache: DeploymentCache, staging: Staging, onChange: (id: string, uid: string) => void) {
-    const { clock, store } = this.#context = context;
+    this.#context = context;
     this.#cache = cache;
     this.#staging = staging;
     this.#room = new BucketRoom(context.space);
     this.#onChange = onChange;
-    this.#deployments = new RecentReads((name) => getOrSalvage(store, "FleetDeployment", name), REREAD_MS, clock);
+    this.#check = new PlanCheck(context, cache);
   }
 
   /** Drops the recent read of a deployment that has changed. */
   forget(name: string): void {
-    this.#deployments.forget(name);
+    this.#check.forget(name);
   }
 
   /** See {@link Reconcile}. */
   async reconcile(id: string): Promise<number | null> {
-    const subject = await this.#subject(id);
-    if (subject === undefined) return null;
     const { fleet, time } = this.#context;
-    const device = fleet.device(id)?.device;
+    const device = fleet.device(id)?.device ?? null;
+    const subject = await this.#subject(id, device);
+    if (subject === undefined) return null;
     const reliance = new Map<KnownDeployment, Reliance>();
     let recheckMs: number | null = null;
     const plan = planEntries(subject, this.#cache, this.#cache.held(id), (deployment) => {
@@ -106,14 +105,15 @@ export class DesiredStateReconciler {
     const [hold] = device ? activeHolds(device, time.nowMs()) : [];
     if (hold !== undefined) return holdWaitMs(hold, time.nowMs());
     this.#warn(id, plan);
+    const basis = this.#check.basisOf({ id, device, groups: subject?.groups ?? null }, plan);
     const writes = plan.puts.length + plan.deletes.length;
     // Entries that find no space hold up neither the device's other entries nor its removals.
     const unfit = new Map<KnownDeployment, BucketFullError>();
     try {
       if (!await this.#rolloutsMatchBucket(reliance)) throw LOST_RACE;
-      const isStored = writes === 0 || await this.#writeEntries(id, subject, plan, unfit);
+      const isStored = writes === 0 || await this.#writeEntries(basis, plan, unfit);
       const hasChanged = writes > unfit.size;
-      if (isStored) await this.#writeGeneration(id, hasChanged, [...plan.withheld, ...unfit.keys()]);
+      if (isStored) await this.#writeGeneration(basis, plan, hasChanged, [...unfit.keys()]);
       if (subject === null) await this.#deleteReports(id);
       if (isStored && this.#context.secrets.concerns(id) && (hasChanged || unfit.size === 0)) {
         await this.#room.essential(() => this.#syncSecrets(id, subject, hasChanged));
@@ -133,31 +133,28 @@ export class DesiredStateReconciler {
    * A resource that is missing without a deletion may have been lost with the store. One that was deleted while its
    * device is alive will be recreated, without groups.
    */
-  async #subject(id: string): Promise<PlacementSubject | null | undefined> {
+  async #subject(id: string, device: Device | null): Promise<PlacementSubject | null | undefined> {
     const { fleet, groups } = this.#context;
-    const record = fleet.device(id);
-    const device = record?.device ?? null;
     if (device !== null) {
       const names = await groups.groupsOf(device);
       fleet.putGroups(id, names);
       return { groups: names, labels: device.metadata.labels ?? {} };
     }
+    const record = fleet.device(id);
     const isAlive = record !== undefined && record.documents[BUCKETS.deviceInfo] !== null;
     return !isAlive && fleet.isDeleted(id) ? null : undefined;
   }
 
   /** @returns false in observe mode, which stores no entries for a generation to count */
   async #writeEntries(
-    id: string,
-    subject: PlacementSubject | null,
+    basis: PlanBasis,
     plan: DesiredPlan,
     unfit: Map<KnownDeployment, BucketFullError>,
   ): Promise<boolean> {
-    const { bucket, fleet, secrets, time } = this.#context;
-    const device = fleet.device(id)?.device ?? null;
-    if (!await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
-    if (!await this.#deploymentsMatchStore(plan)) throw LOST_RACE;
-    const recipient = { id, groups: subject?.groups ?? [] };
+    const { bucket, secrets, time } = this.#context;
+    const { id } = basis;
+    if (!await this.#check.matchesStore(basis)) throw LOST_RACE;
+    const recipient = { id, groups: basis.groups ?? [] };
     if (!await this.#secretsMatchBucket(recipient, plan)) throw LOST_RACE;
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
@@ -254,13 +251,27 @@ export class DesiredStateReconciler {
     return true;
   }
 
-  async #writeGeneration(id: string, hasChanged: boolean, withheld: DesiredPlan["withheld"]): Promise<void> {
+  /**
+   * A device removes whatever its generation does not count, so a generation can remove containers by itself.
+   *
+   * @param hasChanged Whether this reconcile has written entries, for which it has checked the plan
+   * @param unfit The deployments whose entries found no space
+   */
+  async #writeGeneration(
+    basis: PlanBasis,
+    plan: DesiredPlan,
+    hasChanged: boolean,
+    unfit: readonly KnownDeployment[],
+  ): Promise<void> {
     const { bucket, clock, time } = this.#context;
+    const { id } = basis;
     const held = this.#cache.held(id);
-    if (held.generation === null && !this.#isFirstGenerationDue(id, held, withheld)) return;
+    if (held.generation === null && !this.#isFirstGenerationDue(id, held, [...plan.withheld, ...unfit])) return;
     const next = nextGeneration(held, hasChanged, time.nowMs());
     if (next === null) return;
     const revision = held.generation?.revision ?? null;
+    if (!this.#check.removesOnlyPlanned(basis, unfit.map(({ uid }) => uid))) throw LOST_RACE;
+    if (!hasChanged && !await this.#check.matchesStore(basis)) throw LOST_RACE;
     const updatedAt = new Date(clock.nowMs()).toISOString();
     const bytes = documentBytes({ schema: GENERATION_SCHEMA, ...next, updatedAt } satisfies DesiredGeneration);
     const desired = await bucket(BUCKETS.desiredState);
@@ -300,21 +311,6 @@ export class DesiredStateReconciler {
     // No watch reports a key that another operator has purged.
     if (result.ok || await bucket.get(key) === null) uncache();
     if (!result.ok) throw LOST_RACE;
-    return true;
-  }
-
-  /** Checks the plan's deployments against the store, because the watch may lag. */
-  async #deploymentsMatchStore(plan: DesiredPlan): Promise<boolean> {
-    const planned = new Map<string, FleetDeployment | null>();
-    for (const { name, token } of plan.deletes) {
-      const concerned = this.#cache.nameOf(token) ?? name;
-      if (concerned !== null) planned.set(concerned, this.#cache.named(concerned)?.resource ?? null);
-    }
-    for (const { deployment: { name, resource } } of plan.puts) planned.set(name, resource);
-    for (const [name, resource] of planned) {
-      const stored = await this.#deployments.get(name);
-      if (!isSameSpec(resource, stored && isUnreadable(stored) ? null : stored)) return false;
-    }
     return true;
   }
 

@@ -1,5 +1,11 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { BUCKET_SPECS, BUCKETS, deploymentStatusKey, desiredStateFilter } from "../../contracts/buckets.ts";
+import {
+  BUCKET_SPECS,
+  type BucketName,
+  BUCKETS,
+  deploymentStatusKey,
+  desiredStateFilter,
+} from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
@@ -18,6 +24,7 @@ import { FleetCache } from "../cache/fleet_cache.ts";
 import { deviceSpecGroups, type GroupSource } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";
 import { observing } from "../runtime/observe.ts";
+import { REREAD_MS } from "../runtime/recent_reads.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { Deployments } from "./deployments.ts";
 
@@ -99,6 +106,11 @@ class World {
     );
     if (resource === null) return;
     await this.operator.reconcile("deployment", name);
+  }
+
+  async lose(name: BucketName): Promise<void> {
+    this.bus.broker.deleteBucket(name);
+    await this.bus.ensureBuckets(BUCKET_SPECS, 10, 1);
   }
 
   /** What is in the bucket for a device, as `name generation`, and the count. */
@@ -277,4 +289,100 @@ Deno.test("an entry or a report that another operator has purged does not confli
   await world.see("d1");
   for (let conflicts = 0; conflicts < 2; conflicts++) await world.reconcile("d1");
   assertEquals([await world.reconcile("d1"), world.cache.hasWorkloads("d1")], [null, false]);
+});
+
+/** `d1` runs and reports `web`. @returns the deployment's UID */
+async function running(world: World): Promise<string> {
+  await world.device("d1");
+  await world.deployment("web");
+  await world.seeDeployment("web");
+  await world.reconcile("d1");
+  const uid = world.cache.named("web")?.uid ?? "";
+  world.cache.putReport("d1", uid, { revision: 1, receivedAtMs: 1, phase: "ready", generation: 1, name: "web" });
+  return uid;
+}
+
+/** The Device is back without groups, and the watch of deployments has noticed nothing. */
+async function loseResources(world: World): Promise<void> {
+  await world.lose(BUCKETS.resources);
+  await world.device("d1", []);
+}
+
+async function loseDesiredState(world: World, uid: string): Promise<void> {
+  await world.lose(BUCKETS.desiredState);
+  world.cache.putEntry("d1", uid, null);
+  world.cache.putGeneration("d1", null);
+}
+
+Deno.test("a read from just before a loss does not justify deleting an entry", async () => {
+  const world = await World.open();
+  await running(world);
+  await loseResources(world);
+  assertEquals(await world.reconcile("d1"), LOST_RACE_PAUSE_MS);
+  assertEquals(await world.desired("d1"), ["#1", "web 1"]);
+});
+
+Deno.test("a plan is checked as it was made, even if the watch catches up during the check", async () => {
+  const world = await World.open();
+  await running(world);
+  await loseResources(world);
+  world.groups = scriptedGroups(() => Promise.resolve([]), () => {
+    world.cache.dropDeployment("web", false);
+    return Promise.resolve([]);
+  });
+  await world.clock.advance(REREAD_MS);
+  assertEquals(await world.reconcile("d1"), LOST_RACE_PAUSE_MS);
+  assertEquals(await world.desired("d1"), ["#1", "web 1"]);
+});
+
+Deno.test("an empty first generation is written only if the store confirms the device and the deployment", async () => {
+  const world = await World.open();
+  await loseDesiredState(world, await running(world));
+  await loseResources(world);
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [LOST_RACE_PAUSE_MS, []]);
+  // Both are applied again, but the watch of devices lags.
+  await world.deployment("web");
+  await world.seeDeployment("web");
+  await world.store.delete("Device", "d1");
+  await world.store.create("Device", { name: "d1", labels: {}, spec: { groups: ["edge"] } });
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [LOST_RACE_PAUSE_MS, []]);
+  await world.store.delete("Device", "d1");
+  await world.device("d1", ["other"]);
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [null, ["#0"]]);
+});
+
+Deno.test("a generation does not leave out an entry that was lost during the reconcile", async () => {
+  const world = await World.open();
+  const uid = await running(world);
+  await world.deployment("db");
+  await world.seeDeployment("db");
+  world.groups = scriptedGroups(
+    () => Promise.resolve(["edge"]),
+    () => loseDesiredState(world, uid).then(() => ["edge"]),
+  );
+  assertEquals([await world.reconcile("d1"), await world.desired("d1")], [LOST_RACE_PAUSE_MS, ["db 1"]]);
+  world.groups = deviceSpecGroups;
+  await world.reconcile("d1");
+  assertEquals(await world.desired("d1"), ["#2", "db 1", "web 1"]);
+});
+
+Deno.test("many devices that get or lose a deployment at once share the reads of that deployment", async () => {
+  const world = await World.open();
+  const ids = Array.from({ length: 10 }, (_, index) => `d${index}`);
+  for (const id of ids) await world.device(id);
+  await world.deployment("web");
+  await world.seeDeployment("web");
+  const reads: string[] = [];
+  const [get, list] = [world.store.get.bind(world.store), world.store.list.bind(world.store)];
+  world.store.get = (kind, name) => (reads.push(kind), get(kind, name));
+  world.store.list = (kind) => (reads.push("list"), list(kind));
+  async function reconcileAll(): Promise<string[]> {
+    reads.length = 0;
+    await Promise.all(ids.map((id) => world.reconcile(id)));
+    return reads.filter((read) => read !== "Device");
+  }
+  assertEquals([await reconcileAll(), await world.desired("d9")], [["FleetDeployment"], ["#1", "web 1"]]);
+  await world.store.delete("FleetDeployment", "web");
+  await world.seeDeployment("web");
+  assertEquals([await reconcileAll(), await world.desired("d9")], [["FleetDeployment"], ["#0"]]);
 });

@@ -59,7 +59,7 @@ test("a deployment runs on the device, is counted, and is removed on deletion", 
   await life.stop();
 });
 
-test("leaving the group removes the containers, but losing the operator's buckets does not", async (setting) => {
+test("losing the resources and the desired state removes no container, but leaving the group does", async (setting) => {
   const { engine, fixture, world } = setting;
   let stop = await world.operator();
   const life = fixture.start({ engine });
@@ -79,6 +79,13 @@ test("leaving the group removes the containers, but losing the operator's bucket
     await world.rest();
     assertEquals(engine.all, before, isStart ? "at a start" : "while it runs");
   }
+  // The lost resources are applied again, the device first.
+  await world.groups(DEVICE_ID, ["edge"]);
+  for (const name of ["web", "db"]) await world.deployment(name, workload(containerOf("app")));
+  for (const name of ["web", "db"]) await world.untilDeployment(name, { ready: 1 }, 60_000);
+  assertEquals(names(engine), ["db.app running", "web.app running"]);
+  await world.groups(DEVICE_ID, []);
+  await waitUntil("all to be gone", () => engine.all.length === 0, 60_000);
   await stop();
   await life.stop();
 });

@@ -20,6 +20,8 @@ export interface OperatorFaults {
   readonly diesAt?: number;
   /** How far a watch is behind. */
   readonly lagMs?: (bucket: BucketName, filter: string) => number;
+  /** A watch delivers nothing until the returned promise resolves, not even that its bucket was lost. */
+  readonly stall?: (bucket: BucketName, filter: string) => Promise<void> | undefined;
   /** How long a write takes to arrive. */
   readonly latencyMs?: () => number;
 }
@@ -37,7 +39,7 @@ interface Setting {
 
 export async function startOperator(
   { broker, clock, fleetSize, namespace, storeOptions, ...timings }: Setting,
-  { diesAt = Infinity, lagMs, latencyMs }: OperatorFaults,
+  { diesAt = Infinity, lagMs, latencyMs, stall }: OperatorFaults,
 ) {
   const stopping = new AbortController();
   const connection = broker.connect();
@@ -55,6 +57,8 @@ export async function startOperator(
         const behindMs = lagMs?.(name, filter) ?? 0;
         for await (const event of bucket.watch(filter, ...rest)) {
           if (event.kind === "entry" && behindMs > 0) await delay(event.entry.receivedAtMs + behindMs - clock.nowMs());
+          const stalled = stall?.(name, filter);
+          if (stalled !== undefined) await stalled;
           yield event;
         }
       },
