@@ -98,7 +98,7 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
     optional(appliedPlacement),
   ),
   retained: described(
-    "The devices that keep it for now, because its spec is not accepted or an edit has left it without targets.",
+    "The devices that keep it for now, because its spec is not accepted or an edit of its targets looks like a typo.",
     optional(retainedDevices),
   ),
   conditions: optional(conditions),

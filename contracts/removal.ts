@@ -1,5 +1,5 @@
 /**
- * What a deployment's status remembers so that an edit cannot take it off every device by mistake.
+ * What a deployment's status remembers so that an edit cannot take it off its devices by mistake.
  *
  * @module
  */
@@ -29,7 +29,7 @@ export const retainedDevices: Decoder<RetainedDevices> = object({
     integer(1),
   ),
   removeAt: described("When they remove it. Absent while the spec is not accepted.", optional(instant)),
-  placementDigest: described("Identifies the groups and labels that matched no device.", optional(sha256Hex)),
+  placementDigest: described("Identifies the groups and labels of the edit that waits.", optional(sha256Hex)),
 });
 /** The devices that keep a deployment although its spec no longer targets them. */
 export type RetainedDevices = {

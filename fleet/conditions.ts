@@ -22,6 +22,7 @@ export const CONDITION_REASONS = {
     "Held",
     "Placing",
     "NoTargets",
+    "RemovalPending",
     "NotAccepted",
   ],
   Progressing: [

@@ -1,10 +1,10 @@
 /**
  * Decides when an edit of a deployment's targets takes effect on the devices that it leaves out.
  *
- * One wrong letter in a group matches no device. So an edit that leaves a running deployment without any target waits
- * for an hour, unless somebody confirms it, and a spec that is not accepted never takes effect. Meanwhile the devices
- * of the earlier placement *retain* their containers. The status holds that placement and the deadline, so that any
- * operator can carry on.
+ * One wrong letter in a group or label matches no device. So an edit that takes containers off devices and looks like
+ * such a typo waits for an hour, unless somebody confirms it, and a spec that is not accepted never takes effect.
+ * Meanwhile the devices of the earlier placement *retain* their containers. The status holds that placement and the
+ * deadline, so that any operator can carry on.
  *
  * @module
  */
@@ -24,7 +24,7 @@ export interface RemovalVerdict {
   readonly placement: AppliedPlacement | undefined;
   readonly retained?: RetainedDevices | undefined;
   /** Why the spec's own placement is not in force. `undecided` means that some devices' groups are yet to be looked up. */
-  readonly reason?: "notAccepted" | "noTargets" | "undecided";
+  readonly reason?: "notAccepted" | "unconfirmed" | "undecided";
 }
 
 export interface RemovalFacts {
@@ -35,7 +35,7 @@ export interface RemovalFacts {
   readonly nowMs: number;
   readonly hasSeenAllDevices: boolean;
   /** These two scan the fleet, and are called only while the spec differs from the earlier placement. */
-  readonly hasTarget: () => boolean;
+  readonly hasTarget: (rule: PlacementRule) => boolean;
   readonly countRunning: (isCounted: (subject: PlacementSubject) => boolean) => number;
 }
 
@@ -43,7 +43,7 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
   const { metadata, spec, status } = deployment;
   const { earlier: placement, hasSeenAllDevices, nowMs } = facts;
   const { generation } = resourceIdentity(metadata);
-  const count = (reason: "notAccepted" | "noTargets") =>
+  const count = (reason: "notAccepted" | "unconfirmed") =>
     facts.countRunning((subject) => retains({ placement, reason }, subject) && !place(spec, subject).placed);
   if (!isAccepted(spec)) {
     const devices = hasSeenAllDevices ? count("notAccepted") : status?.retained?.devices ?? 0;
@@ -55,17 +55,29 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
   // If the spec was unreadable in between, the wait starts over.
   const waiting = status && !isRefusal(status) && status.retained?.removeAt ? status.retained : undefined;
   const removeAtMs = waiting?.removeAt ? Date.parse(waiting.removeAt) : nowMs + REMOVAL_DELAY_MS;
-  // The new selector matches no device yet, and devices get the new label one by one. The first device that matches
-  // must not remove the deployment from all other devices, even if somebody then pauses the deployment or edits another
-  // field. Only another edit of the targets ends the wait.
+  // No device has the new group or label yet, and devices get it one by one. The first device that matches must not
+  // remove the deployment from all other devices, even if somebody then pauses the deployment or edits another field.
+  // Only another edit of the targets ends the wait.
   const digest = placementDigest(spec);
   const hasSameTargets = (facts.unwritten ?? waiting)?.placementDigest === digest;
-  if (nowMs >= removeAtMs || (!hasSameTargets && facts.hasTarget())) return inForce;
+  if (nowMs >= removeAtMs) return inForce;
+  if (!hasSameTargets && !looksLikeTypo(spec, facts)) return inForce;
   if (!hasSeenAllDevices) return { placement, reason: "undecided", retained: waiting };
-  const devices = count("noTargets");
+  const devices = count("unconfirmed");
   if (devices === 0) return inForce;
   const removeAt = new Date(removeAtMs).toISOString();
-  return { placement, reason: "noTargets", retained: { devices, generation, removeAt, placementDigest: digest } };
+  return { placement, reason: "unconfirmed", retained: { devices, generation, removeAt, placementDigest: digest } };
+}
+
+/** A target needs every label, so a misspelled label leaves no target. It needs only one group, so others may remain. */
+function looksLikeTypo(spec: PlacementRule, { earlier, hasTarget }: RemovalFacts): boolean {
+  if (!hasTarget(spec)) return true;
+  return addedGroups(spec, earlier).some((group) => !hasTarget({ allowedGroups: [group], targetSelector: {} }));
+}
+
+/** The groups that the edits since the earlier placement have added. If that is unknown, any group may be new. */
+export function addedGroups({ allowedGroups }: PlacementRule, earlier: AppliedPlacement | undefined): string[] {
+  return allowedGroups.filter((group) => !earlier?.allowedGroups.includes(group));
 }
 
 /** Whether a device that the spec does not target keeps the deployment, if it has it. A retired device has no groups. */

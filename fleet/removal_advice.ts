@@ -8,20 +8,35 @@ import type { RetainedDevices } from "../contracts/removal.ts";
 import { shell } from "../lib/shell_command.ts";
 import { type ConditionInput, stalled } from "./conditions.ts";
 import type { Advice } from "./display/blocks.ts";
-import { counted } from "./display/format.ts";
-import { pendingRemoval, removalId } from "./removal.ts";
+import { counted, someNames } from "./display/format.ts";
+import { addedGroups, pendingRemoval, removalId } from "./removal.ts";
 
-export function removalProblem({ devices, removeAt }: RetainedDevices): string {
-  return `An edit left it without targets, so ${counted(devices, "device")} will remove its containers at ${removeAt}`;
+/** @param targets The number of targets that the deployment has now */
+export function removalProblem({ devices, removeAt }: RetainedDevices, targets: number | undefined): string {
+  const edit = targets ? "An edit changed its targets" : "An edit left it without targets";
+  return `${edit}, so ${counted(devices, "device")} will remove its containers at ${removeAt}`;
+}
+
+/** Why the edit looked like a typo. It speaks of the past, because devices may have begun to match since. */
+export function removalCause({ spec, status }: FleetDeployment): string {
+  if (!status?.targets) {
+    return "No device was in one of its allowedGroups and matched its targetSelector; check their spelling";
+  }
+  const labels = Object.entries(spec.targetSelector.matchLabels ?? {})
+    .filter(([key, value]) => status.placement?.matchLabels?.[key] !== value)
+    .map(([key, value]) => `${key}=${value}`);
+  const added = [...addedGroups(spec, status.placement), ...labels];
+  const names = added.length > 0 ? someNames(added) : "its allowedGroups and targetSelector";
+  return `The edit named a group or label that matched no device; check the spelling of ${names}`;
 }
 
 /** `Stalled` makes Helm and Flux fail, and roll the edit back if they are set to. */
-export function removalConditions(retained: RetainedDevices | undefined): ConditionInput[] {
+export function removalConditions(retained: RetainedDevices | undefined, targets: number): ConditionInput[] {
   if (retained?.removeAt === undefined) return [];
   const choice = `revert the edit, or set spec.acknowledgedHold to ${
     removalId(retained.generation)
   } to remove them now`;
-  return [stalled("RemovalPending", `${removalProblem(retained)}; ${choice}`)];
+  return [stalled("RemovalPending", `${removalProblem(retained, targets)}; ${choice}`)];
 }
 
 export function removalAdvice(deployment: FleetDeployment): Advice[] {
@@ -30,7 +45,7 @@ export function removalAdvice(deployment: FleetDeployment): Advice[] {
   const { name } = deployment.metadata;
   return [{
     code: "RemovalPending",
-    problem: removalProblem(removal),
+    problem: removalProblem(removal, deployment.status?.targets),
     steps: [
       `to keep them running, revert the edit, or run: ${shell`fleetctl deployment undo ${name}`}`,
       `if you meant it, remove them now: ${shell`fleetctl deployment proceed ${name}`}`,

@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
 import type { FleetDeployment, FleetDeploymentSpec, FleetDeploymentStatus } from "../contracts/fleet_deployment.ts";
+import { place } from "../contracts/placement.ts";
 import { deployment } from "../testing/samples/operator_samples.ts";
 import {
   decideRemoval,
@@ -21,7 +22,7 @@ function edited(spec: Partial<FleetDeploymentSpec> = {}, status: Partial<FleetDe
   return { ...sample, metadata: { ...sample.metadata, generation: 5 }, status: { ...counts, ...status } };
 }
 
-function reasonOf(resource: FleetDeployment, facts: Partial<RemovalFacts> = {}) {
+function verdictOf(resource: FleetDeployment, facts: Partial<RemovalFacts>): RemovalVerdict {
   return decideRemoval(resource, {
     earlier: EARLIER,
     nowMs: 0,
@@ -29,18 +30,64 @@ function reasonOf(resource: FleetDeployment, facts: Partial<RemovalFacts> = {}) 
     hasTarget: () => false,
     countRunning: (isCounted) => Number(isCounted(RUNNING)),
     ...facts,
-  }).reason;
+  });
 }
 
-Deno.test("only an edit that leaves a running deployment without any target waits", () => {
-  assertEquals(reasonOf(edited()), "noTargets");
-  assertEquals(reasonOf(edited(), { earlier: undefined }), "noTargets");
+function reasonOf(resource: FleetDeployment, facts: Partial<RemovalFacts> = {}) {
+  return verdictOf(resource, facts).reason;
+}
+
+Deno.test("an edit that leaves a running deployment without any target waits", () => {
+  assertEquals(reasonOf(edited()), "unconfirmed");
+  assertEquals(reasonOf(edited(), { earlier: undefined }), "unconfirmed");
   assertEquals(reasonOf(edited(), { hasTarget: () => true }), undefined);
   assertEquals(reasonOf(edited(), { countRunning: () => 0 }), undefined);
   assertEquals(
     reasonOf(edited({ allowedGroups: ["edge"], targetSelector: { matchLabels: { site: "lab" } } })),
     undefined,
   );
+});
+
+/** One device each in `pilot` and `shops` runs it, and the earlier placement also had the empty group `depot`. */
+function pilotAndShops(): Partial<RemovalFacts> {
+  const fleet = ["pilot", "shops"].map((group) => ({ groups: [group], labels: { site: group } }));
+  return {
+    earlier: { allowedGroups: ["pilot", "shops", "depot"], generation: 4 },
+    hasTarget: (rule) => fleet.some((subject) => place(rule, subject).placed),
+    countRunning: (isCounted) => fleet.filter(isCounted).length,
+  };
+}
+
+Deno.test("an edit that keeps targets waits only if it drops devices and adds a group that has no device", () => {
+  const waits = (allowedGroups: string[], matchLabels = {}) =>
+    reasonOf(edited({ allowedGroups, targetSelector: { matchLabels } }), pilotAndShops()) === "unconfirmed";
+  assertEquals(waits(["pilot", "Shops"]), true);
+  assertEquals(waits(["pilot", "shops", "new"], { site: "pilot" }), true);
+  assertEquals(waits(["pilot", "shops"], { site: "Pilot" }), true);
+  assertEquals(waits(["pilot"]), false);
+  assertEquals(waits(["pilot", "depot"]), false);
+  assertEquals(waits(["pilot", "shops", "new"]), false);
+  assertEquals(waits(["pilot", "shops"], { site: "pilot" }), false);
+});
+
+/** What earlier releases have stored for the groups `Pilot` and `Shops`. */
+const TWO_TYPOS = { placementDigest: "e5621413cd503b2e4a3824da0e45852ec592d9ed030fb2144842694c0196b2c7" };
+
+Deno.test("a stored wait goes on although devices have joined the new groups", () => {
+  const status = { retained: { ...WAITING.retained, ...TWO_TYPOS } };
+  assertEquals(
+    reasonOf(edited({ allowedGroups: ["Pilot", "Shops"] }, status), { hasTarget: () => true }),
+    "unconfirmed",
+  );
+});
+
+Deno.test("correcting one of two typos keeps the deadline, also of a wait that has no digest on record", () => {
+  for (const digest of [{}, TWO_TYPOS]) {
+    const status = { retained: { ...WAITING.retained, devices: 2, ...digest } };
+    const verdict = verdictOf(edited({ allowedGroups: ["pilot", "Shops"] }, status), { ...pilotAndShops(), nowMs: 1 });
+    assertEquals([verdict.retained?.devices, verdict.retained?.removeAt], [1, WAITING.retained.removeAt]);
+    assertEquals(reasonOf(edited({ allowedGroups: ["pilot", "shops"] }, status), pilotAndShops()), undefined);
+  }
 });
 
 Deno.test("nothing is concluded from a fleet whose groups are not all known", () => {
@@ -50,7 +97,7 @@ Deno.test("nothing is concluded from a fleet whose groups are not all known", ()
 
 Deno.test("the wait ends at its deadline, but starts over after a spec that could not be read", () => {
   const at = (offsetMs: number) => reasonOf(edited({}, WAITING), { nowMs: REMOVAL_DELAY_MS + offsetMs });
-  assertEquals([-1, 0, 1].map(at), ["noTargets", undefined, undefined]);
+  assertEquals([-1, 0, 1].map(at), ["unconfirmed", undefined, undefined]);
   const refusal = {
     type: "Accepted",
     status: "False",
@@ -58,13 +105,13 @@ Deno.test("the wait ends at its deadline, but starts over after a spec that coul
     message: "",
     lastTransitionTime: "",
   } as const;
-  assertEquals(reasonOf(edited({}, { ...WAITING, conditions: [refusal] }), { nowMs: REMOVAL_DELAY_MS }), "noTargets");
+  assertEquals(reasonOf(edited({}, { ...WAITING, conditions: [refusal] }), { nowMs: REMOVAL_DELAY_MS }), "unconfirmed");
 });
 
 Deno.test("a confirmation counts neither for a later edit, nor in advance, nor for a spec that is not accepted", () => {
   const ids = ["removal-4", "removal-5", "removal-6", "5"];
   const reasons = ids.map((acknowledgedHold) => reasonOf(edited({ acknowledgedHold })));
-  assertEquals(reasons, ["noTargets", undefined, "noTargets", "noTargets"]);
+  assertEquals(reasons, ["unconfirmed", undefined, "unconfirmed", "unconfirmed"]);
   const refused = edited({ acknowledgedHold: "removal-5", targetSelector: { matchExpressions: [] } });
   assertEquals(reasonOf(refused), "notAccepted");
 });
@@ -72,9 +119,9 @@ Deno.test("a confirmation counts neither for a later edit, nor in advance, nor f
 Deno.test("a device without groups retains nothing, even if the earlier placement is unknown", () => {
   const subjects = [RUNNING, { ...RUNNING, labels: {} }, { ...RUNNING, groups: ["other"] }, { ...RUNNING, groups: [] }];
   const who = (verdict: RemovalVerdict) => subjects.map((subject) => retains(verdict, subject));
-  assertEquals(who({ placement: EARLIER, reason: "noTargets" }), [true, false, false, false]);
+  assertEquals(who({ placement: EARLIER, reason: "unconfirmed" }), [true, false, false, false]);
   assertEquals(who({ placement: EARLIER, reason: "notAccepted" }), [true, true, false, false]);
-  assertEquals(who({ placement: undefined, reason: "noTargets" }), [true, true, true, false]);
+  assertEquals(who({ placement: undefined, reason: "unconfirmed" }), [true, true, true, false]);
 });
 
 Deno.test("a spec that an earlier operator has placed is in force, and one that it has not seen is not", () => {

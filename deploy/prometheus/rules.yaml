@@ -169,7 +169,7 @@ groups:
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
-          summary: "An edit left {{ $labels.resource }} without targets; devices remove it within an hour"
+          summary: "An edit of {{ $labels.resource }} looks like a typo; devices remove it within an hour"
           command: "fleetctl describe {{ $labels.resource }}"
           runbook: docs/troubleshooting/alerts.md#removalpending
 

@@ -217,7 +217,7 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
     case "NotAccepted":
       return [NOT_ACCEPTED_ADVICE];
     case "RemovalPending":
-      return removalAdvice(deployment);
+      return [...removalAdvice(deployment), ...deployment.status?.targets ? troubles : []];
     case "NoTargets":
       return [{
         code: "NoTargets",

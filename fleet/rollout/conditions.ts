@@ -24,6 +24,8 @@ export interface ConditionFacts {
   readonly rollout: RolloutStatus | undefined;
   /** The counts are still those of an earlier spec. */
   readonly isPlacing: boolean;
+  /** Devices that an edit has left out still run the deployment, so the spec has not come true yet. */
+  readonly isRemovalPending?: boolean;
   /** Numbers of targets. Those that are `waiting` have not been given the change. */
   readonly counts: Readonly<Record<"targets" | "succeeded" | "failed" | "changing" | "waiting", number>>;
   /** Whether an online target has started and not finished. */
@@ -97,10 +99,14 @@ export function rolloutConditions(facts: ConditionFacts, own: readonly Condition
   return [acceptedCondition(spec, noun), ready(facts), progressing(facts), ...own, held, ...stall];
 }
 
-function ready({ areOthersAway, counts, isPlacing, noun, rollout, spec, texts }: ConditionFacts): ConditionInput {
+function ready(facts: ConditionFacts): ConditionInput {
+  const { areOthersAway, counts, isPlacing, isRemovalPending, noun, rollout, spec, texts } = facts;
   const notReady = { type: "Ready", status: "False", message: texts.ready } as const;
   if (isPlacing) return { ...notReady, reason: "Placing" };
   if (counts.targets === 0) return { ...notReady, reason: "NoTargets" };
+  if (isRemovalPending) {
+    return { ...notReady, reason: "RemovalPending", message: `${texts.ready}, but a removal is pending` };
+  }
   const reason = unprovenState(rollout);
   if (counts.succeeded < counts.targets) {
     const isOpen = rollout === undefined || (rollout.openedAt !== undefined && rollout.hold === undefined);

@@ -15,7 +15,7 @@ import { logsCommand } from "../logs_command.ts";
 import { problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { pendingRemoval, REMOVAL_DELAY_MS } from "../removal.ts";
-import { removalProblem } from "../removal_advice.ts";
+import { removalCause, removalProblem } from "../removal_advice.ts";
 import { isRolledBack } from "../rolled_back.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { type Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
@@ -244,8 +244,8 @@ function* deploymentObstacles(deployment: FleetDeployment, view: FleetView): Gen
       ...common,
       code: "RemovalPending",
       urgent: true,
-      what: removalProblem(removal),
-      why: ["No device was in one of its allowedGroups and matched its targetSelector; check their spelling"],
+      what: removalProblem(removal, status?.targets),
+      why: [removalCause(deployment)],
       since: instantOf(Date.parse(removal.removeAt) - REMOVAL_DELAY_MS),
       next: `Undoing or reverting the edit keeps them running. If you meant it, '${proceed}' removes them now`,
       command: shell`fleetctl deployment undo ${metadata.name}`,

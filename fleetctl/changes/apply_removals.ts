@@ -3,12 +3,13 @@
  *
  * @module
  */
+import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { isPlacedOn, isSamePlacement } from "../../fleet/placement.ts";
-import { isAccepted, pendingRemoval, removalId } from "../../fleet/removal.ts";
+import { grantedGroups, isPlacedOn, isSamePlacement } from "../../fleet/placement.ts";
+import { addedGroups, isAccepted, pendingRemoval, removalId } from "../../fleet/removal.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { note } from "../render/terminal.ts";
@@ -19,11 +20,11 @@ import { byName, type FleetState, inWriteOrder, keyOf, ofKind, whyOutdated } fro
 import { planAll, removalText } from "./preview.ts";
 import { type ChangeOptions, reviewConsequence, willAsk } from "./question.ts";
 import { noteRemovals, readPlacement } from "./removals.ts";
-import { hasEarlierOperator } from "./retention.ts";
+import { hasEarlierOperator, predictRemoval, presentRemoval } from "./retention.ts";
 
 /**
- * @returns the documents to apply. If the user has confirmed a removal from every device, the document carries that
- * confirmation, so the operator does not delay the removal
+ * @returns the documents to apply. If the user has confirmed a removal that the operator would delay, the document
+ * carries that confirmation
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
  */
 export async function reviewRemovals(
@@ -37,9 +38,9 @@ export async function reviewRemovals(
   const before = await readPlacement((deployments) => concernedDevices(placing, deployments), context);
   if (before.length === 0) return inputs;
   const applied = untilConflict(placing, before);
-  const emptied = emptiedBy(applied, before);
+  const delayed = [...delayedRemovals(applied, before, fleet.nowMs()).values()];
   const itemized = ofKind(before, "FleetDeployment").map(({ kind, metadata: { name } }) => ({ kind, name }));
-  const after = planAll(withConfirmations(applied, emptied), before).after;
+  const after = planAll(withConfirmations(applied, delayed), before).after;
   const { deployments, removals = 0 } = fleetImpact(before, after, itemized, fleet.nowMs());
   const losses = deployments.filter(({ lost }) => lost > 0);
   const isAsked = removals > 0 && willAsk(options, terminal);
@@ -48,38 +49,76 @@ export async function reviewRemovals(
   const narrowed = losses.filter(({ deployment }) => retargeted.has(deployment));
   for (const text of typoWarnings(narrowed, after)) await note(terminal, text);
   if (isAsked) {
-    const consequence = { action: "Apply", effect: removalText(removals), details: losses.map(lossLine) };
+    const details = losses.map((loss) =>
+      lossLine(loss, retargeted.size > 0 ? loss.targets : targetsLeft(loss, before))
+    );
+    const consequence = { action: "Apply", effect: removalText(removals), details };
     await reviewConsequence(consequence, options, terminal);
   } else await noteRemovals(removals, terminal);
-  if (options.yes) return withConfirmations(inputs, emptied);
-  const shown = emptied.filter(({ metadata }) => losses.some(({ deployment }) => deployment === metadata.name));
+  if (options.yes) return withConfirmations(inputs, delayed);
+  const shown = delayed.filter(({ stored }) => losses.some(({ deployment }) => deployment === stored.metadata.name));
   if (isAsked) return withConfirmations(inputs, shown);
-  for (const deployment of shown) await note(terminal, `warning: ${keyOf(deployment)}: ${waitText(deployment)}`);
+  for (const { stored, warning } of shown) await note(terminal, `warning: ${keyOf(stored)}: ${warning}`);
   return inputs;
 }
 
-/** The stored deployments that the documents leave without any target. */
-export function emptiedBy(inputs: readonly ManifestInput[], before: FleetState): FleetDeployment[] {
+/** A removal that waits for an hour unless it is confirmed. */
+interface DelayedRemoval {
+  readonly stored: FleetDeployment;
+  readonly warning: string;
+}
+
+/** The removals that the operator would delay after these documents, by the deployment's name. */
+export function delayedRemovals(
+  inputs: readonly ManifestInput[],
+  before: FleetState,
+  nowMs: number,
+): Map<string, DelayedRemoval> {
+  const delayed = new Map<string, DelayedRemoval>();
   const retargeted = retargetedBy(inputs, before);
-  if (retargeted.length === 0) return [];
+  if (retargeted.length === 0) return delayed;
   const { after } = planAll(inputs, before);
-  const [devices, edited] = [ofKind(after, "Device"), byName(ofKind(after, "FleetDeployment"))];
-  return retargeted.filter((stored) => {
+  const [formerDevices, devices] = [ofKind(before, "Device"), ofKind(after, "Device")];
+  const edited = byName(ofKind(after, "FleetDeployment"));
+  for (const stored of retargeted) {
     const deployment = edited.get(stored.metadata.name) ?? stored;
+    const cause = whyDelayed({ stored, deployment, formerDevices, devices }, nowMs);
+    if (cause !== undefined) delayed.set(stored.metadata.name, { stored, warning: waitText(stored, cause) });
+  }
+  return delayed;
+}
+
+/** A deployment and the devices, before and after the documents are applied. */
+interface Edit {
+  readonly stored: FleetDeployment;
+  readonly deployment: FleetDeployment;
+  readonly formerDevices: readonly Device[];
+  readonly devices: readonly Device[];
+}
+
+function whyDelayed({ deployment, devices, formerDevices, stored }: Edit, nowMs: number): string | undefined {
+  if (!isAccepted(deployment.spec)) return undefined;
+  if (!devices.some((device) => isPlacedOn(deployment, device))) {
     // The operator may read groups from another source. Then only the status shows whether the deployment runs
     // anywhere.
     const isRunning = Boolean(stored.status?.targets || stored.status?.retained) ||
-      ofKind(before, "Device").some((device) => isPlacedOn(stored, device));
-    return isRunning && isAccepted(deployment.spec) && !devices.some((device) => isPlacedOn(deployment, device));
-  });
+      formerDevices.some((device) => isPlacedOn(stored, device));
+    return isRunning ? "it is left without targets" : undefined;
+  }
+  const { placement } = presentRemoval(stored, formerDevices, nowMs);
+  if (predictRemoval(deployment, devices, nowMs, placement).reason === undefined) return undefined;
+  const granted = new Set(devices.flatMap(grantedGroups));
+  const empty = addedGroups(deployment.spec, placement).filter((group) => !granted.has(group));
+  if (empty.length === 0) return "the edit of its targets is not confirmed yet";
+  return `it loses targets, and no device is in ${empty.join(" or ")}`;
 }
 
-export function waitText(stored: FleetDeployment): string {
+function waitText(stored: FleetDeployment, cause: string): string {
   if (hasEarlierOperator(stored)) {
-    return "it is left without targets, and an operator of an earlier release removes its containers at once";
+    return `${cause}, and an operator of an earlier release removes its containers at once`;
   }
   const undo = shell`fleetctl deployment undo ${stored.metadata.name}`;
-  return "it is left without targets, so the removal is delayed: without --yes, its containers stay for an hour, " +
+  return `${cause}, so the removal is delayed: without --yes, its containers stay for an hour, ` +
     `in which '${undo}' keeps them`;
 }
 
@@ -111,8 +150,8 @@ function untilConflict(inputs: readonly ManifestInput[], before: FleetState): Ma
 }
 
 /** The confirmation names the generation that the write is about to create. */
-function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly FleetDeployment[]): ManifestInput[] {
-  const deployments = byName(confirmed);
+function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly DelayedRemoval[]): ManifestInput[] {
+  const deployments = byName(confirmed.map(({ stored }) => stored));
   return inputs.map((input) => {
     const stored = deployments.get(input.name);
     if (input.kind !== "FleetDeployment" || stored === undefined) return input;
@@ -131,7 +170,13 @@ function typoWarnings(losses: readonly DeploymentImpact[], after: FleetState): s
     );
 }
 
-function lossLine({ deployment, lost, targets }: DeploymentImpact): string {
+/** For an impact that covers only some devices. Undefined if no status has counted all targets. */
+function targetsLeft({ deployment, gained, lost }: DeploymentImpact, before: FleetState): number | undefined {
+  const { status } = byName(ofKind(before, "FleetDeployment")).get(deployment) ?? {};
+  return status && status.targets + gained - lost;
+}
+
+function lossLine({ deployment, lost }: DeploymentImpact, targets: number | undefined): string {
   const rest = targets === 0 ? ", and target no device" : "";
   return `${qualifiedName("FleetDeployment", deployment)} would leave ${counted(lost, "device")}${rest}`;
 }

@@ -22,7 +22,7 @@ export function predictRemoval(
     earlier,
     nowMs,
     hasSeenAllDevices: true,
-    hasTarget: () => devices.some((device) => isPlacedOn(deployment, device)),
+    hasTarget: (spec) => devices.some((device) => isPlacedOn({ spec }, device)),
     countRunning: (isCounted) => devices.filter((device) => isCounted(placementSubject(device))).length,
   });
 }
@@ -87,7 +87,7 @@ export function retainedAround(before: FleetState, after: FleetState, nowMs: num
   }
   // A device that is in the group but lacks the labels never had the deployment, so it cannot retain it.
   const had = new Map<string, RemovalVerdict>();
-  for (const [name, { placement, reason }] of was) if (reason) had.set(name, { placement, reason: "noTargets" });
+  for (const [name, { placement, reason }] of was) if (reason) had.set(name, { placement, reason: "unconfirmed" });
   return [retainedBy(had), retainedBy(will)];
 }
 

@@ -80,7 +80,7 @@ async function readUsage({ fleet, terminal }: CommandContext): Promise<ReadonlyM
 function forecasts({ after, before }: Change, usage: ReadonlyMap<BucketName, BucketUsage>): Forecast[] {
   const targetsOf = targetCounter(after);
   const needs = ofKind(after, "FleetDeployment").map((one) =>
-    deploymentNeeds(one.spec.podmanV0, Math.max(targetsOf(one), one.status?.retained?.devices ?? 0))
+    deploymentNeeds(one.spec.podmanV0, Math.max(targetsOf(one), entriesWhileRetained(one)))
   );
   const storedBytes = (state: FleetState) =>
     ofKind(state, "FleetDeployment").reduce((sum, { spec }) => sum + jsonBytes(spec) + RESOURCE_BYTES, 0);
@@ -91,6 +91,11 @@ function forecasts({ after, before }: Change, usage: ReadonlyMap<BucketName, Buc
       : needs.reduce((sum, need) => sum + need[counted], 0);
     return { ...measured, bucket, neededBytes };
   });
+}
+
+/** Devices that retain a deployment are no targets, but still have their entries. */
+function entriesWhileRetained({ status }: FleetDeployment): number {
+  return status?.retained === undefined ? 0 : status.targets + status.retained.devices;
 }
 
 function targetCounter(state: FleetState): (deployment: FleetDeployment) => number {

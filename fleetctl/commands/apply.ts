@@ -16,13 +16,12 @@ import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
-import { emptiedBy, reviewRemovals, waitText } from "../changes/apply_removals.ts";
+import { delayedRemovals, reviewRemovals } from "../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../changes/batch.ts";
 import { confirmTasks, readFleet, warnOfOldOperator } from "../changes/confirm.ts";
 import { groupsOf, misspelledGroups } from "../changes/misspelled_groups.ts";
 import {
   type ApplyResult,
-  byName,
   type FleetState,
   inWriteOrder,
   mustFollow,
@@ -182,11 +181,11 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
     const placed = "template" in spec ? spec.template : spec;
     return "allowedGroups" in placed ? misspelledGroups(placed.allowedGroups, groups) : [];
   });
-  const emptied = byName(emptiedBy(wanted, before));
+  const delayed = delayedRemovals(wanted, before, context.fleet.nowMs());
   const results = preview.results.map((planned, index) => {
     const result = mended[index]?.result ?? planned;
-    const stored = result.kind === "FleetDeployment" ? emptied.get(result.name) : undefined;
-    const wait = stored === undefined ? [] : [waitText(stored)];
+    const removal = result.kind === "FleetDeployment" ? delayed.get(result.name) : undefined;
+    const wait = removal === undefined ? [] : [removal.warning];
     return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...wait, ...unset[index] ?? []] };
   });
   return { results, groups, impact, tasks, schedules };

@@ -43,7 +43,7 @@ const CHANGES = {
 };
 
 const REMOVAL_HELP = `
-If an edit has left the deployment without targets, the command removes its containers now instead of after an hour.`;
+If a removal is pending after an edit of the targets, the command removes the containers now instead of after an hour.`;
 
 export type RolloutChange = keyof typeof CHANGES;
 

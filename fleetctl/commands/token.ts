@@ -41,6 +41,7 @@ import { inputError } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { checked, collect, outputOption, type OutputOptions, parseSelector, parseSpanSeconds } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../changes/question.ts";
+import { unusedGroupWarnings } from "../changes/unused_groups.ts";
 import { EXIT } from "../errors.ts";
 import { ownFolder, readPlan } from "../nats/control_files.ts";
 import { Folder } from "../nats/folder.ts";
@@ -202,7 +203,8 @@ export async function loginsBucket(core: BusCore): Promise<KvBucket> {
   }
 }
 
-async function createCommand(core: BusCore, options: CreateOptions, { settings, world }: CommandRunner): Promise<void> {
+async function createCommand(core: BusCore, options: CreateOptions, runner: CommandRunner): Promise<void> {
+  const { settings, world } = runner;
   const { expires, group: groups = [], label: labels = {}, out, requireApproval = false, uses } = options;
   const { terminal } = world;
   if (out !== "-" && existsSync(out)) throw inputError(`--out: ${out} exists; delete it, or name another file`);
@@ -239,11 +241,23 @@ async function createCommand(core: BusCore, options: CreateOptions, { settings, 
     await note(terminal, `warning: no auth callout admits keys, so no device can join yet; start it, or ${RENEW}`);
   }
   if (groups.length === 0) await note(terminal, "warning: without --group, nothing will target its devices");
+  else for (const text of await groupWarnings(core, groups, runner)) await note(terminal, `warning: ${text}`);
   if (servers.every((url) => /\/\/(?:localhost|127\.[\d.]+|\[::1\])(?:[:/]|$)/.test(url))) {
     await note(terminal, `warning: only this machine reaches ${servers[0]}; --device-server names another address`);
   } else await note(terminal, `devices will connect to ${servers.join(", ")}; --device-server names other addresses`);
   if (out !== "-") {
     await terminal.err(`Copy ${out} to a device, and run as root: ${shell`install.sh --join ${basename(out)}`}\n`);
+  }
+}
+
+/** None if the resources cannot be read, which a token does not need. */
+async function groupWarnings(core: BusCore, groups: readonly string[], runner: CommandRunner): Promise<string[]> {
+  try {
+    using fleet = await runner.fleetOn(core);
+    return fleet.isStoreUnused ? [] : await unusedGroupWarnings(groups, fleet.store);
+  } catch (error) {
+    if (isFleetError(error)) return [];
+    throw error;
   }
 }
 

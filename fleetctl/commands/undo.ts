@@ -49,8 +49,8 @@ const MANAGER_LABELS = {
 };
 
 const TARGETS_HELP = `
-The command also restores the deployment's targets in two cases: within an hour of an edit that left the
-deployment without targets, and while the operator does not accept the deployment's selector.`;
+The command also restores the deployment's targets in two cases: while a removal is pending after an
+edit of the targets, and while the operator does not accept the deployment's selector.`;
 
 export function addUndo(undo: Command, kind: StagedKind, runner: CommandRunner): void {
   const { contentNoun, exampleName, noun } = STAGED[kind];
@@ -145,7 +145,7 @@ interface Choice {
   readonly isGood: boolean;
 }
 
-/** The earlier groups and labels of a deployment, if an edit has left it without targets and that is not in force yet. */
+/** The earlier groups and labels of a deployment, if an edit has changed them and is not in force yet. */
 async function placementToRestore(resource: StagedResource, context: CommandContext) {
   if (resource.kind !== "FleetDeployment") return undefined;
   const { metadata, spec, status: { observedGeneration, placement } = {} } = resource;
@@ -173,7 +173,9 @@ async function choose(
   if (to !== undefined) return await rolloutAt(to, resource, fleet);
   if (placement === undefined || resource.kind !== "FleetDeployment") return await lastGood(resource, fleet);
   if (!hasNewerWorkload(resource)) return undefined;
-  const { stable: [newest] } = await readWayBack(resource, fleet);
+  // A workload that came with the edit may have become stable on the targets that remain.
+  const { stable } = await readWayBack(resource, fleet);
+  const newest = stable.find(({ generation }) => generation <= placement.generation);
   if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
   // No workload has become stable yet, so the devices keep the workload that they were last given.
   const { uid } = resourceIdentity(resource.metadata);

@@ -51,11 +51,13 @@ function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
   const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
   const invalid = problem === undefined ? [] : [stalled("InvalidWorkload", problem.message)];
   const counted = `${ready} of ${targets} targets are ready${placing ? ", and placement is still in progress" : ""}`;
+  const removal = placing ? [] : removalConditions(facts.given?.retained, targets);
   return rolloutConditions({
     noun: "deployment",
     spec,
     rollout: facts.given?.rollout,
     isPlacing: placing,
+    isRemovalPending: removal.length > 0,
     counts: { targets, succeeded: ready, failed, changing: pending - waiting, waiting },
     isUnderWay,
     areOthersAway: due === 0 && failed === 0,
@@ -63,7 +65,7 @@ function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
       ready: targets === 0 && !placing ? "it is placed on no device" : counted,
       progress: `${pending} pending${failed === 0 ? "" : `, ${failed} failed`}`,
     },
-  }, [degraded(facts), ...placing ? [] : removalConditions(facts.given?.retained), ...invalid]);
+  }, [degraded(facts), ...removal, ...invalid]);
 }
 
 function degraded({ counts: { failed } }: DeploymentStatusFacts): ConditionInput {

@@ -32,7 +32,7 @@ export class Removals {
    */
   review(resource: FleetDeployment): number | null {
     const { clock, enqueueDevice, fleet, hasSeenAll, statusWriteIntervalMs, time } = this.#context;
-    const { metadata, metadata: { name }, spec, status } = resource;
+    const { metadata, metadata: { name }, status } = resource;
     const { uid } = resourceIdentity(metadata);
     const before = this.#cache.removals.get(name);
     // Each report of a device causes a reconcile, and each count scans the whole fleet.
@@ -52,8 +52,8 @@ export class Removals {
       unwritten: isAhead ? before.retained : undefined,
       nowMs,
       hasSeenAllDevices: hasSeenAll(),
-      hasTarget: () =>
-        fleet.devicesIn(spec.allowedGroups).values().some((id) => passes(id, (one) => place(spec, one).placed)),
+      hasTarget: (rule) =>
+        fleet.devicesIn(rule.allowedGroups).values().some((id) => passes(id, (one) => place(rule, one).placed)),
       countRunning: (isCounted) => this.#running(uid).filter((id) => passes(id, isCounted)).length,
     });
     this.#cache.removals.set(name, { ...verdict, seen: metadata });

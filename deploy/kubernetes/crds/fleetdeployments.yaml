@@ -1451,7 +1451,8 @@ spec:
                       minimum: 1
                       maximum: 9007199254740991
                 retained:
-                  description: The devices that keep it for now, because its spec is not accepted or an edit has left it without targets.
+                  description: The devices that keep it for now, because its spec is not accepted or an edit of its targets looks like a
+                    typo.
                   type: object
                   required:
                     - devices
@@ -1478,7 +1479,7 @@ spec:
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                       format: date-time
                     placementDigest:
-                      description: Identifies the groups and labels that matched no device. A SHA-256 in lower-case hexadecimal, up to 64
+                      description: Identifies the groups and labels of the edit that waits. A SHA-256 in lower-case hexadecimal, up to 64
                         characters.
                       type: string
                       minLength: 1

@@ -36,7 +36,9 @@ Deno.test("with join tokens and no issuer", async (t) => {
   };
 
   const path = `${plane.dir}/join.json`;
-  await succeeds(`${ctl} token create --group edge --label site=harbour --uses 3 --out ${path}`);
+  const created = await fleetctl(`${ctl} token create --group edge --label site=harbour --uses 3 --out ${path}`);
+  assertEquals(created.code, 0);
+  assertStringIncludes(created.err, "warning: no device, deployment, release or schedule uses group edge yet\n");
   const file = joinFile(JSON.parse(await Deno.readTextFile(path)), "");
   const [early, late, latest] = [
     new JoiningDevice(plane, file),

@@ -149,8 +149,8 @@ test("a misspelt group from kubectl removes nothing until it is confirmed, and u
   await using fleet = await clusterFleet(server);
   const { world } = fleet;
   const until = (wanted: RegExp) => untilConditions(server, fleet, "FleetDeployment", "web", wanted);
-  const apply = (edit: object) =>
-    fleet.kubectl("apply -f -", manifest("FleetDeployment", "web", { ...WORKLOAD, ...edit }));
+  const apply = (edit: object, command = "apply") =>
+    fleet.kubectl(`${command} -f -`, manifest("FleetDeployment", "web", { ...WORKLOAD, ...edit }));
   const stop = await fleet.operator();
   world.device("d1");
   const workloads = world.workloads("d1");
@@ -168,6 +168,19 @@ test("a misspelt group from kubectl removes nothing until it is confirmed, and u
   await until(/Ready=True AllReady/);
   await apply({ targetSelector: { matchExpressions: [] } });
   await until(/Stalled=True NotAccepted/);
+  await fleet.fleetctl("$K deployment undo web");
+  await until(/Ready=True AllReady/);
+
+  // One target remains.
+  world.device("d2");
+  world.workloads("d2");
+  await world.groups("d2", ["pilot"]);
+  const serverSide = "apply --server-side --force-conflicts";
+  await apply({ allowedGroups: ["pilot", "Edge"] }, serverSide);
+  await until(/Ready=False RemovalPending/);
+  await apply({ allowedGroups: ["pilot", "Edge"] }, serverSide);
+  await fleet.settled();
+  await until(/Stalled=True RemovalPending/);
   await fleet.fleetctl("$K deployment undo web");
   await until(/Ready=True AllReady/);
   assertEquals(workloads.history, ["+web"]);

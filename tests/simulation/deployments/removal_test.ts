@@ -1,4 +1,4 @@
-/** An edit that would take a deployment off every device, against whole operators. */
+/** An edit that would take a deployment off its devices by mistake, against whole operators. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
@@ -334,4 +334,135 @@ removalTest("undo says that it cannot bring the targets back once the containers
   await fleetctl(world, "deployment proceed web");
   assertEquals(await pastsSoon(world), REMOVED);
   assertStringIncludes(await fleetctl(world, "deployment undo web"), warning);
+});
+
+const BOTH = { allowedGroups: ["pilot", "edge"] };
+const ONE_TYPO = { allowedGroups: ["pilot", "Edge"] };
+const ONLY_PILOT = { "a": 1, "a -": 2 };
+
+/** `d0` is in the group `pilot`, and the other two devices are in `edge`. */
+function pilotTest(title: string, body: Parameters<typeof removalTest>[1]): void {
+  removalTest(`with a pilot that remains: ${title}`, async (world, stop) => {
+    await world.deploy(BOTH);
+    await world.run(5);
+    await world.edit("d0", {}, ["pilot"]);
+    await world.untilCondition("Ready AllReady");
+    await body(world, stop);
+  });
+}
+
+pilotTest("a misspelt group waits for the hour, and every report says so", async (world) => {
+  const warning = "it loses targets, and no device is in Edge, so the removal is delayed";
+  assertStringIncludes(await apply(world, ONE_TYPO, "--dry-run"), warning);
+  assertStringIncludes(await apply(world, ONE_TYPO), warning);
+  await world.untilCondition("Ready RemovalPending");
+  const { findings: [finding] }: StatusReport = JSON.parse(await fleetctl(world, "status -o json"));
+  assertEquals([finding?.code, finding?.urgent, finding?.why], ["RemovalPending", true, [
+    "The edit named a group or label that matched no device; check the spelling of Edge",
+  ]]);
+  for (const command of ["status", "deployment status web", "describe deployment web"]) {
+    assertStringIncludes(await fleetctl(world, command), "An edit changed its targets, so 2 devices will remove");
+  }
+  assertStringIncludes(await fleetctl(world, "wait deployment/web --for condition=Ready"), "a removal is pending");
+  assertEquals(await pastsSoon(world), KEPT);
+  await world.clock.advance(REMOVAL_DELAY_MS);
+  await world.untilCondition("Ready AllReady");
+  assertEquals(await pastsSoon(world), ONLY_PILOT);
+});
+
+pilotTest(
+  "an edit that no operator saw waits, and correcting one of two typos does not end the wait",
+  async (world, stop) => {
+    await stop();
+    await world.deploy({ allowedGroups: ["pilot", "Edge", "Depot"] });
+    const successor = await world.operator();
+    await world.untilCondition("Stalled RemovalPending");
+    const removeAt = async () => (await world.deployment()).status?.retained?.removeAt;
+    const deadline = await removeAt();
+    await startWait(world, { allowedGroups: ["Pilot", "Edge"] });
+    await successor.stop();
+    await world.operator();
+    await startWait(world, ONE_TYPO);
+    assertEquals([await pastsSoon(world), await removeAt()], [KEPT, deadline]);
+    await world.deploy(BOTH);
+    await world.untilCondition("Ready AllReady");
+    assertEquals([await pastsSoon(world), await removeAt()], [KEPT, undefined]);
+  },
+);
+
+const PILOT_REMOVALS: Readonly<Record<string, (world: ContainerFleet) => Promise<string>>> = {
+  "answering the question": (world) => apply(world, ONE_TYPO, "", true),
+  "--yes": (world) => apply(world, ONE_TYPO, "--yes"),
+  "proceed": async (world) => {
+    await startWait(world, ONE_TYPO);
+    return await fleetctl(world, "deployment proceed web");
+  },
+  "a script that only drops a group": (world) => apply(world, { allowedGroups: ["pilot"] }),
+};
+
+for (const [how, remove] of Object.entries(PILOT_REMOVALS)) {
+  pilotTest(`${how} removes at once`, async (world) => {
+    const said = await remove(world);
+    assertStringIncludes(said, "remove containers from 2 devices");
+    assert(!/delayed|target no device/.test(said), said);
+    assertEquals(await pastsSoon(world), ONLY_PILOT);
+  });
+}
+
+pilotTest("a group for later devices delays neither its own edit nor the next", async (world) => {
+  assertEquals(
+    await apply(world, { allowedGroups: ["pilot", "edge", "later"] }, "--yes"),
+    "fleetdeployment/web configured\n",
+  );
+  await world.untilCondition("Ready AllReady");
+  assertEquals((await world.deployment()).spec.acknowledgedHold, undefined);
+  await world.deploy({ allowedGroups: ["pilot", "later"] });
+  assertEquals(await pastsSoon(world), ONLY_PILOT);
+});
+
+pilotTest("devices that join the new group one by one keep their containers, until --yes", async (world) => {
+  const renamed = { allowedGroups: ["pilot", "shops"] };
+  await startWait(world, renamed);
+  await world.edit("d1", {}, ["shops"]);
+  assertEquals(await pastsSoon(world), KEPT);
+  assertStringIncludes(await apply(world, renamed), "the edit of its targets is not confirmed yet");
+  assertStringIncludes(await apply(world, renamed, "--yes"), "remove containers from 1 device");
+  assertEquals(await pastsSoon(world), { "a": 2, "a -": 1 });
+});
+
+pilotTest("undo also takes back a workload that came with the typo and became stable on the pilot", async (world) => {
+  const { spec } = await world.deployment();
+  await startWait(world, { ...ONE_TYPO, ...image("b") });
+  await world.run(200);
+  assertEquals((await world.deployment()).status?.lastGoodGeneration, 3);
+  assertStringIncludes(await fleetctl(world, "deployment undo web"), "goes back to the targets of generation 2");
+  await world.untilCondition("Ready AllReady");
+  assertEquals([(await world.deployment()).spec, world.pasts], [spec, { "a": 2, "a b a": 1 }]);
+});
+
+pilotTest("a held rollout is still held after the typo has been reverted", async (world) => {
+  await world.add("c0");
+  await world.run(10);
+  await world.deploy(image("missing"));
+  await world.untilCondition("Held CanaryFailed");
+  await startWait(world, ONE_TYPO);
+  await world.run(200);
+  await world.deploy(BOTH);
+  await world.run(200);
+  assertEquals(world.pasts, { ...KEPT, "a missing": 1 });
+});
+
+removalTest("regrouping a device is said to leave no target only if it was the last", async (world) => {
+  const { apiVersion } = await world.deployment();
+  const regroup = () =>
+    fleetctl(world, "apply -f d0.json", {
+      apiVersion,
+      kind: "Device",
+      metadata: { name: "d0" },
+      spec: { groups: ["x"] },
+    }, false);
+  assertStringIncludes(await regroup(), "web would leave 1 device\n");
+  await world.deploy(only("d0"));
+  await world.untilCondition("Ready AllReady");
+  assertStringIncludes(await regroup(), "web would leave 1 device, and target no device");
 });

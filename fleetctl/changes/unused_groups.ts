@@ -1,0 +1,24 @@
+/**
+ * Finds the groups that nothing in the fleet uses, which are often misspelled.
+ *
+ * @module
+ */
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { suggestion } from "../arguments.ts";
+import { groupsOf } from "./misspelled_groups.ts";
+
+/** A warning for each of the groups that no device is in, and that no deployment, release or schedule targets. */
+export async function unusedGroupWarnings(groups: readonly string[], store: ResourceStore): Promise<string[]> {
+  const rules = [
+    ...(await store.list("FleetDeployment")).map(({ spec }) => spec),
+    ...(await store.list("AgentRelease")).map(({ spec }) => spec),
+    ...(await store.list("TaskSchedule")).map(({ spec }) => spec.template),
+  ];
+  const targeted = rules.flatMap(({ allowedGroups }) => allowedGroups);
+  // The devices are read only if they can change the answer, because there may be very many.
+  if (groups.every((group) => targeted.includes(group))) return [];
+  const used = [...new Set([...targeted, ...groupsOf(await store.list("Device"))])];
+  return groups.filter((group) => !used.includes(group)).map((group) =>
+    `no device, deployment, release or schedule uses group ${group} yet${suggestion(group, used)}`
+  );
+}
