@@ -394,15 +394,22 @@ export class PodmanEngine implements ContainerEngine {
     throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman keeps restarting it`);
   }
 
-  async remove(id: string, withVolumes = false): Promise<void> {
+  async remove(id: string): Promise<void> {
     await this.#lastWords?.save(id, this.#failedWith.get(id));
     await this.#volumes.beforeRemoval(id);
     this.#unstarted.delete(id);
     this.#restarts.delete(id);
     this.#failedWith.delete(id);
     this.#health.forget(id);
-    const query = { force: "false", volumes: String(withVolumes), ignore: "true" };
+    const query = { force: "false", volumes: "false", ignore: "true" };
     const what = `remove ${id.slice(0, 12)}`;
     await this.#api.expect({ what, method: "DELETE", path: containerPath(id), query }, [200, 204, 404]);
+  }
+
+  async removeVolume(name: string): Promise<void> {
+    const path = `/libpod/volumes/${encodeURIComponent(name)}`;
+    const what = `remove the volume ${name.slice(0, 12)}`;
+    // Podman answers 409 if a container has the volume.
+    await this.#api.expect({ what, method: "DELETE", path, query: { force: "false" } }, [204, 404, 409]);
   }
 }

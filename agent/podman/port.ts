@@ -53,8 +53,6 @@ export interface EngineContainer {
   readonly health: ContainerHealth | null;
   /** Restarts by its policy since the last `start`, which a `stop` may also reset. Absent if none is known. */
   readonly restarts?: number;
-  /** Set by the agent, not the engine, if it made the container under a former device ID. */
-  readonly isInherited?: true;
 }
 
 /** A volume that the engine created for a `VOLUME` of an image. */
@@ -169,10 +167,8 @@ export interface ContainerEngine {
    * @param kill Gives it no time, so that it cannot exit with 0 and look like a finished job
    */
   stop(id: string, kill?: boolean): Promise<void>;
-  /**
-   * Removes a stopped container. Does nothing if it is missing.
-   *
-   * @param withVolumes Also remove its anonymous volumes, unless another container has them. Named ones always stay
-   */
-  remove(id: string, withVolumes?: boolean): Promise<void>;
+  /** Removes a stopped container, but none of its volumes. Does nothing if it is missing. */
+  remove(id: string): Promise<void>;
+  /** Deletes a volume with its data. Does nothing if it is missing, or a container has it. */
+  removeVolume(name: string): Promise<void>;
 }

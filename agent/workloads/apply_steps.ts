@@ -178,7 +178,7 @@ async function mutate(
     case "stop":
       return await during("stop", () => engine.stop(step.id));
     case "remove":
-      return await during("remove", () => engine.remove(step.id, step.withVolumes)).catch((error) => {
+      return await during("remove", () => engine.remove(step.id)).catch((error) => {
         if (error instanceof StepFailure) survey.refusedRemoval(step.id);
         throw error;
       });
@@ -192,7 +192,7 @@ function planned<T>(value: T | null | undefined): T {
 
 /** Creates a container and returns its ID. @throws {StepFailure} also if a bind would expose a protected path */
 export async function createContainer(
-  { imageId, key, owner, wanted }: SlotPlan,
+  { imageId, owner, wanted }: SlotPlan,
   name: string,
   { engine, exposedBinds, onProgress, secrets, survey }: ApplyOptions,
 ): Promise<string> {
@@ -202,7 +202,7 @@ export async function createContainer(
   }
   await during("create", () => secrets.provide(planned(wanted)));
   const spec = containerSpec(planned(wanted), owner, name);
-  const create = (image: string) => engine.create({ ...spec, image, inheritedVolumes: survey.volumesOf(key) });
+  const create = (image: string) => engine.create({ ...spec, image, inheritedVolumes: survey.volumesOf(owner) });
   const id = await during("create", () =>
     create(imageId ?? spec.image).catch((error) => {
       // Someone has removed the image that the container ran before, so the container is created from its tag instead.
@@ -210,7 +210,7 @@ export async function createContainer(
       return create(spec.image);
     }));
   onProgress();
-  await survey.created(key, id);
+  await survey.created(owner, id);
   return id;
 }
 

@@ -3,8 +3,7 @@
  * whether a power failure has damaged them. Each container is inspected once per process, because its volumes never
  * change and the agent does not outlive a power failure.
  *
- * A slot's volumes are remembered after its container is removed, so that the next container inherits them. The result
- * of a damaged job is remembered too, so that the job does not run again.
+ * The result of a damaged job is remembered after its container is removed, so that the job does not run again.
  *
  * @module
  */
@@ -13,8 +12,9 @@ import { isFleetError } from "../../contracts/errors.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import { ignoreRefusal } from "../podman/engine_error.ts";
 import type { AnonymousVolume, ContainerEngine, EngineContainer } from "../podman/port.ts";
-import { labelsOf, ownershipOf, podmanName } from "./container_labels.ts";
-import { type EndedJob, endedJob, KEPT_VOLUMES_MAX, type KeptVolume, keptVolume } from "./kept_workloads.ts";
+import type { AnonymousVolumes } from "./anonymous_volumes.ts";
+import { labelsOf, type Ownership, ownershipOf, podmanName } from "./container_labels.ts";
+import { type EndedJob, endedJob } from "./kept_workloads.ts";
 import { type Inspection, slotKey, type SlotPlan } from "./plan_slots.ts";
 
 type Engine = Pick<ContainerEngine, "imageDigest" | "imageId" | "inspect">;
@@ -26,10 +26,7 @@ export class ContainerSurvey {
   readonly #inspections = new Map<string, Inspection>();
   /** By container ID: the digest of its image, or null if Podman has told none. */
   readonly #digests = new Map<string, string | null>();
-  /** Volume names by slot and by path in the container. */
-  readonly #volumes = new Map<string, Map<string, string>>();
-  /** The slots whose volumes are remembered although their deployment has left. */
-  readonly #spared = new Set<string>();
+  readonly #volumes: AnonymousVolumes;
   /** By slot. */
   readonly #endedJobs = new Map<string, EndedJob>();
   /** Why a container of a slot could not be inspected. */
@@ -37,15 +34,14 @@ export class ContainerSurvey {
   /** IDs of containers that Podman has refused to remove. */
   readonly #stuck = new Set<string>();
 
-  constructor(engine: Engine, deviceId: string) {
+  constructor(engine: Engine, deviceId: string, volumes: AnonymousVolumes) {
     this.#engine = engine;
+    this.#volumes = volumes;
     this.#deviceId = deviceId;
   }
 
   /** Restores what the previous agent process saved. */
-  restore(volumes: readonly KeptVolume[], jobs: readonly EndedJob[]): void {
-    for (const volume of volumes) this.#remember(volume.slot, [volume]);
-    for (const { isSpared, slot } of volumes) if (isSpared) this.#spared.add(slot);
+  restore(jobs: readonly EndedJob[]): void {
     for (const job of jobs) this.#rememberJob(job);
   }
 
@@ -68,13 +64,6 @@ export class ContainerSurvey {
     if (accepts(endedJob, kept)) this.#endedJobs.set(slotKey(owner.deploymentId, owner.container), kept);
   }
 
-  /** The volumes to save for the next agent process. */
-  get volumes(): KeptVolume[] {
-    return [...this.#volumes].flatMap(([slot, names]) => [...names].map(([target, name]) => ({ slot, target, name })))
-      .map((volume) => this.#spared.has(volume.slot) ? { ...volume, isSpared: true } : volume)
-      .filter((volume) => accepts(keptVolume, volume)).slice(0, KEPT_VOLUMES_MAX);
-  }
-
   /** Inspects the agent's containers that are new in a listing. @throws `E_ENGINE_UNREACHABLE` */
   async update(containers: readonly EngineContainer[], onProgress: () => void, signal: AbortSignal): Promise<void> {
     const ids = new Set(containers.map(({ id }) => id));
@@ -86,17 +75,17 @@ export class ContainerSurvey {
       const owner = ownershipOf(this.#deviceId, container);
       if (owner === null) return [];
       const key = slotKey(owner.deploymentId, owner.container);
-      return [{ container, key, isInService: container.name === podmanName(owner) }];
+      return [{ container, key, owner, isInService: container.name === podmanName(owner) }];
     });
     const intactImages = new Set<string>();
     // The container in service comes last, so that its volumes win over those of an unfinished replacement.
-    for (const { container, key } of own.sort((a, b) => Number(a.isInService) - Number(b.isInService))) {
+    for (const { container, key, owner } of own.sort((a, b) => Number(a.isInService) - Number(b.isInService))) {
       onProgress();
       this.#endedJobs.delete(key);
       try {
         const inspection = this.#inspections.get(container.id) ?? await this.#inspect(container, intactImages, signal);
         this.#inspections.set(container.id, inspection);
-        this.#remember(key, inspection.volumes);
+        this.#volumes.remember(owner, inspection.volumes);
         if (inspection.damage !== null && container.phase === "exited") this.#rememberJob(container);
         await this.#readDigest(container, signal);
       } catch (error) {
@@ -142,11 +131,11 @@ export class ContainerSurvey {
   }
 
   /** Notes the volumes of a container that was just created, so that another try reuses them if this one fails. */
-  async created(key: string, id: string): Promise<void> {
+  async created(owner: Ownership, id: string): Promise<void> {
     try {
       const { volumes } = await this.#engine.inspect(id);
       this.#inspections.set(id, { volumes, damage: null });
-      this.#remember(key, volumes);
+      this.#volumes.remember(owner, volumes);
     } catch (error) {
       // The next update inspects it.
       if (!isFleetError(error)) throw error;
@@ -166,35 +155,15 @@ export class ContainerSurvey {
   }
 
   /** The volumes that a slot's next container inherits. @throws `E_ENGINE_*` if some of them may be unknown */
-  volumesOf(key: string): AnonymousVolume[] {
+  volumesOf(owner: Ownership): AnonymousVolume[] {
+    const key = slotKey(owner.deploymentId, owner.container);
     if (this.#failures.has(key)) throw this.#failures.get(key);
-    return [...this.#volumes.get(key) ?? []].map(([target, name]) => ({ name, target }));
+    return this.#volumes.of(owner);
   }
 
-  /** Notes which slots keep their volumes until their deployment returns, and which slots are wanted again. */
-  spare(slots: readonly SlotPlan[]): void {
-    for (const { key, sparesVolumes, wanted } of slots) {
-      if (sparesVolumes) this.#spared.add(key);
-      else if (wanted !== undefined) this.#spared.delete(key);
-    }
-  }
-
-  /** Forgets the jobs of all other slots, and the volumes of all other deployments: an undo may bring back any slot. */
+  /** Forgets the jobs of all other slots. */
   keep(slots: readonly SlotPlan[]): void {
     const keys = new Set(slots.map(({ key }) => key));
-    const prefixes = [...new Set(slots.map(({ owner }) => slotKey(owner.deploymentId, "")))];
-    // Volumes of unused slots are remembered only while there is room, so that the volumes in use always fit in the
-    // file.
-    const hasRoom = this.volumes.length < KEPT_VOLUMES_MAX / 2;
-    const mayReturn = (key: string) =>
-      hasRoom && (this.#spared.has(key) || prefixes.some((prefix) => key.startsWith(prefix)));
-    for (const key of this.#volumes.keys()) if (!keys.has(key) && !mayReturn(key)) this.#volumes.delete(key);
     for (const key of this.#endedJobs.keys()) if (!keys.has(key)) this.#endedJobs.delete(key);
-  }
-
-  #remember(key: string, volumes: readonly AnonymousVolume[]): void {
-    for (const { name, target } of volumes) {
-      this.#volumes.set(key, (this.#volumes.get(key) ?? new Map<string, string>()).set(target, name));
-    }
   }
 }

@@ -203,7 +203,7 @@ for (const change of ["a replacement", "a repair"]) {
   });
 }
 
-Deno.test("an image's volume outlives the renaming of its container, and is deleted with the deployment", () =>
+Deno.test("an image's volume outlives the renaming of its container", () =>
   WorkloadWorld.use(async (world) => {
     world.engine.registry.set(ONE, "image");
     world.begin();
@@ -213,10 +213,6 @@ Deno.test("an image's volume outlives the renaming of its container, and is dele
     await deploy(world, containerOf("other"));
     await deploy(world, app());
     assertEquals(volumesOf(world), volumes);
-    world.desire([]);
-    await world.until("the removal", () => world.life.views.length === 0);
-    await world.clock.advance(1_000);
-    assertEquals([world.engine.volumes.size, world.kept.volumes], [0, undefined]);
   }));
 
 Deno.test("the agent neither reruns a finished job nor pulls against pullPolicy to repair an image", async () => {

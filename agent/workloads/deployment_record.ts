@@ -128,18 +128,8 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
   return defined({ ...record, current: desired, watch: undefined });
 }
 
-/**
- * Notes that the deployment is desired under the current device ID. Forgets a rollback target that needs the secrets of
- * a former ID.
- */
-export function adopted(
-  kept: DeploymentRecord,
-  deviceId: string,
-  isDesired: boolean,
-  own: readonly Owned[],
-): DeploymentRecord {
-  const isAdopted = isDesired && own.some(({ container }) => container.isInherited);
-  const record = isAdopted ? { ...kept, adoptedBy: deviceId } : kept;
+/** Forgets a rollback target that needs the secrets of a former device ID. */
+export function withoutFormerSecrets(record: DeploymentRecord, deviceId: string): DeploymentRecord {
   if (!record.previous?.containers.some((container) => hasFormerSecret(container, deviceId))) return record;
   return defined({ ...record, previous: undefined, watch: undefined, takenBack: undefined });
 }

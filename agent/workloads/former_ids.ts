@@ -66,7 +66,7 @@ export class FormerIds {
   /** The container with the current ID in place of a former ID. Other containers are returned unchanged. */
   relabelled<T extends Labelled>(found: T): T {
     if (!this.#ids.has(found.labels[LABELS.device] ?? "")) return found;
-    return { ...found, labels: { ...found.labels, [LABELS.device]: this.#options.deviceId }, isInherited: true };
+    return { ...found, labels: { ...found.labels, [LABELS.device]: this.#options.deviceId } };
   }
 
   /** Learns from a listing of all agents' containers, and saves what is new. A failed write waits for the next call. */

@@ -1,7 +1,7 @@
 /** What becomes of containers, volumes and secrets when the device gets another ID. */
-import { assert, assertEquals, assertNotEquals } from "@std/assert";
+import { assertEquals, assertNotEquals } from "@std/assert";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { app, crash, deploy, desire, idOf, storyTest, until, withOld } from "../../testing/agent/workload_stories.ts";
+import { app, crash, deploy, desire, idOf, storyTest, until } from "../../testing/agent/workload_stories.ts";
 import type { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
@@ -75,18 +75,6 @@ storyTest("a deployment that reaches the new id late finds its volumes, even aft
   await removeAll(world);
   await deploy(world, PLAIN);
 }, PLAIN);
-
-Deno.test("a deployment that the new id has had takes its volumes along when it leaves", () =>
-  withOld(async (world) => {
-    await deploy(world, PLAIN);
-    const disk = await recorded(world);
-    await startAs(world, "second", disk);
-    await deploy(world, PLAIN);
-    const volumes = PLAIN.flatMap(({ name }) => world.engine.volumesOf(idOf(world, name)));
-    await startAs(world, "second", disk);
-    await removeAll(world);
-    assert(volumes.length > 0 && volumes.every(({ name }) => !world.engine.volumes.has(name)));
-  }, [app("other", "3")]));
 
 storyTest("an id that was never recorded is taken over only if no other agent can use that Podman", async (world) => {
   const before = world.engine.all.map(({ id }) => id);

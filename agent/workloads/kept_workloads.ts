@@ -26,7 +26,7 @@ import {
 } from "../../contracts/codec.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DEPLOYMENT_REASONS, DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
-import { detail, deviceId, resourceName, uuid } from "../../contracts/formats.ts";
+import { detail, resourceName, uuid } from "../../contracts/formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX, IMAGE_MAX_CHARS } from "../../contracts/limits.ts";
 import { containerName, workloadContainer } from "../../contracts/podman_workload.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
@@ -71,12 +71,14 @@ export type FetchedImage = Decoded<typeof fetchedImage>;
 export const keptVolume = object({
   /** The slot's key. */
   slot: text({ what: "text", maxChars: 128 }),
+  /** Absent if an older agent has saved it. */
+  deployment: optional(resourceName),
   name: text({ what: "the name of a volume", maxChars: 128 }),
   target: text({ what: "a path", maxChars: 512 }),
-  /**
-   * Set while the volume is kept for a deployment that the device had under a former ID, and has not received since.
-   */
+  /** Set once its deployment has left the device. An older agent remembers such a volume too, but never deletes it. */
   isSpared: optional(flag),
+  /** How much longer a spared volume is kept, in ms. */
+  leftMs: optional(integer(0)),
 });
 export type KeptVolume = Decoded<typeof keptVolume>;
 
@@ -136,8 +138,6 @@ export const STOPPED_MAX = 4 * DEPLOYMENT_CONTAINERS_MAX;
 const deploymentRecord = object({
   deploymentId: uuid,
   name: resourceName,
-  /** The device ID under which the deployment was last desired. Set only while it has containers from a former ID. */
-  adoptedBy: optional(deviceId),
   /** The workload in service. Unknown if its containers were made without a record and are no longer desired. */
   current: optional(keptWorkload),
   /** The last healthy workload before it. */

@@ -13,11 +13,11 @@ import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { ownershipOf } from "./container_labels.ts";
-import { adopted, aimOf, reviewed, revisionOf, workloadOf } from "./deployment_record.ts";
+import { aimOf, reviewed, revisionOf, withoutFormerSecrets, workloadOf } from "./deployment_record.ts";
 import type { HeldState } from "./desired_state.ts";
 import type { DeploymentRecord, Workload } from "./kept_workloads.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
-import { type DamageFacts, onlyRemoves, type Own, planRemoval, planUpkeep, type SlotPlan } from "./plan_slots.ts";
+import { type DamageFacts, leavingSlots, onlyRemoves, type Own, planUpkeep, type SlotPlan } from "./plan_slots.ts";
 import { inStartOrder } from "./start_order.ts";
 
 /** Why something is not as desired. */
@@ -72,7 +72,7 @@ export function planContainers(
   for (const deploymentId of new Set([...held.entries.keys(), ...records.keys(), ...own.keys()])) {
     const found = own.get(deploymentId) ?? [];
     if (isRemoved(held, deploymentId)) {
-      slots.push(...planRemoval(found, records.get(deploymentId)?.adoptedBy === deviceId));
+      slots.push(...leavingSlots(found));
       continue;
     }
     const entry = leftAlone.has(deploymentId) ? undefined : held.entries.get(deploymentId);
@@ -96,7 +96,7 @@ function planDeployment(
   own: readonly Own[],
   facts: DamageFacts,
 ): { deployment: DeploymentPlan; slots: SlotPlan[] } {
-  const record = reviewed(adopted(kept, deviceId, desired !== undefined, own), desired, own);
+  const record = reviewed(withoutFormerSecrets(kept, deviceId), desired, own);
   const aim = aimOf(record, desired);
   const planned = planUpkeep(deviceId, record, aim, own, facts);
   const ordering = record.switching?.next ?? record.current;

@@ -26,8 +26,7 @@ export type Step =
   /** A null `id` means the container created by an earlier step. */
   | { readonly kind: "start"; readonly id: string | null }
   | { readonly kind: "stop"; readonly id: string }
-  /** Anonymous volumes go only with the deployment itself. */
-  | { readonly kind: "remove"; readonly id: string; readonly withVolumes?: true };
+  | { readonly kind: "remove"; readonly id: string };
 
 /** The slot's state before its steps run. */
 type SlotState =
@@ -47,8 +46,6 @@ export interface SlotPlan {
   readonly steps: readonly Step[];
   /** Set if the container is to start once its dependencies allow it. */
   readonly awaitsOthers?: true;
-  /** Set if its deployment leaves the device, but its anonymous volumes are to wait for its return. */
-  readonly sparesVolumes?: true;
 }
 
 /** What inspecting a container has shown. */
@@ -111,21 +108,6 @@ export function leavingSlots(own: readonly Own[]): SlotPlan[] {
   return [...Map.groupBy(own, ({ owner }) => slotKey(owner.deploymentId, owner.container))].flatMap(([key, found]) =>
     found.slice(0, 1).map(({ owner }) => ({ key, owner, state: STALE, steps: found.flatMap(removalSteps) }))
   );
-}
-
-/**
- * The slots of a deployment that leaves the device. If the device had the deployment only under a former ID, the
- * volumes are kept: nobody has removed the deployment, and the current ID may just be waiting for its groups or its
- * wave.
- */
-export function planRemoval(own: readonly Own[], isAdopted: boolean): SlotPlan[] {
-  if (!isAdopted && own.every(({ container }) => container.isInherited)) {
-    return leavingSlots(own).map((slot) => ({ ...slot, sparesVolumes: true }));
-  }
-  return leavingSlots(own).map((slot) => ({
-    ...slot,
-    steps: slot.steps.map((step) => step.kind === "remove" ? { ...step, withVolumes: true } : step),
-  }));
 }
 
 /** @param aim The workload that the deployment is about to change to, if any */

@@ -16,6 +16,7 @@ import { LOOP_IDLE_MS, WORKLOAD_RETRY_MIN_MS } from "../config.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 import type { Blockers } from "../reporting/heartbeat.ts";
+import { AnonymousVolumes } from "./anonymous_volumes.ts";
 import { pullKeyOf } from "./apply_change.ts";
 import {
   type Applied,
@@ -39,7 +40,7 @@ import { KEPT_WORKLOADS_SCHEMA, type KeptRestarts, type KeptWorkloadsStore } fro
 import { LateDns } from "./late_dns.ts";
 import type { MutationGate } from "./mutation_gate.ts";
 import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
-import { type ContainerPlan, planContainers } from "./plan_containers.ts";
+import { type ContainerPlan, isRemoved, planContainers } from "./plan_containers.ts";
 import type { SlotPlan } from "./plan_slots.ts";
 import { Prefetch } from "./prefetch.ts";
 import { PullReports } from "./pull_reports.ts";
@@ -86,6 +87,7 @@ export class WorkloadLoop {
   readonly #pullReports: PullReports;
   readonly #prefetch: Prefetch;
   readonly #secrets: DeliveredSecrets;
+  readonly #volumes: AnonymousVolumes;
   readonly #survey: ContainerSurvey;
   readonly #wakeUp: WakeUp;
   readonly #changes: DeploymentChanges;
@@ -114,7 +116,8 @@ export class WorkloadLoop {
     this.#images = new FetchedImages(engine, unusedImages, clock, (of) => secrets.loginFor(of), this.#pullReports);
     this.#puller = new ImagePuller(this.#images, () => this.wake());
     this.#prefetch = new Prefetch(engine, this.#puller, clock);
-    this.#survey = new ContainerSurvey(options.engine, options.deviceId);
+    this.#volumes = new AnonymousVolumes(engine, clock);
+    this.#survey = new ContainerSurvey(engine, options.deviceId, this.#volumes);
     this.#changes = new DeploymentChanges({
       ...options,
       save: () => this.#save(),
@@ -144,7 +147,8 @@ export class WorkloadLoop {
     this.#restarts.restore(restarts);
     this.#changes.restore(kept);
     this.#images.restore(images);
-    this.#survey.restore(volumes, endedJobs);
+    this.#volumes.restore(volumes);
+    this.#survey.restore(endedJobs);
     this.#interrupted.restore(kept);
     // Saved at once, because a shutdown may not wait for a mutation to end.
     const noteStop = () => {
@@ -180,7 +184,8 @@ export class WorkloadLoop {
   /** Writes one at a time, since trials save too. @returns whether it is on the disk */
   #save(): Promise<boolean> {
     return this.#saved = this.#saved.then(() => {
-      const { endedJobs, volumes } = this.#survey;
+      const { endedJobs } = this.#survey;
+      const volumes = this.#volumes.kept;
       return this.#options.kept.write({
         schema: KEPT_WORKLOADS_SCHEMA,
         images: this.#images.images,
@@ -245,7 +250,7 @@ export class WorkloadLoop {
       kept: keptImages([...this.#changes.records.values()]),
     });
     await this.#prefetch.advance();
-    this.#survey.spare(slots);
+    if (isAllKnown) this.#volumes.follow(desired.entries);
     if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
     this.#show(desired, plan, trials);
     if (await this.#requested.tend(slots)) return true;
@@ -365,15 +370,16 @@ export class WorkloadLoop {
         // Unused networks can be removed, because a workload that comes back gets a new network.
         for (const id of [deviceId, ...formerIds?.ids ?? []]) await engine.networking.prune({ [LABELS.device]: id });
       }
-      // This comes last, so that a failure to clean the download folder does not prevent the pruning of images.
+      // These come last, so that their failure does not prevent the pruning of images.
       if (this.#puller.isIdle) await this.#images.discardDownloads();
+      await this.#volumes.prune();
     } catch (error) {
       if (!isFleetError(error)) throw error;
       this.#mustPrune = true;
       // Not an outage: treating it as one would retry, log and send a heartbeat every few seconds.
       this.#options.log.state(
         "images",
-        "cannot remove an unused image or network",
+        "cannot remove an unused image, network or volume",
         { error: errorText(error) },
         "warn",
       );
@@ -411,13 +417,11 @@ export class WorkloadLoop {
   }
 
   #remember(slot: SlotPlan, applied: Applied): void {
-    const { clock, log } = this.#options;
-    const { container, deployment } = slot.owner;
+    const { clock, held, log } = this.#options;
+    const { container, deployment, deploymentId } = slot.owner;
     if (applied.kind === "done") {
       this.#history.succeeded(slot, clock.monotonicMs());
-      if (slot.steps.some((step) => step.kind === "remove" && step.withVolumes)) {
-        this.#changes.attempts.retryStarts(clock.monotonicMs());
-      }
+      if (isRemoved(held(), deploymentId)) this.#changes.attempts.retryStarts(clock.monotonicMs());
       const steps = slot.steps.map(({ kind }) => kind).join(" ");
       log.state(`slot ${slot.key}`, "container changed", { deployment, container, steps });
     }

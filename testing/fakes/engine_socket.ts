@@ -141,6 +141,10 @@ async function answer(engine: FakeEngine, request: Request, logFileOf: LogFileOf
   if (kind === "info") return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "overlay" } });
   if (kind === "secrets") return await secret(engine, name, request);
   if (kind === "networks") return await network(engine, name, request);
+  if (kind === "volumes" && request.method === "DELETE") {
+    await engine.removeVolume(name);
+    return new Response(null, { status: 204 });
+  }
   if (kind === "volumes") {
     return Response.json([...engine.volumes].map(([Name, type]) => ({ Name, Anonymous: type === "anonymous" })));
   }

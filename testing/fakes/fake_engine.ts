@@ -237,6 +237,7 @@ export class FakeEngine implements ContainerEngine {
     });
   }
 
+  /** @param withVolumes Also removes its anonymous volumes, which older agents ask for */
   async remove(id: string, withVolumes = false): Promise<void> {
     await this.#change(`remove ${this.#nameOf(id)}`, () => {
       const made = this.#containers.get(id);
@@ -245,9 +246,18 @@ export class FakeEngine implements ContainerEngine {
         throw engineError("E_ENGINE_REFUSED", `Cannot remove ${made.container.name}: it is running`);
       }
       this.#containers.delete(id);
-      const used = new Set(this.all.flatMap((other) => this.volumesOf(other.id)).map(({ name }) => name));
-      for (const { name } of made.volumes ?? []) if (withVolumes && !used.has(name)) this.volumes.delete(name);
+      for (const { name } of made.volumes ?? []) if (withVolumes) this.#removeUnused(name);
     });
+  }
+
+  async removeVolume(name: string): Promise<void> {
+    await this.#change(`remove volume ${name}`, () => this.#removeUnused(name));
+  }
+
+  #removeUnused(volume: string): void {
+    const hasIt = ({ spec, volumes = [] }: Made) =>
+      volumes.some(({ name }) => name === volume) || spec.volumes.some(({ source }) => source === volume);
+    if (!this.#containers.values().some(hasIt)) this.volumes.delete(volume);
   }
 
   /** The paths of an image's `VOLUME`s. */

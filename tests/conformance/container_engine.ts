@@ -228,14 +228,17 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "removes a container's anonymous volumes on request, and keeps named ones",
+    name: "a volume outlives its container, and can be removed only once no container has it",
     async run(world) {
       const { engine, remoteImage } = world;
       await engine.pull(remoteImage, AbortSignal.timeout(60_000));
       const volumes = [{ type: "named", source: "kept", target: "/kept", readOnly: false }] as const;
       const id = await engine.create(spec(world, "user", { image: remoteImage, volumes }));
-      assertEquals((await world.volumes()).length, 2);
-      await engine.remove(id, true);
+      const [{ name } = { name: "" }] = (await engine.inspect(id)).volumes;
+      await engine.removeVolume(name);
+      await engine.remove(id);
+      assertEquals((await world.volumes()).sort(), [name, "kept"].sort());
+      for (const _ of ["present", "missing"]) await engine.removeVolume(name);
       assertEquals(await world.volumes(), ["kept"]);
     },
   },
@@ -256,12 +259,10 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       assertEquals((await heir("taken", { image, volumes: [{ ...named[0], target: "/anonymous" }] })).volumes, []);
       const next = await heir("next", { image });
       assertEquals(next.volumes, inheritedVolumes);
-      // Older agents always ask for the volumes to be removed.
-      await engine.remove(old, true);
+      await engine.remove(old);
       await engine.remove(next.id);
       assertEquals((await world.volumes()).length, 2);
-      await engine.remove((await heir("last", { image })).id, true);
-      assertEquals(await world.volumes(), ["kept"]);
+      assertEquals((await heir("last", { image })).volumes, inheritedVolumes);
       await assertCode(() => engine.inspect(old), "E_ENGINE_NO_CONTAINER");
     },
   },
