@@ -1,8 +1,7 @@
 /**
- * Runs the workload loop while an agent that has just started cannot reach NATS. Without a desired state, the loop only
- * finishes what the device has begun. It ends an interrupted switch, and rolls back a recent change that keeps
- * crashing. After a boot, it starts the containers that wait for dependencies or for hardware, and restarts containers
- * that started without a name server. Any of these problems may be the reason why the network is down.
+ * Runs the workload loop while an agent that has just started cannot become READY, most often because it cannot reach
+ * NATS. Without a desired state, the loop looks after the workloads that the device has recorded, and finishes the
+ * changes that it has begun. One of those workloads may even be the reason why the network is down.
  *
  * A new agent that the updater has not committed yet does none of this, because a rollback of that agent must leave the
  * device as it was.
@@ -23,7 +22,6 @@ import type { FormerIds } from "../workloads/former_ids.ts";
 import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
 import { WorkloadLoop } from "../workloads/workload_loop.ts";
-import type { Connector } from "./connect_nats.ts";
 
 interface Ports {
   readonly client: Pick<UpdaterClient, "status">;
@@ -54,33 +52,27 @@ export function deviceOptions(config: AgentConfig, ports: Ports, engine: Contain
   };
 }
 
-/** Runs the loop from the first failed attempt to connect until the last attempt has ended. */
-export function tendingWorkloads(
-  connect: Connector,
-  config: AgentConfig,
-  ports: Ports,
-  engine: ContainerEngine | null,
-  bootId: string,
-): Connector {
-  if (engine === null) return connect;
-  return async (window) => {
-    const ending = new AbortController();
-    let running: Promise<void> | undefined;
-    try {
-      return await connect({
-        ...window,
-        onAttempt: (failed) => {
-          running ??= runOffline(deviceOptions(config, ports, engine, bootId), ports.client, ending.signal);
-          window.onAttempt(failed);
-        },
-      });
-    } finally {
-      ending.abort();
-      // This loop must end before the loop that follows READY starts. If it hangs, the service manager restarts the
-      // agent.
-      await running;
-    }
-  };
+export class OfflineWorkloads implements AsyncDisposable {
+  readonly #run: (signal: AbortSignal) => Promise<void>;
+  readonly #ending = new AbortController();
+  #running: Promise<void> | undefined;
+
+  constructor(config: AgentConfig, ports: Ports, engine: ContainerEngine | null, bootId: string) {
+    this.#run = async (signal) => {
+      if (engine !== null) await runOffline(deviceOptions(config, ports, engine, bootId), ports.client, signal);
+    };
+  }
+
+  /** Starts the loop, unless it has been started before. */
+  start(): void {
+    this.#running ??= this.#run(this.#ending.signal);
+  }
+
+  /** This loop must end before the loop that follows READY starts. If it hangs, the service manager restarts the agent. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#ending.abort();
+    await this.#running;
+  }
 }
 
 async function runOffline(

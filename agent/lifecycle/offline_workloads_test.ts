@@ -1,15 +1,13 @@
-import { assertEquals, assertRejects } from "@std/assert";
+import { assertEquals } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
-import type { FailedAttempt } from "../../lib/bus/connect.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { crash, deploy, NEW, NEW_RUNS, OLD_RUNS, runs, storyTest } from "../../testing/agent/workload_stories.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { attemptOf, DEVICE_ID, updaterStateOf, viewOf } from "../../testing/samples/agent_samples.ts";
 import { agentConfig } from "../config.ts";
 import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
-import type { Connector } from "./connect_nats.ts";
-import { tendingWorkloads } from "./offline_workloads.ts";
+import { OfflineWorkloads } from "./offline_workloads.ts";
 
 const CONFIG = agentConfig({ deviceId: DEVICE_ID, nats: { servers: ["tls://nats.example:4222"] } }, "");
 const AWAY = new FleetError("Cannot connect", { code: "E_AWAY", retry: "transient", failureClass: "environment" });
@@ -27,17 +25,10 @@ for (const [condition, isTakenBack, status] of UPDATERS) {
     const fileSystem = new MemoryFileSystem();
     await fileSystem.makeDirectory(CONFIG.paths.agentStateDirectory, 0o750);
     await new KeptWorkloadsFile(fileSystem, CONFIG.paths.keptWorkloads, silentLogger).write(world.kept);
-    const failing: Connector = async ({ onAttempt }) => {
-      onAttempt({ attempt: 1, retryInMs: 1_000 } as FailedAttempt);
-      await crash(world, "6", 6);
-      throw AWAY;
-    };
     const ports = { client: { status }, clock: world.clock, fileSystem, log: silentLogger, random: () => 0 };
-    const window = { windowMs: 180_000, onAttempt: () => {}, signal: new AbortController().signal };
-    assertEquals(
-      await assertRejects(() => tendingWorkloads(failing, CONFIG, ports, world.engine, world.bootId)(window)),
-      AWAY,
-    );
+    await using offline = new OfflineWorkloads(CONFIG, ports, world.engine, world.bootId);
+    offline.start();
+    await crash(world, "6", 6);
     assertEquals(runs(world), isTakenBack ? OLD_RUNS : NEW_RUNS);
   });
 }

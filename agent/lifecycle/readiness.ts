@@ -21,6 +21,8 @@ export class ReadinessReporter {
   readonly #notifier: Pick<Notifier, "notify">;
   readonly #log: Logger;
   #state: ReadinessState = { step: "config" };
+  /** Called whenever a step has failed and will be tried again. */
+  onWait: (step: ReadinessStep) => void = () => {};
 
   constructor(notifier: Pick<Notifier, "notify">, log: Logger) {
     this.#notifier = notifier;
@@ -41,6 +43,7 @@ export class ReadinessReporter {
   async wait(step: ReadinessStep, error: unknown, leftMs: number | null): Promise<void> {
     const why = bounded(errorText(error));
     this.#state = { step, blocked: why };
+    this.onWait(step);
     this.#log.state("startup", "startup is waiting", { step, why }, "warn");
     const rest = leftMs === null ? "waiting" : `trying for ${Math.ceil(leftMs / 1_000)} s more`;
     await this.#notifier.notify({ status: formatReadinessStatus(step, `${why}, ${rest}`) });

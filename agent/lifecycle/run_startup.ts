@@ -17,7 +17,7 @@ import { readLastDrain } from "./drain.ts";
 import type { DeviceFacts } from "../reporting/device_info.ts";
 import { type AgentPorts, Session } from "./session.ts";
 import { clockProblem, connectNats, openBuckets } from "./connect_nats.ts";
-import { tendingWorkloads } from "./offline_workloads.ts";
+import { OfflineWorkloads } from "./offline_workloads.ts";
 import { type ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
 import type { Starts } from "./starts.ts";
 
@@ -46,6 +46,10 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
     clock: ports.clock,
     reporter,
   });
+  await using offline = new OfflineWorkloads(config, ports, ports.engine, facts.bootId);
+  reporter.onWait = (step) => {
+    if (step !== "podman") offline.start();
+  };
   const podmanError = await podmanProblem(options, signal);
   await reporter.enter("clock", "checking the clock");
   const clockError = clockProblem(ports.clock.nowMs());
@@ -104,8 +108,7 @@ async function awaitPodman(
 
 async function openSession(options: StartupOptions, window: RetryWindow, signal: AbortSignal): Promise<Session> {
   const { config, facts, onBus, ports, reporter, starts } = options;
-  const { clock, engine, fileSystem, log } = ports;
-  const connect = tendingWorkloads(ports.connect, config, ports, engine, facts.bootId);
+  const { clock, connect, fileSystem, log } = ports;
   const bus = await connectNats({ connect, window, reporter, clock }, signal);
   onBus(bus);
   warnOfClearLogin(bus, log);

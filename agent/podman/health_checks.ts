@@ -82,7 +82,8 @@ function isInGrace({ graceMs, startedMs }: Checks, atMs: number): boolean {
 }
 
 /**
- * The agent's own checks of a container since its last result. Times are monotonic, so a clock step fails no container.
+ * The agent's own checks of a container since its last result. Times are monotonic, so a clock step fails no container
+ * that answers them.
  */
 interface Probe {
   /** Identifies the container's last result, so that the agent notices when a new result has come. */
@@ -137,7 +138,12 @@ export class HealthChecks {
       this.#check(id, timeoutMs);
     }
     // Podman's check is the first failure, and the agent's is the second.
-    return waitedMs > START_DELAY_MS + timeoutMs + Math.max(0, retriesLeft - 2) * (intervalMs + timeoutMs);
+    const secondFailureMs = START_DELAY_MS + timeoutMs;
+    if (waitedMs <= secondFailureMs) return false;
+    // An agent without NATS exits every three minutes, so it also counts the silence from before its own start.
+    const overdueMs = this.#clock.nowMs() - silentSinceMs - (intervalMs + timeoutMs + START_DELAY_MS);
+    const hungMs = Math.max(waitedMs, overdueMs);
+    return hungMs > secondFailureMs + Math.max(0, retriesLeft - 2) * (intervalMs + timeoutMs);
   }
 
   /** Podman records the result like any other, so nobody waits for the answer. */

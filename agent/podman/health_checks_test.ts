@@ -47,9 +47,13 @@ class Checked {
 Deno.test("a container whose checks hang is unhealthy once its retries are used up, until a check passes", async () => {
   const app = new Checked();
   assertEquals([await app.healthAt(1_142), app.ownChecks], [["healthy"], 0]);
-  assertEquals([await app.healthAt(1_143, 1_195, 1_196), app.ownChecks], [["healthy", "healthy", "unhealthy"], 1]);
+  assertEquals([await app.healthAt(1_143, 1_194, 1_195), app.ownChecks], [["healthy", "healthy", "unhealthy"], 1]);
   app.checkedS = 1_200;
   assertEquals(await app.healthAt(1_201), ["healthy"]);
+});
+
+Deno.test("an agent that starts long after a container froze needs only its own check to fail", async () => {
+  assertEquals(await new Checked().healthAt(5_000, 5_012, 5_013), ["healthy", "healthy", "unhealthy"]);
 });
 
 Deno.test("a container stays healthy if only Podman's check is stuck and the agent's checks pass", async () => {

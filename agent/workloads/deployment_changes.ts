@@ -97,7 +97,7 @@ export class DeploymentChanges {
    * Takes over a plan's records, and cancels the trials of what is no longer desired.
    *
    * @param trials The trials that ran when the containers were listed; the plan is stale for their deployments
-   * @returns whether a workload is now, or no longer, to be rolled back, which needs another plan
+   * @returns whether the records have changed so that they must be saved, and the containers planned again
    */
   observe(
     held: HeldState,
@@ -111,7 +111,8 @@ export class DeploymentChanges {
       const { record, revision = change.revision } = plan.deployments.get(id) ?? {};
       if (isRemoved(held, id) || revision !== change.revision && record?.switching?.next === undefined) cancel();
     }
-    for (const id of this.#records.keys()) if (!plan.deployments.has(id) && !trials.has(id)) this.#records.delete(id);
+    const removed = [...this.#records.keys()].filter((id) => !plan.deployments.has(id) && !trials.has(id));
+    for (const id of removed) this.#records.delete(id);
     let isTakenBack = false;
     for (const [id, { change, record, revision }] of plan.deployments) {
       if (trials.has(id)) continue;
@@ -124,7 +125,8 @@ export class DeploymentChanges {
     }
     // A rollback is forgotten only on proof that its change is no longer desired.
     if (held.whole) this.attempts.observe(changesOf(plan, trials).flatMap(({ slots }) => slots), clock.monotonicMs());
-    return isTakenBack;
+    // A record must be off the disk before its containers go. Otherwise a boot without NATS would bring them back.
+    return isTakenBack || removed.length > 0;
   }
 
   isDue({ isBlocked, isResumed, slots }: ChangePlan): boolean {

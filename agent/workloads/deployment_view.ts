@@ -18,7 +18,7 @@ import type { EngineContainer, PullProgress } from "../podman/port.ts";
 import { matchesSpec, specDigests } from "./container_labels.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
 import type { ContainerPlan, Problem } from "./plan_containers.ts";
-import { hasSucceeded, shouldStart, type SlotPlan } from "./plan_slots.ts";
+import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "./plan_slots.ts";
 
 /** A deployment status without the device ID and timestamps. */
 export interface DeploymentView extends Pick<DeploymentStatus, "download" | "missed"> {
@@ -171,7 +171,9 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
     const code = container.exitCode;
     if (!shouldStart(container, wanted)) {
       if (hasSucceeded(container)) return { state: "completed" };
-      const end = code === 0 ? "was stopped by a shutdown or a power failure" : `exited with code ${code}`;
+      const end = wasInterrupted(container)
+        ? "was stopped by a shutdown or a power failure"
+        : `exited with code ${code}`;
       return { state: "failed", reason: "ContainerFailed", error: `${end} and will not be restarted` };
     }
     // After several crashes, the agent may have stopped the container itself, so the exit code would mislead.

@@ -1,6 +1,6 @@
 /**
- * Tells a container that a shutdown has stopped from a job that has finished. Podman cannot, because a server also exits
- * with 0 when it is asked to stop.
+ * Tells a container that a shutdown has stopped from a job that has finished or failed. Podman cannot, because a program
+ * may exit with any code when it is asked to stop.
  *
  * A shutdown stops the agent first. So the agent notes when it stops, and if it next starts in another boot, every run
  * that has ended since was interrupted. Such a container is shown like one that a power failure has cut off.
@@ -11,7 +11,7 @@ import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { runOf } from "./deployment_record.ts";
 import type { KeptWorkloads, LastStop } from "./kept_workloads.ts";
-import { hasSucceeded } from "./plan_slots.ts";
+import { wasInterrupted } from "./plan_slots.ts";
 
 /**
  * Without `fleet-containers-stop.service`, a shutdown may signal a container this long before the agent handles its own
@@ -30,7 +30,7 @@ export class InterruptedRuns {
   #earlierStop: LastStop | undefined;
   #ownStop: LastStop | undefined;
   #interrupted: string[] = [];
-  /** The runs that had succeeded at the last listing. Undefined before the first one, and while there is no container. */
+  /** The runs that had ended at the last listing. Undefined before the first one, and while there is no container. */
   #finished: string[] | undefined;
 
   constructor(bootId: string) {
@@ -63,9 +63,7 @@ export class InterruptedRuns {
     return true;
   }
 
-  /**
-   * Clears the exit time of each interrupted run in a complete listing, so that the run does not count as a success.
-   */
+  /** Clears the exit time of each interrupted run in a complete listing. */
   marked(containers: readonly EngineContainer[]): EngineContainer[] {
     const stop = this.#earlierStop?.bootId === this.#bootId ? undefined : this.#earlierStop;
     this.#earlierStop = undefined;
@@ -74,9 +72,12 @@ export class InterruptedRuns {
       if (stop === undefined || stop.finishedRuns.includes(runOf(container))) return false;
       return container.exitedAtS >= stop.atS - SIGNAL_LEAD_S;
     };
-    const succeeded = containers.filter(hasSucceeded).slice(0, DEVICE_CONTAINERS_MAX);
-    const interrupted = new Set(succeeded.filter(isInterrupted));
-    const finished = succeeded.filter((container) => !interrupted.has(container));
+    const ended = containers.filter((one) => one.phase === "exited" && !wasInterrupted(one)).slice(
+      0,
+      DEVICE_CONTAINERS_MAX,
+    );
+    const interrupted = new Set(ended.filter(isInterrupted));
+    const finished = ended.filter((container) => !interrupted.has(container));
     this.#interrupted = [...interrupted].map(runOf);
     this.#finished = containers.length === 0 ? undefined : finished.map(runOf);
     return containers.map((container) => interrupted.has(container) ? { ...container, exitedAtS: 0 } : container);

@@ -1,14 +1,25 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { app, idOf, runs, storyTest, until, view } from "../../testing/agent/workload_stories.ts";
-import type { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import {
+  app,
+  desire,
+  idOf,
+  publish,
+  reboot,
+  runs,
+  storyTest,
+  until,
+  view,
+} from "../../testing/agent/workload_stories.ts";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { NOTHING_HELD } from "./desired_state.ts";
 
 const SERVER_AND_JOB = [
   app("server", "1", undefined, { restartPolicy: "on-failure" }),
   app("job", "2", undefined, { restartPolicy: "on-failure" }),
 ];
 
-function exitNow(world: WorkloadWorld, name: string): void {
-  world.engine.exit(idOf(world, name), 0);
+function exitNow(world: WorkloadWorld, name: string, code = 0): void {
+  world.engine.exit(idOf(world, name), code);
   world.engine.alter(idOf(world, name), { exitedAtS: Math.floor(world.clock.nowMs() / 1_000) });
 }
 
@@ -88,3 +99,58 @@ storyTest("a container that must not restart is reported as failed if a shutdown
   assertStringIncludes(view(world)?.error ?? "", "server: was stopped by a shutdown");
   assertEquals(runs(world), []);
 }, [app("server", "1", undefined, { restartPolicy: "no" })]);
+
+const MIGRATION = [
+  app("migrate", "1", undefined, { restartPolicy: "no" }),
+  app("report", "2", undefined, { restartPolicy: "no" }),
+  app("api", "3", undefined, { dependsOn: [{ name: "migrate", condition: "completed" }] }),
+];
+
+/** Runs a story on a device whose first workload has begun its migration. */
+function duringMigration(name: string, story: (world: WorkloadWorld) => Promise<void>): void {
+  Deno.test(name, () =>
+    WorkloadWorld.use(async (world) => {
+      publish(world);
+      desire(world, MIGRATION);
+      world.begin();
+      await world.until("the jobs", () => runs(world).length === 2);
+      await story(world);
+    }));
+}
+
+async function assertMigratesAgain(world: WorkloadWorld): Promise<void> {
+  world.bootId = "second-boot";
+  world.held = NOTHING_HELD;
+  world.begin();
+  await world.clock.advance(60_000);
+  assertEquals(runs(world), ["migrate 1"]);
+  exitNow(world, "migrate");
+  await world.until("the application", () => runs(world).includes("api 3"), 10_000);
+  assertEquals(runs(world), ["api 3"]);
+}
+
+for (const code of [0, 1, 137, 143]) {
+  duringMigration(`only an awaited job runs again after a shutdown has ended it with code ${code}`, async (world) => {
+    await world.end();
+    for (const name of ["migrate", "report"]) exitNow(world, name, code);
+    await assertMigratesAgain(world);
+  });
+}
+
+for (const damage of ["no", "its"]) {
+  duringMigration(`an awaited job runs again after a power cut that has damaged ${damage} container`, async (world) => {
+    reboot(world);
+    if (damage === "its") world.engine.damageContainer(idOf(world, "migrate"));
+    await assertMigratesAgain(world);
+  });
+}
+
+duringMigration("an awaited job that has failed just before a shutdown does not run again", async (world) => {
+  for (const name of ["migrate", "report"]) exitNow(world, name, 1);
+  await until(world, "ContainerFailed");
+  await world.end();
+  world.bootId = "second-boot";
+  world.begin();
+  await world.clock.advance(120_000);
+  assertEquals([runs(world), view(world)?.error], [[], "migrate: exited with code 1 and will not be restarted"]);
+});

@@ -111,7 +111,7 @@ const lastStop = object({
   bootId: slotText,
   /** In s since the epoch. */
   atS: integer(0),
-  /** The runs that it had seen succeed. */
+  /** The runs that it had seen end. */
   finishedRuns: list(slotText, DEVICE_CONTAINERS_MAX),
 });
 export type LastStop = Decoded<typeof lastStop>;
@@ -212,7 +212,7 @@ export const keptWorkloads = object({
   deployments: optional(deploymentRecords),
   restarts: optional(list(keptRestarts, DEVICE_CONTAINERS_MAX)),
   lastStop: optional(lastStop),
-  /** The runs that a shutdown has ended with exit code 0, until their containers start again. */
+  /** The runs that a shutdown has ended, until their containers start again. */
   interruptedRuns: optional(list(slotText, DEVICE_CONTAINERS_MAX)),
 });
 export type KeptWorkloads = Decoded<typeof keptWorkloads>;

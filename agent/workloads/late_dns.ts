@@ -29,8 +29,6 @@ export class LateDns {
   readonly #restarts: Pick<Restarts, "excuse">;
   /** The device's name servers, and the IDs of the containers that have been checked since they are these. */
   #checked = { servers: "", ids: new Set<string>() };
-  /** The IDs of the containers that were stopped here and are still down. Without an entry, nothing else starts them. */
-  #stopped = new Set<string>();
 
   constructor(options: LateDnsOptions, restarts: Pick<Restarts, "excuse">) {
     this.#options = options;
@@ -42,12 +40,7 @@ export class LateDns {
     const { engine, gate, log, onProgress } = this.#options;
     // A restart would fail a trial, and Podman renews what its networks share only when none of their containers runs.
     if (!gate.isOpen || [...records.values()].some(({ switching }) => switching?.next)) return false;
-    const serving = this.#restartable(listed, records);
-    const down = serving.filter(({ container: { id, phase } }) => phase !== "running" && this.#stopped.has(id));
-    this.#stopped = new Set(down.map(({ container }) => container.id));
-    if (down.length > 0) await gate.run(() => this.#startStopped());
-    if (this.#stopped.size < down.length) return true;
-    const running = serving.filter(({ container }) => container.phase === "running");
+    const running = this.#restartable(listed, records).filter(({ container }) => container.phase === "running");
     if (running.length === 0) return false;
     try {
       const servers = (await engine.networking.nameServers()).join(" ");
@@ -79,25 +72,18 @@ export class LateDns {
     });
   }
 
-  /** The upkeep starts those that have dependencies. */
+  /** The upkeep starts those that have dependencies, and those that fail to start here. */
   async #restart(late: readonly Serving[]): Promise<void> {
-    const { engine, log } = this.#options;
+    const { engine, log, onProgress } = this.#options;
     const containers = late.map(({ container }) => container.name).join(" ");
     log.info("restarting containers that started before the device had a name server", { containers });
     for (const { container } of late) this.#restarts.excuse(container.id);
     await Promise.allSettled(
       late.map(({ container, wanted }) => engine.stop(container.id, wanted.restartPolicy === "on-failure")),
     );
-    for (const { container, wanted } of late) if (!wanted.dependsOn?.length) this.#stopped.add(container.id);
-    await this.#startStopped();
-  }
-
-  /** One that fails, perhaps because its port is not free yet, waits for the next pass. */
-  async #startStopped(): Promise<void> {
-    const { engine, onProgress } = this.#options;
-    for (const id of this.#stopped) {
+    for (const { container } of late.filter(({ wanted }) => !wanted.dependsOn?.length)) {
       onProgress();
-      await engine.start(id).then(() => this.#stopped.delete(id), () => {});
+      await engine.start(container.id).catch(() => {});
     }
   }
 }

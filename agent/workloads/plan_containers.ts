@@ -5,7 +5,7 @@
  * A deployment has one workload in service, and each of its slots, that is, each named container, gets the steps that
  * keep it so. Any other workload arrives as a change of the whole deployment. The same steps, called upkeep, also
  * finish or undo a change: they apply to the old workload until the new workload is recorded as in service, and to the
- * new workload afterwards.
+ * new workload afterwards. The upkeep needs only the deployment's record, so it goes on without a desired state.
  *
  * @module
  */
@@ -17,7 +17,15 @@ import { aimOf, reviewed, revisionOf, withoutFormerSecrets, workloadOf } from ".
 import type { HeldState } from "./desired_state.ts";
 import type { DeploymentRecord, Workload } from "./kept_workloads.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
-import { type DamageFacts, leavingSlots, onlyRemoves, type Own, planUpkeep, type SlotPlan } from "./plan_slots.ts";
+import {
+  type DamageFacts,
+  leavingSlots,
+  mustRunAgain,
+  onlyRemoves,
+  type Own,
+  planUpkeep,
+  type SlotPlan,
+} from "./plan_slots.ts";
 import { inStartOrder } from "./start_order.ts";
 
 /** Why something is not as desired. */
@@ -93,10 +101,11 @@ function planDeployment(
   deviceId: string,
   kept: DeploymentRecord,
   desired: Workload | undefined,
-  own: readonly Own[],
+  found: readonly Own[],
   facts: DamageFacts,
 ): { deployment: DeploymentPlan; slots: SlotPlan[] } {
-  const record = reviewed(withoutFormerSecrets(kept, deviceId), desired, own);
+  const record = reviewed(withoutFormerSecrets(kept, deviceId), desired, found);
+  const own = found.map((one) => mustRunAgain(one, record.current) ? asUnstarted(one) : one);
   const aim = aimOf(record, desired);
   const planned = planUpkeep(deviceId, record, aim, own, facts);
   const ordering = record.switching?.next ?? record.current;
@@ -104,21 +113,14 @@ function planDeployment(
   const change = aim && planChange(deviceId, record, aim, own, slots);
   const isNew = own.length === 0 && record.switching === undefined;
   const deployment = { record, revision: desired && revisionOf(desired), isNew, change };
-  if (desired === undefined && !isTendedWithoutEntry(record)) return { deployment, slots: [] };
   if (!change?.isResumed) return { deployment, slots };
   // A resumed switch handles its own slots, so the upkeep covers only the containers that stay the same.
   const switched = new Set(change.slots.map(({ key }) => key));
   return { deployment, slots: slots.filter(({ key, wanted }) => wanted !== undefined && !switched.has(key)) };
 }
 
-/**
- * Without an entry, the device only finishes a change that it has begun, and starts the containers that a boot leaves
- * to the agent. These are containers that wait for dependencies, and containers whose hardware appears after Podman's
- * only try.
- */
-function isTendedWithoutEntry({ current, switching, watch }: DeploymentRecord): boolean {
-  if ((switching ?? watch) !== undefined) return true;
-  return current?.containers.some(({ dependsOn = [], devices = [] }) => dependsOn.length + devices.length > 0) ?? false;
+function asUnstarted(job: Own): Own {
+  return { ...job, container: { ...job.container, phase: "created" } };
 }
 
 /** Removal needs proof: a complete snapshot without the deployment. */

@@ -155,12 +155,18 @@ type Slot = Omit<SlotPlan, "state" | "steps"> & { readonly wanted: WorkloadConta
 function planMissing(slot: Slot, current: Workload, facts: DamageFacts): SlotPlan {
   const { key, owner, wanted } = slot;
   const job = facts.endedJobOf(key);
-  const ran = job && ownershipOf(owner.deviceId, job);
-  if (ran && belongsTo(current, { owner: ran }) && !shouldStart(job, wanted)) {
+  if (job !== undefined && isDone(job, slot, current)) {
     return { ...slot, state: { kind: "present", container: job }, steps: [] };
   }
   const steps: Step[] = [pullOf(wanted), { kind: "create", name: podmanName(owner) }, { kind: "start", id: null }];
   return { ...slot, state: { kind: "missing" }, steps };
+}
+
+/** Whether a job that a repair has removed was the one of this workload, and need not run again. */
+function isDone(job: EngineContainer, slot: Slot, current: Workload): boolean {
+  const owner = ownershipOf(slot.owner.deviceId, job);
+  if (owner === null || !belongsTo(current, { owner })) return false;
+  return !shouldStart(job, slot.wanted) && !mustRunAgain({ container: job, owner }, current);
 }
 
 function planPresent(slot: Slot, record: DeploymentRecord, own: Own): SlotPlan {
@@ -231,7 +237,24 @@ export function shouldStart(container: EngineContainer, { restartPolicy = "alway
   return restartPolicy !== "on-failure" || !hasSucceeded(container);
 }
 
-/** Whether a container exited with code 0. If a power failure or a shutdown ended it, its exit time is before its start. */
-export function hasSucceeded({ exitCode, exitedAtS, phase, startedAtS }: EngineContainer): boolean {
-  return phase === "exited" && exitCode === 0 && exitedAtS >= startedAtS;
+/** Whether a container exited with code 0 by itself. */
+export function hasSucceeded(container: EngineContainer): boolean {
+  return container.phase === "exited" && container.exitCode === 0 && !wasInterrupted(container);
+}
+
+/** Whether a power failure or a shutdown has ended a container's run. Its exit time is then before its start. */
+export function wasInterrupted({ exitedAtS, phase, startedAtS }: EngineContainer): boolean {
+  return phase === "exited" && exitedAtS < startedAtS;
+}
+
+/** Whether another container of a workload starts only once this one has completed. */
+export function isAwaitedJob(name: string, containers: readonly WorkloadContainer[]): boolean {
+  return containers.flatMap(({ dependsOn = [] }) => dependsOn)
+    .some((dependency) => dependency.name === name && dependency.condition === "completed");
+}
+
+/** An interrupted job runs again despite its restart policy if it is awaited. Its dependents would wait for ever. */
+export function mustRunAgain(job: Owned, current: Workload | undefined): boolean {
+  if (current === undefined || !wasInterrupted(job.container)) return false;
+  return belongsTo(current, job) && isAwaitedJob(job.owner.container, current.containers);
 }

@@ -1,6 +1,8 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { reboot } from "../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { uuidOf } from "../../testing/samples/agent_samples.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
 
 const CHECK = { command: ["/bin/sh", "-c", "exit 1"] };
@@ -135,4 +137,44 @@ test("an unhealthy container is restarted only on request, with backoff", { heal
   assertEquals(world.life.view("web-1")?.reason, "ContainerUnhealthy");
   assertEquals(world.life.view("web-1")?.containers[0]?.restarts, stops.length);
   assert(world.engine.named("web-1.app")?.id === id && world.running().length === 1);
+});
+
+test(
+  "after a boot without NATS, an unhealthy container is restarted",
+  { healthCheck: { ...CHECK, restart: true } },
+  async (world, id) => {
+    reboot(world);
+    world.begin();
+    assertEquals(gapsOf(await stopsWhile(world, 120, () => world.engine.check(id))), [10, 20, 40]);
+  },
+);
+
+for (const restartPolicy of ["always", "unless-stopped"] as const) {
+  test(
+    `after a boot without NATS, a crash loop backs off under the policy ${restartPolicy}`,
+    { restartPolicy },
+    async (world, id) => {
+      reboot(world);
+      world.begin();
+      const stops = await stopsWhile(world, 120, () => world.engine.restart(id, 3));
+      assertEquals([gapsOf(stops), (stops[0] ?? Infinity) < 15], [[10, 20, 40], true]);
+    },
+  );
+}
+
+test("a container is looked after while its deployment's entry is unreadable", {}, async (world, id) => {
+  world.desire([], { unreadable: new Map([[uuidOf(1), "it is not JSON"]]) });
+  await world.engine.stop(id);
+  await world.until("its start", () => world.running().length === 1, 60_000);
+  assertEquals(world.life.views[0]?.reason, "EntryUnreadable");
+});
+
+test("a boot without NATS does not bring back a deployment that was being removed", {}, async (world) => {
+  world.engine.after = (_, what) => what.startsWith("remove ") ? new Promise(() => {}) : undefined;
+  world.desire([]);
+  await world.until("the removal", () => world.engine.all.length === 0);
+  reboot(world);
+  world.begin();
+  await world.clock.advance(120_000);
+  assertEquals(world.engine.all, []);
 });

@@ -150,6 +150,8 @@ export class WorkloadLoop {
     this.#volumes.restore(volumes);
     this.#survey.restore(endedJobs);
     this.#interrupted.restore(kept);
+    // A crash loop shows only in a second listing, and an agent without NATS runs for just three minutes at a time.
+    this.#recheckMs = this.#options.clock.monotonicMs() + WORKLOAD_SETTLE_MS;
     // Saved at once, because a shutdown may not wait for a mutation to end.
     const noteStop = () => {
       if (this.#interrupted.stopping(this.#options.clock.nowMs())) this.#save().catch(() => {});

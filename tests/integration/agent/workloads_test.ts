@@ -42,6 +42,22 @@ workloadTest("runs what is desired, follows its changes, and cleans up", async (
   assertEquals(engine.all.map(({ phase }) => phase), ["running"]);
 });
 
+workloadTest("looks after its containers while it waits for anything to become READY", async (setting) => {
+  const { desired, engine, fixture } = setting;
+  await desired.write([entryDocument(1, [containerOf("app", { restartPolicy: "unless-stopped" })])]);
+  const first = fixture.start({ engine });
+  await untilReported(fixture.operator, ["web-1 1 ready"]);
+  await first.stop();
+  engine.powerCut();
+  fixture.updaterAway = true;
+  const life = fixture.start({ engine });
+  await waitUntil("the container's start", () => engine.named("web-1.app")?.phase === "running");
+  assertEquals(life.notifier.ready, false);
+  fixture.updaterAway = false;
+  await fixture.ready(life);
+  await life.stop();
+});
+
 workloadTest("an emptied bucket, a lost generation and an interrupted snapshot remove nothing", async (setting) => {
   const { desired, engine, fixture } = setting;
   const both = [entryDocument(1, [APP]), entryDocument(2, [APP])];
