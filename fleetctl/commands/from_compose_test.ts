@@ -585,3 +585,23 @@ Deno.test("from-compose reads a file once, however many services extend it", asy
   const { others } = await converted(`services:\n${services.join("")}`, { "base.yaml": base });
   assertEquals(others.length, 63);
 });
+
+Deno.test("from-compose names NET_RAW where a service runs ping, and grants it only if the file does", async () => {
+  const cases = {
+    "command: ping gateway": true,
+    "entrypoint: [/bin/ping], command: [gateway]": true,
+    "command: [sh, -c, 'while sleep 2; do ping -c 1 db && echo up; done']": true,
+    "healthcheck: {test: 'timeout 5 ping -c 1 192.0.2.1 || exit 1'}": true,
+    "healthcheck: {test: [CMD, busybox, ping6, '::1']}": true,
+    "healthcheck: {test: [CMD, mysqladmin, ping, -h, localhost]}": false,
+    "healthcheck: {test: 'redis-cli ping | grep PONG'}": false,
+    "healthcheck: {test: 'curl -f http://localhost/ping || exit 1'}": false,
+    "command: ping gateway, cap_add: [NET_RAW]": false,
+    "command: ping gateway, cap_drop: [ALL]": false,
+  };
+  for (const [keys, isNamed] of Object.entries(cases)) {
+    const { err, first } = await converted(web(keys));
+    assertEquals(err.includes("NET_RAW"), isNamed, keys);
+    assertEquals(first.capabilities?.add, keys.includes("cap_add") ? ["NET_RAW"] : undefined);
+  }
+});

@@ -17,6 +17,7 @@ import type { Field } from "./field.ts";
 import type { Finding } from "./findings.ts";
 import { mountedBy, mountsOf } from "./mounts.ts";
 import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
+import { notePing } from "./ping.ts";
 import { healthCheckOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { withRunnableScripts } from "./read_only_root.ts";
@@ -56,6 +57,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
       labels: labelsOf(service),
       ...await mountedBy(service, mounts[index] ?? [], context),
     };
+    notePing(container, service);
     containers.push(withRunnableScripts(container, service));
   }
   for (const [index, container] of containers.entries()) {

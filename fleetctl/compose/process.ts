@@ -82,7 +82,7 @@ function restartPolicyOf(service: Field): string | undefined {
     .find(({ isSet }) => isSet);
   if (field === undefined) {
     service.note(
-      "has no restart, so it gets on-failure; give a server 'restart: always', to start at boot without NATS",
+      "has no restart, so it gets on-failure; give a server 'restart: always', to start at boot without the agent",
     );
     return "on-failure";
   }

@@ -1,0 +1,38 @@
+/**
+ * Points out a service that runs `ping`. Docker grants every container the capability `NET_RAW`, which many builds of
+ * `ping` need, and Podman does not.
+ *
+ * @module
+ */
+import type { Field } from "./field.ts";
+
+interface Container {
+  readonly entrypoint?: string[] | undefined;
+  readonly command?: string[] | undefined;
+  readonly healthCheck?: { readonly command: string[] } | undefined;
+  readonly capabilities: { readonly add: string[]; readonly drop: string[] };
+}
+
+/** What may stand before a program's name: the shell's keywords, and programs that run another. */
+const PREFIX_REGEXP = /^(?:!|if|then|elif|else|while|until|do|exec|(?:\S*\/)?(?:busybox|timeout|watch)|-\S+|\d+\w?)$/;
+const PING_REGEXP = /^(?:\/\S*\/)?ping[46]?$/;
+
+/** Only as a program: `redis-cli ping` and `curl localhost/ping` need no capability. */
+function runsPing(words: readonly string[]): boolean {
+  // Any word may be a script for a shell.
+  const commands = [words.join(" "), ...words].flatMap((script) => script.split(/[;&|(){`\n]/));
+  return commands.some((command) => {
+    const parts = command.trim().split(/\s+/);
+    const index = parts.findIndex((part) => !PREFIX_REGEXP.test(part));
+    return PING_REGEXP.test(parts[index] ?? "") && index + 1 < parts.length;
+  });
+}
+
+export function notePing(
+  { capabilities, command = [], entrypoint = [], healthCheck }: Container,
+  service: Field,
+): void {
+  const isDecided = [...capabilities.add, ...capabilities.drop].some((name) => name === "NET_RAW" || name === "ALL");
+  if (isDecided || !runsPing([...entrypoint, ...command]) && !runsPing(healthCheck?.command ?? [])) return;
+  service.note("runs ping, which may need the capability NET_RAW that only Docker grants; add 'cap_add: [NET_RAW]'");
+}
