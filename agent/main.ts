@@ -137,7 +137,8 @@ function engineOf(config: AgentConfig, log: Logger, lastWords?: LastWords): Cont
   const folder = `${config.paths.agentStateDirectory}/downloads`;
   const userFiles = podmanUserFiles(config.root, Deno.env.get("HOME"), Deno.uid());
   const downloads = { folder, userFiles, clock: systemClock, log, onPullEnded: trimMemory };
-  return new PodmanEngine(socket, { ...config.podman, lastWords, downloads });
+  const reserveFile = `${config.paths.agentStateDirectory}/reserved-space`;
+  return new PodmanEngine(socket, { ...config.podman, lastWords, downloads, reserveFile });
 }
 
 function formerIdsOf({ deviceId, paths, podman, root }: AgentConfig, log: Logger): Promise<FormerIds> {

@@ -118,6 +118,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   logs: optional(flag),
   hostLogs: optional(flag),
   restart: optional(flag),
+  recreate: optional(flag),
   hold: optional(deviceHold),
   serverMove: optional(integer(0)),
   serverTrust: optional(serverTrust),
@@ -151,6 +152,8 @@ export type DeviceInfo = {
   readonly hostLogs?: boolean;
   /** Whether the agent takes requests to restart containers; absent for older agents, which do not. */
   readonly restart?: boolean;
+  /** Whether such a request can also have the containers created again; absent for older agents. */
+  readonly recreate?: boolean;
   /** The updater's hold, while it is in force. */
   readonly hold?: DeviceHold;
   /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */

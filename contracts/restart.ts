@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type Decoded, integer, list, object, oneOfOr, optional } from "./codec.ts";
+import { type Decoded, flag, integer, list, object, oneOfOr, optional } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
 import { detail, deviceId, instant, resourceName, uuid } from "./formats.ts";
 import { changeAuthor } from "./history.ts";
@@ -23,6 +23,11 @@ const target = {
   deployment: resourceName,
   /** Absent for all containers of the deployment. */
   container: optional(containerName),
+  /**
+   * Whether the containers are removed and created again, with their volumes. An agent whose device info lacks `recreate`
+   * would ignore it.
+   */
+  recreate: optional(flag),
 };
 
 export const restartRequest = object({
@@ -32,7 +37,7 @@ export const restartRequest = object({
   expiresAt: instant,
 });
 export type RestartRequest = Decoded<typeof restartRequest>;
-export type RestartTarget = Pick<RestartRequest, "deployment" | "container">;
+export type RestartTarget = Pick<RestartRequest, "deployment" | "container" | "recreate">;
 
 const containerNames = list(containerName, DEPLOYMENT_CONTAINERS_MAX);
 
@@ -42,8 +47,8 @@ export const restartAnswer = object({
   restarted: containerNames,
   /** Those that have been stopped, and start once their dependencies allow it. */
   waiting: containerNames,
-  /** After `NotFound` and `Busy`, the device has touched no container. */
-  problem: optional(object({ reason: oneOfOr(["NotFound", "Busy", "Failed"], "Failed"), message: detail })),
+  /** After `NotFound` and `Busy`, the device has touched no container. `Exited` is one that did not stay up. */
+  problem: optional(object({ reason: oneOfOr(["NotFound", "Busy", "Failed", "Exited"], "Failed"), message: detail })),
 });
 export type RestartAnswer = Decoded<typeof restartAnswer>;
 

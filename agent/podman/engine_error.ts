@@ -12,7 +12,6 @@ type EngineErrorCode =
   | "E_ENGINE_TIMEOUT"
   | "E_ENGINE_NO_IMAGE"
   | "E_ENGINE_PULL"
-  | "E_ENGINE_DISK_FULL"
   | "E_ENGINE_NAME_TAKEN"
   | "E_ENGINE_NO_SECRET"
   | "E_ENGINE_NO_HARDWARE"
@@ -25,7 +24,6 @@ const ENVIRONMENT: ReadonlySet<EngineErrorCode> = new Set([
   "E_ENGINE_UNREACHABLE",
   "E_ENGINE_TIMEOUT",
   "E_ENGINE_PULL",
-  "E_ENGINE_DISK_FULL",
   "E_ENGINE_DAMAGED",
 ]);
 
@@ -51,14 +49,27 @@ export class LostDownloadError extends FleetError {
   }
 }
 
+export class DiskFullError extends FleetError {
+  /** How much more space is needed at least, in bytes; 0 if that is unknown. */
+  readonly missingBytes: number;
+
+  constructor(message: string, missingBytes = 0) {
+    super(shown(message), { code: "E_ENGINE_DISK_FULL", retry: "transient", failureClass: "environment" });
+    this.missingBytes = missingBytes;
+  }
+}
+
+/** The last is SQLite's, in which Podman 5 keeps its containers. */
+const DISK_FULL = /no space left on device|disk quota exceeded|database or disk is full/i;
+
 /**
  * Classifies a failed pull. Podman names a full disk at the very end of a long message, which would be cut off.
  *
  * @param wasDownloading Whether Podman had begun to download layers. It keeps none that is unfinished
  */
 export function pullFailure(image: string, text: string, wasDownloading = false): FleetError {
-  const full = /no space left on device|disk quota exceeded/i.exec(text)?.[0];
-  if (full !== undefined) return engineError("E_ENGINE_DISK_FULL", `Cannot pull ${image}: ${full}`);
+  const full = DISK_FULL.exec(text)?.[0];
+  if (full !== undefined) return new DiskFullError(`Cannot pull ${image}: ${full}`);
   const message = `Cannot pull ${image}: ${text}`;
   return wasDownloading ? new LostDownloadError(message) : engineError("E_ENGINE_PULL", message);
 }
@@ -93,5 +104,20 @@ export function refusalOf(what: string, status: number, text: string): FleetErro
   if (occursBefore(text, /\breadlink /i, ": invalid argument") || /layer not known/i.test(text)) {
     return engineError("E_ENGINE_DAMAGED", message);
   }
-  return engineError("E_ENGINE_REFUSED", message);
+  return DISK_FULL.test(text) ? new DiskFullError(message) : engineError("E_ENGINE_REFUSED", message);
+}
+
+/** Whether Podman has refused a request for a reason that says nothing about the container or image that it names. */
+export function isOtherRefusal(error: unknown): boolean {
+  return isFleetError(error, "E_ENGINE_REFUSED") || error instanceof DiskFullError;
+}
+
+/** Whether Podman has refused a `net.*` setting, because the container would share the device's network. */
+export function isHostNetworkRefusal(error: unknown): boolean {
+  return isFleetError(error, "E_ENGINE_REFUSED") && /Network Namespace set to host/i.test(error.message);
+}
+
+/** Whether pasta, which connects the rootless containers of Podman 5, has found a published port taken. */
+export function isPortTakenForPasta(error: unknown): boolean {
+  return isFleetError(error, "E_ENGINE_REFUSED") && occursBefore(error.message, /\bpasta failed/, "already in use");
 }

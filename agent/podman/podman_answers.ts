@@ -46,9 +46,10 @@ export const inspectedContainer = object({
 });
 export const inspectedRuns = object({
   RestartCount: integer(0),
-  State: object({ Status: anyString, ExitCode: seconds }),
+  State: object({ Status: anyString, ExitCode: seconds, OOMKilled: optional(flag) }),
   HostConfig: object({ RestartPolicy: object({ Name: anyString }) }),
 });
+export const inspectedSize = object({ SizeRw: optional(nullable(integer(0))) });
 export const inspectedImage = object({
   Id: anyString,
   Digest: optional(anyString),

@@ -10,7 +10,15 @@ import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { ContainerFiles } from "./container_files.ts";
-import { engineError, ignoreRefusal } from "./engine_error.ts";
+import { isNodeRemoved } from "./device_nodes.ts";
+import { DiskReserve } from "./disk_reserve.ts";
+import {
+  engineError,
+  ignoreRefusal,
+  isHostNetworkRefusal,
+  isOtherRefusal,
+  isPortTakenForPasta,
+} from "./engine_error.ts";
 import { HealthChecks } from "./health_checks.ts";
 import {
   anyString,
@@ -20,6 +28,7 @@ import {
   inspectedContainer,
   inspectedImage,
   inspectedRuns,
+  inspectedSize,
   keepsRunning,
   lacksMemoryController,
   listed,
@@ -64,6 +73,13 @@ const CONTAINER_SYNC_MS = 5_000;
  */
 const STOP_TRIES_MAX = 10;
 
+/**
+ * How long a start waits for a port, in ms. pasta looks only once a second whether its container has ended, and holds the
+ * container's ports until then.
+ */
+const PORT_RELEASE_MS = 3_000;
+const PORT_RETRY_MS = 300;
+
 interface PodmanEngineOptions {
   /** Size limit of a new container's log, if Podman logs to a file. */
   readonly logMaxBytes?: number;
@@ -71,6 +87,8 @@ interface PodmanEngineOptions {
   readonly registryAuthFile?: string | undefined;
   /** Without them Podman downloads every image itself, within a fixed time. */
   readonly downloads?: DownloadSettings | undefined;
+  /** The file that reserves disk space. Without it, none is reserved. */
+  readonly reserveFile?: string | undefined;
   /** Told of a container before its removal. If set, new containers log to a file, which a system user can read. */
   readonly lastWords?: { save(id: string, failedWith?: number): Promise<void> } | undefined;
   /** Where this process sees the root of Podman's machine, for tests. */
@@ -78,6 +96,12 @@ interface PodmanEngineOptions {
   /** Shorter timeouts, for tests. */
   readonly requestTimeoutMs?: number;
   readonly pullTimeoutMs?: number;
+}
+
+/** What Podman's list does not show, or not in every version. */
+interface PastRuns {
+  readonly restarts: number;
+  readonly ranOutOfMemory: boolean;
 }
 
 export class PodmanEngine implements ContainerEngine {
@@ -89,14 +113,15 @@ export class PodmanEngine implements ContainerEngine {
   readonly #health: HealthChecks;
   readonly #pullTimeoutMs: number;
   readonly #resuming: ResumingPull | undefined;
+  readonly #reserve: DiskReserve | undefined;
   readonly #logSettings: LogSettings;
   readonly #registryAuthFile: string | undefined;
   readonly #machineRoot: string;
   readonly #lastWords: PodmanEngineOptions["lastWords"];
   /** Containers that were created here and have yet to be started. */
   readonly #unstarted = new Set<string>();
-  /** By container ID: its restart count, and the state in which it was read. */
-  readonly #restarts = new Map<string, { readonly state: string; readonly count: number }>();
+  /** By container ID: what is known of its earlier runs, and the state in which that was read. */
+  readonly #pastRuns = new Map<string, { readonly state: string; readonly runs: PastRuns }>();
   /** By container ID: the last exit code other than 0 that a listing has shown. Podman resets it at each restart. */
   readonly #failedWith = new Map<string, number>();
   #storage: StorageLocation | undefined;
@@ -109,6 +134,7 @@ export class PodmanEngine implements ContainerEngine {
     this.#lastWords = options.lastWords;
     const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
     this.#logSettings = { size, ...options.lastWords && { driver: "k8s-file" } };
+    this.#reserve = options.reserveFile === undefined ? undefined : new DiskReserve(options.reserveFile);
     this.#registryAuthFile = options.registryAuthFile;
     this.#machineRoot = options.machineRoot ?? "";
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot);
@@ -149,21 +175,23 @@ export class PodmanEngine implements ContainerEngine {
       // Podman's own code is used, because `containerOf` makes one up for a container that was stopped between runs.
       if (found.ExitCode > 0) this.#failedWith.set(found.Id, found.ExitCode);
       const one = { ...asListed, health: await this.#health.of(asListed, signal) };
-      const restarts = found.Restarts ?? await this.#restartsOf(one, signal);
-      containers.push(restarts === 0 ? one : { ...one, restarts });
+      const past = await this.#pastRunsOf(one, signal);
+      const restarts = found.Restarts ?? past.restarts;
+      containers.push({ ...one, ...restarts > 0 && { restarts }, ...past.ranOutOfMemory && { ranOutOfMemory: true } });
     }
     return containers;
   }
 
   /** Inspects only a container that has exited since it was last inspected. */
-  async #restartsOf({ exitedAtS, id, phase, startedAtS }: EngineContainer, signal?: AbortSignal): Promise<number> {
-    if (exitedAtS === 0) return 0;
+  async #pastRunsOf({ exitedAtS, id, phase, startedAtS }: EngineContainer, signal?: AbortSignal): Promise<PastRuns> {
+    if (exitedAtS === 0) return { restarts: 0, ranOutOfMemory: false };
     const state = `${phase} ${startedAtS} ${exitedAtS}`;
-    const known = this.#restarts.get(id);
-    if (known?.state === state) return known.count;
-    const count = (await inspectContainer(this.#api, id, inspectedRuns, signal))?.RestartCount ?? 0;
-    this.#restarts.set(id, { state, count });
-    return count;
+    const known = this.#pastRuns.get(id);
+    if (known?.state === state) return known.runs;
+    const found = await inspectContainer(this.#api, id, inspectedRuns, signal);
+    const runs = { restarts: found?.RestartCount ?? 0, ranOutOfMemory: found?.State.OOMKilled ?? false };
+    this.#pastRuns.set(id, { state, runs });
+    return runs;
   }
 
   #listed(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {
@@ -180,9 +208,18 @@ export class PodmanEngine implements ContainerEngine {
       return { volumes: volumes.filter(({ name }) => anonymous.includes(name)), isDamaged: false };
     } catch (error) {
       const isDamaged = isFleetError(error, "E_ENGINE_DAMAGED");
-      if (!isDamaged && !isFleetError(error, "E_ENGINE_REFUSED")) throw error;
+      if (!isDamaged && !isOtherRefusal(error)) throw error;
       return { volumes: await this.#searchVolumes(id, signal), isDamaged };
     }
+  }
+
+  async layerBytes(id: string): Promise<number> {
+    return (await this.#api.get({ ...inspection(id), query: { size: "true" } }, inspectedSize)).SizeRw ?? 0;
+  }
+
+  async hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean> {
+    for (const path of paths) if (await isNodeRemoved(this.#api, container, path)) return true;
+    return false;
   }
 
   async #anonymousVolumes(signal?: AbortSignal): Promise<string[]> {
@@ -211,7 +248,7 @@ export class PodmanEngine implements ContainerEngine {
       const found = await this.#image(image, signal);
       return found === null || await this.#isTruncated(found.Id, signal) ? null : found.Id;
     } catch (error) {
-      if (!isFleetError(error, "E_ENGINE_REFUSED")) throw error;
+      if (!isOtherRefusal(error)) throw error;
       // Podman fails on a damaged image in many ways, even with a panic. For a reference, "missing" is a safe answer:
       // the image is pulled again, which yields its ID. For an ID, "missing" can get containers removed, so the damage
       // must be confirmed first.
@@ -340,9 +377,15 @@ export class PodmanEngine implements ContainerEngine {
     // If a power failure has lost the container's network, the container would never start. So a new network is synced
     // to disk.
     if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();
-    const answer = await this.#files.lend(spec, (files) => {
-      const body = specGenerator(spec, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
-      return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
+    const send = (sent: ContainerSpec) =>
+      this.#files.lend(sent, (files) => {
+        const body = specGenerator(sent, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
+        return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
+      });
+    const answer = await send(await this.networking.withLowPorts(spec)).catch((error) => {
+      // The device's `containers.conf` can make the device's own network the default, and Podman's API does not tell.
+      if (!isHostNetworkRefusal(error)) throw error;
+      return send(spec);
     });
     const { Id } = decoded(what, object({ Id: anyString }), answer);
     this.#unstarted.add(Id);
@@ -351,14 +394,24 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
-    this.#restarts.delete(id);
+    this.#pastRuns.delete(id);
     await this.#volumes.beforeStart(id);
-    await this.#api.expect({ what: `start ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/start` }, [
-      204,
-      304,
-    ]);
+    await this.#startOncePortsAreFree(id);
     // The first start copies files of the image into new volumes, which no later pull would repair.
     if (this.#unstarted.delete(id)) await this.#trySync();
+  }
+
+  async #startOncePortsAreFree(id: string): Promise<void> {
+    const request = { what: `start ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/start` } as const;
+    const endsMs = systemClock.monotonicMs() + PORT_RELEASE_MS;
+    while (true) {
+      try {
+        return void await this.#api.expect(request, [204, 304]);
+      } catch (error) {
+        if (!isPortTakenForPasta(error) || systemClock.monotonicMs() >= endsMs) throw error;
+      }
+      await systemClock.sleep(PORT_RETRY_MS);
+    }
   }
 
   async unpause(id: string): Promise<void> {
@@ -398,12 +451,29 @@ export class PodmanEngine implements ContainerEngine {
     await this.#lastWords?.save(id, this.#failedWith.get(id));
     await this.#volumes.beforeRemoval(id);
     this.#unstarted.delete(id);
-    this.#restarts.delete(id);
+    this.#pastRuns.delete(id);
     this.#failedWith.delete(id);
     this.#health.forget(id);
     const query = { force: "false", volumes: "false", ignore: "true" };
     const what = `remove ${id.slice(0, 12)}`;
     await this.#api.expect({ what, method: "DELETE", path: containerPath(id), query }, [200, 204, 404]);
+  }
+
+  async reserveSpace(): Promise<void> {
+    const storage = this.#reserve && await this.#locateStorage();
+    if (storage !== undefined) await this.#reserve?.keep(storage.root);
+  }
+
+  async killOnFullDisk(id: string): Promise<boolean> {
+    if (!await this.#reserve?.isHeld()) return false;
+    // Podman acts before it writes to its database, so these requests work although it answers with an error.
+    const post = (action: string) =>
+      this.#api.ask({ what: `${action} ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/${action}` });
+    // The container must stop writing first, or it would take the released space.
+    await post("pause");
+    await this.#reserve?.release();
+    await post("kill");
+    return true;
   }
 
   async removeVolume(name: string): Promise<void> {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type IncomingMessage, request as httpRequest } from "node:http";
+import { type IncomingHttpHeaders, type IncomingMessage, request as httpRequest } from "node:http";
 import { defined } from "../../contracts/defined.ts";
 import { onAbort } from "../../lib/async.ts";
 import { withDeadline } from "../../lib/deadline.ts";
@@ -20,7 +20,7 @@ export const PODMAN_ANSWER_MAX_BYTES = 8 * 1_024 * 1_024;
 export interface PodmanRequest {
   /** The operation, for error messages: "list containers". */
   readonly what: string;
-  readonly method: "GET" | "POST" | "DELETE";
+  readonly method: "GET" | "HEAD" | "POST" | "DELETE";
   /** Without the version prefix: `/libpod/containers/json`. */
   readonly path: string;
   readonly query?: Readonly<Record<string, string>>;
@@ -35,6 +35,7 @@ export interface PodmanRequest {
 export interface PodmanAnswer {
   readonly status: number;
   readonly body: string;
+  readonly headers?: IncomingHttpHeaders;
 }
 
 /** Every Podman since 4.0 serves this version, with the same meaning in 5 (tested with 4.3.1 and 5.4.2). */
@@ -68,7 +69,7 @@ export class PodmanHttp {
         }
         parts.push(decoder.decode(chunk, { stream: true }));
       }
-      return { status: answer.statusCode ?? 0, body: parts.join("") + decoder.decode() };
+      return { status: answer.statusCode ?? 0, body: parts.join("") + decoder.decode(), headers: answer.headers };
     });
   }
 

@@ -34,6 +34,9 @@ const QUICK_ARP = {
   "net.ipv4.neigh.eth0.mcast_resolicit": "3",
 };
 
+/** Docker's default. Images count on it to serve port 80 as a user other than root. */
+const LOW_PORTS = { "net.ipv4.ip_unprivileged_port_start": "0" };
+
 const DNS_PORT = 53;
 /**
  * All addresses, as the wildcard of IPv4 written in IPv6. Rootless Podman listens on it as on `0.0.0.0`. But netavark adds
@@ -83,6 +86,21 @@ export class PodmanNetworking implements Networking {
     return await this.#forOlderPodman(await this.#sparingNames(spec));
   }
 
+  /**
+   * Lets every user of a container listen on any port of the container's own network. The setting is not a part of the
+   * container's digest, so no existing container is replaced for it.
+   */
+  async withLowPorts(spec: ContainerSpec): Promise<ContainerSpec> {
+    if (spec.networkMode === "host") return spec;
+    const { KernelVersion = "" } = await this.#versions();
+    // An earlier kernel lacks the setting, and the container would not start.
+    return isBefore(KernelVersion, 4, 11) ? spec : { ...spec, sysctls: { ...LOW_PORTS, ...spec.sysctls } };
+  }
+
+  #versions() {
+    return this.#api.get({ what: "reach Podman", path: "/libpod/version" }, versions);
+  }
+
   /** Publishes port 53 so that containers still find each other by name. */
   async #sparingNames(spec: ContainerSpec): Promise<ContainerSpec> {
     const taking = spec.ports.filter(({ hostIp, hostPort }) =>
@@ -100,10 +118,7 @@ export class PodmanNetworking implements Networking {
     const { extraHosts = [], image, network, sysctls } = given;
     const needsGateway = extraHosts.some(({ address }) => address === HOST_GATEWAY);
     if (!needsGateway && network === undefined) return given;
-    const { KernelVersion = "", Version } = await this.#api.get(
-      { what: "reach Podman", path: "/libpod/version" },
-      versions,
-    );
+    const { KernelVersion = "", Version } = await this.#versions();
     let spec = given;
     // Before Linux 5.10, a rootless container may lack these settings, and would not start.
     if (network !== undefined && isBefore(Version, 5, 0) && !isBefore(KernelVersion, 5, 10)) {

@@ -11,7 +11,7 @@
  * | `E_ENGINE_TIMEOUT` | environment | no response in time |
  * | `E_ENGINE_NO_IMAGE` | policy | the image is not on the device |
  * | `E_ENGINE_PULL` | environment | the pull failed, with the engine's message |
- * | `E_ENGINE_DISK_FULL` | environment | the image does not fit on the disk |
+ * | `E_ENGINE_DISK_FULL` | environment | an image or container does not fit on the disk; a `DiskFullError` |
  * | `E_ENGINE_NAME_TAKEN` | policy | another container has the name |
  * | `E_ENGINE_NO_SECRET` | policy | a required secret is not on the device |
  * | `E_ENGINE_NO_HARDWARE` | policy | a required device node is not there |
@@ -53,6 +53,8 @@ export interface EngineContainer {
   readonly health: ContainerHealth | null;
   /** Restarts by its policy since the last `start`, which a `stop` may also reset. Absent if none is known. */
   readonly restarts?: number;
+  /** Set once the kernel has killed one of its processes for lack of memory. It stays set in later runs. */
+  readonly ranOutOfMemory?: true;
 }
 
 /** A volume that the engine created for a `VOLUME` of an image. */
@@ -127,6 +129,10 @@ export interface ContainerEngine {
   list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]>;
   /** @throws {FleetError} `E_ENGINE_NO_CONTAINER` */
   inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails>;
+  /** The size of the files that a container has written outside its volumes, in bytes. It can take seconds. */
+  layerBytes(id: string): Promise<number>;
+  /** Whether hardware that a running container has at one of these paths has been unplugged since its start. */
+  hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean>;
   /** Takes a reference or an ID. Null if the image is not on the device, or a power failure has damaged it. */
   imageId(image: string, signal?: AbortSignal): Promise<string | null>;
   /** The digest of an image's manifest, by the image's ID. Null if the image is missing or has none. */
@@ -149,9 +155,11 @@ export interface ContainerEngine {
   /** Removes only this image, unless it is in use or has several names and is intact. @returns whether it is gone */
   removeImage(id: string): Promise<boolean>;
   /**
-   * Creates a container without starting it or pulling its image, and returns its ID.
+   * Creates a container without starting it or pulling its image, and returns its ID. In a network of its own, any of
+   * its users may listen on any port, unless its `sysctls` say otherwise.
    *
-   * @throws {FleetError} `E_ENGINE_NAME_TAKEN`, `E_ENGINE_NO_IMAGE`, `E_ENGINE_NO_SECRET`; nothing was created
+   * @throws {FleetError} `E_ENGINE_NAME_TAKEN`, `E_ENGINE_NO_IMAGE`, `E_ENGINE_NO_SECRET`, `E_ENGINE_NO_HARDWARE`;
+   *   nothing was created
    */
   create(spec: ContainerSpec): Promise<string>;
   /** Does nothing if the container is running. */
@@ -169,6 +177,14 @@ export interface ContainerEngine {
   stop(id: string, kill?: boolean): Promise<void>;
   /** Removes a stopped container, but none of its volumes. Does nothing if it is missing. */
   remove(id: string): Promise<void>;
+  /** Holds some disk space back for {@link ContainerEngine.killOnFullDisk}, if there is room. It is cheap once that is done. */
+  reserveSpace(): Promise<void>;
+  /**
+   * Kills a container that a full disk keeps the engine from stopping or removing, and releases the reserved space.
+   *
+   * @returns false if no space is reserved; the container is then untouched
+   */
+  killOnFullDisk(id: string): Promise<boolean>;
   /** Deletes a volume with its data. Does nothing if it is missing, or a container has it. */
   removeVolume(name: string): Promise<void>;
 }

@@ -16,7 +16,7 @@ import type { Logger } from "../../lib/log.ts";
 import { imageConfig } from "../../lib/oci/image_manifest.ts";
 import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles } from "./carrier_image.ts";
 import { DownloadFolder, type PullRecord } from "./download_folder.ts";
-import { engineError, ignoreRefusal, pullFailure } from "./engine_error.ts";
+import { DiskFullError, engineError, ignoreRefusal, pullFailure } from "./engine_error.ts";
 import { downloadBlob, type DownloadContext, findImage, type FoundImage } from "./image_download.ts";
 import { imageSources, isOwnRegistry, registryRule } from "./image_sources.ts";
 import { pullSettings } from "./podman_answers.ts";
@@ -295,10 +295,10 @@ export class ResumingPull {
 
   async #requireSpace(pull: Pull, totalBytes: number, heldBytes: number): Promise<void> {
     const space = await this.#space(pull);
-    const shortMib = Math.ceil(shortfallBytes(space, totalBytes, heldBytes) / 2 ** 20);
-    if (shortMib > 0) {
-      const problem = `no space left on device: it needs at least ${shortMib} MiB more`;
-      throw engineError("E_ENGINE_DISK_FULL", `Cannot pull ${pull.image}: ${problem}`);
+    const missingBytes = shortfallBytes(space, totalBytes, heldBytes);
+    if (missingBytes > 0) {
+      const problem = `no space left on device: it needs at least ${Math.ceil(missingBytes / 2 ** 20)} MiB more`;
+      throw new DiskFullError(`Cannot pull ${pull.image}: ${problem}`, missingBytes);
     }
     if (!canHold(space, totalBytes - heldBytes)) throw new LeftToPodman(`${this.#folder.path} has too little space`);
   }

@@ -161,6 +161,7 @@ export class DeviceInfoPublisher {
       logs: this.#options.servesLogs ?? false,
       ...this.#options.servesLogs ? { hostLogs: true } : {},
       restart: optional.workloads?.enabled ?? false,
+      ...optional.workloads?.enabled ? { recreate: true } : {},
       bootId: facts.bootId,
       startedAt: this.#startedAt,
       updatedAt,

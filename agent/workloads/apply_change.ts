@@ -23,6 +23,7 @@ import {
 } from "./apply_steps.ts";
 import { rehearsalOf, successorName } from "./container_labels.ts";
 import { type FormerIds, listOwn } from "./former_ids.ts";
+import { withMemoryNote } from "./out_of_memory.ts";
 import type { ChangePlan, Incoming, Outgoing } from "./plan_change.ts";
 import type { Problem } from "./plan_containers.ts";
 import { hasEnded, onlyRemoves, type SlotPlan } from "./plan_slots.ts";
@@ -98,7 +99,7 @@ export function applyChange(change: ChangePlan, options: ChangeOptions): Promise
  * Creates and removes a container, so that a missing secret is found before any old container has stopped. A boot would
  * not start this container.
  */
-async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<void> {
+export async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<void> {
   const wanted = slot.wanted && { ...slot.wanted, restartPolicy: "no" as const };
   const rehearsal = { ...slot, owner: rehearsalOf(slot.owner), ...wanted && { wanted } };
   const id = await createContainer(rehearsal, successorName(slot.owner), options);
@@ -197,7 +198,7 @@ async function tryOut(
   await all(outgoing.map(({ container, key }) => blaming(key, () => stop(container, options))));
   for (const { container, key } of outgoing.filter(isRemoved)) {
     if (undone.aborted) return false;
-    await blaming(key, () => remove(container, options));
+    await blaming(key, () => removeStopped(container, options));
   }
   const missing = incoming.filter(({ started }) => started === undefined);
   for (const slot of missing) {
@@ -215,7 +216,8 @@ async function stop({ id, phase }: EngineContainer, { engine, onProgress }: Appl
   onProgress();
 }
 
-async function remove(container: EngineContainer, options: ApplyOptions): Promise<void> {
+/** @throws {StepFailure} */
+export async function removeStopped(container: EngineContainer, options: ApplyOptions): Promise<void> {
   const removing = () => during("remove", () => options.engine.remove(container.id));
   for (let tries = 1; tries < REMOVE_TRIES_MAX; tries++) {
     options.onProgress();
@@ -265,8 +267,8 @@ async function areProven(
     for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: listed(slot) });
     const verdicts = [...runs].map(([slot, { first, sinceMs }]) => {
       const verdict = verdictOn(slot, first, listed(slot), nowMs - sinceMs, provenMs);
-      if (typeof verdict === "object") throw new StepFailure(verdict.reason, verdict.error, slot.key);
-      return verdict;
+      if (typeof verdict === "boolean") return verdict;
+      throw new StepFailure({ ...verdict, error: withMemoryNote(verdict.error, listed(slot), slot.wanted) }, slot.key);
     });
     const waiting = [...created].filter(([slot]) => !runs.has(slot));
     if (waiting.length === 0 && !verdicts.includes(false)) return true;
@@ -282,7 +284,10 @@ async function areProven(
     if (due.length > 0) continue;
     const [late] = waiting[0] ?? [];
     if (late !== undefined && nowMs - lastStartMs > DEPENDENCY_WAIT_MS) {
-      throw new StepFailure("ContainerFailed", `waited an hour for ${awaited(late).join(", ")}`, late.key);
+      throw new StepFailure(
+        { reason: "ContainerFailed", error: `waited an hour for ${awaited(late).join(", ")}` },
+        late.key,
+      );
     }
     if (nowMs - lastStartMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
     // A health check or a job can take longer than a drain allows.

@@ -7,7 +7,7 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { exposureText } from "../../contracts/workload_rules.ts";
-import { engineError, ignoreRefusal } from "../podman/engine_error.ts";
+import { DiskFullError, engineError, ignoreRefusal } from "../podman/engine_error.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { containerSpec } from "./container_labels.ts";
@@ -176,13 +176,31 @@ async function mutate(
     case "start":
       return await during("start", () => engine.start(planned(step.id ?? created.id)));
     case "stop":
-      return await during("stop", () => engine.stop(step.id));
+      // The upkeep stops a container only to remove it.
+      return await despiteFullDisk(step.id, engine, () => during("stop", () => engine.stop(step.id)));
     case "remove":
       return await during("remove", () => engine.remove(step.id)).catch((error) => {
         if (error instanceof StepFailure) survey.refusedRemoval(step.id);
         throw error;
       });
   }
+}
+
+/**
+ * Takes a step towards a container's removal, with the reserved space if the disk is too full. Other steps must not use
+ * that space, because only a removal gives it back.
+ */
+export async function despiteFullDisk(id: string, engine: ContainerEngine, step: () => Promise<void>): Promise<void> {
+  try {
+    await step();
+  } catch (error) {
+    if (!isDiskFull(error) || !await during("stop", () => engine.killOnFullDisk(id))) throw error;
+    await step();
+  }
+}
+
+export function isDiskFull(error: unknown): boolean {
+  return error instanceof StepFailure && error.problem.missingBytes !== undefined;
 }
 
 function planned<T>(value: T | null | undefined): T {
@@ -198,7 +216,8 @@ export async function createContainer(
 ): Promise<string> {
   for (const { source, type } of wanted?.volumes ?? []) {
     const exposed = type === "bind" ? await exposedBinds(source) : undefined;
-    if (exposed !== undefined) throw new StepFailure("InvalidWorkload", `volume ${exposureText(source, exposed)}`);
+    if (exposed === undefined) continue;
+    throw new StepFailure({ reason: "InvalidWorkload", error: `volume ${exposureText(source, exposed)}` });
   }
   await during("create", () => secrets.provide(planned(wanted)));
   const spec = containerSpec(planned(wanted), owner, name);
@@ -237,9 +256,9 @@ export class StepFailure extends Error {
   /** Among several slots, the one that failed. */
   key: string | undefined;
 
-  constructor(reason: DeploymentReason, error: string, key?: string) {
-    super(error);
-    this.problem = { reason, error: bounded(error) };
+  constructor(problem: Problem, key?: string) {
+    super(problem.error);
+    this.problem = { ...problem, error: bounded(problem.error) };
     this.key = key;
   }
 }
@@ -265,6 +284,7 @@ export async function during<T>(kind: keyof typeof REASONS, call: () => Promise<
     return await call();
   } catch (error) {
     ignoreRefusal(error);
-    throw new StepFailure(CODE_REASONS[error.code] ?? REASONS[kind], errorText(error));
+    const problem = { reason: CODE_REASONS[error.code] ?? REASONS[kind], error: errorText(error) };
+    throw new StepFailure(error instanceof DiskFullError ? { ...problem, missingBytes: error.missingBytes } : problem);
   }
 }

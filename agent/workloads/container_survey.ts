@@ -10,7 +10,7 @@
 import { accepts } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
-import { ignoreRefusal } from "../podman/engine_error.ts";
+import { ignoreRefusal, isOtherRefusal } from "../podman/engine_error.ts";
 import type { AnonymousVolume, ContainerEngine, EngineContainer } from "../podman/port.ts";
 import type { AnonymousVolumes } from "./anonymous_volumes.ts";
 import { labelsOf, type Ownership, ownershipOf, podmanName } from "./container_labels.ts";
@@ -125,7 +125,7 @@ export class ContainerSurvey {
     try {
       return await this.#engine.imageId(imageId, signal) === null;
     } catch (error) {
-      if (!isFleetError(error, "E_ENGINE_REFUSED")) throw error;
+      if (!isOtherRefusal(error)) throw error;
       return false;
     }
   }

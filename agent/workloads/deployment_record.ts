@@ -15,6 +15,7 @@ import type { EngineContainer } from "../podman/port.ts";
 import { isRehearsal, matchesSpec, type Ownership, podmanName, specDigests } from "./container_labels.ts";
 import type { HeldEntry } from "./desired_state.ts";
 import { type DeploymentRecord, STOPPED_MAX, type Workload } from "./kept_workloads.ts";
+import { withMemoryNote } from "./out_of_memory.ts";
 import { hasFormerSecret } from "./plain_workload.ts";
 
 /** How long after a change the device rolls back a workload that keeps crashing, in ms. */
@@ -208,8 +209,9 @@ export function observed(
   if (watch === undefined) return { ...record, current };
   if (nowMs >= watch.endsMs) return defined({ ...record, current, watch: undefined, takenBack: undefined });
   const containers = { ...watch.containers };
-  let crashing: string | undefined;
-  for (const { container, failedRunS, owner: { container: name } } of seen.containers) {
+  let crashing: Owned | undefined;
+  for (const one of seen.containers) {
+    const { container, failedRunS, owner: { container: name } } = one;
     const { id, startedAtS } = container;
     if (startedAtS === 0) continue;
     const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
@@ -219,10 +221,11 @@ export function observed(
       ((container.restarts ?? 0) > 0 || last.startedAtS === failedRunS);
     const restarts = (last?.restarts ?? 0) + Number(hasCrashed);
     containers[name] = { id, startedAtS, restarts };
-    if (hasCrashed && restarts >= WATCH_CRASHES_MAX) crashing ??= name;
+    if (hasCrashed && restarts >= WATCH_CRASHES_MAX) crashing ??= one;
   }
   if (crashing === undefined) return { ...record, current, watch: { ...watch, containers } };
-  const error = bounded(`${crashing}: kept crashing after the change`);
+  const crashed = `${crashing.owner.container}: kept crashing after the change`;
+  const error = bounded(withMemoryNote(crashed, crashing.container, containerOf(current, crashing.owner)));
   const revision = revisionOf(current);
   // The watch is extended, so that a failed rollback is tried again for as long as the crashes continue.
   return {

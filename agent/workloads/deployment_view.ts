@@ -13,10 +13,12 @@ import type {
 } from "../../contracts/fleet_deployment.ts";
 import { bounded, uuid } from "../../contracts/formats.ts";
 import { image as imageReference } from "../../contracts/image_reference.ts";
+import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import type { EngineContainer, PullProgress } from "../podman/port.ts";
 import { matchesSpec, specDigests } from "./container_labels.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
+import { withMemoryNote } from "./out_of_memory.ts";
 import type { ContainerPlan, Problem } from "./plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "./plan_slots.ts";
 
@@ -152,13 +154,22 @@ function isRight({ state }: SlotView): boolean {
 }
 
 function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
-  const { state: found, steps, wanted } = slot;
+  const { state: found, wanted } = slot;
   const failure = facts.failureOf(slot);
   if (failure !== null) return { state: "failed", ...failure };
   if (wanted === undefined) return { state: "pending" };
   if (slot.awaitsOthers && found.kind === "present") return { state: "pending", reason: "Waiting" };
   if (found.kind !== "present") return { state: facts.pulling(slot) ? "pulling" : "pending" };
-  const { container } = found;
+  const view = containerView(found.container, wanted, slot, facts);
+  return view.error === undefined ? view : { ...view, error: withMemoryNote(view.error, found.container, wanted) };
+}
+
+function containerView(
+  container: EngineContainer,
+  wanted: WorkloadContainer,
+  slot: SlotPlan,
+  facts: SlotFacts,
+): SlotView {
   const restarts = facts.restartsOf(slot);
   const restarted = `restarted ${restarts} time${restarts === 1 ? "" : "s"} without running stably`;
   if (container.phase === "running") {
@@ -181,7 +192,7 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
     if (restarts > 0) return { state: "restarting", reason: "ContainerRestarts", error };
     return { state: "restarting", reason: "ContainerEnded" };
   }
-  return { state: steps.length === 0 ? "running" : "pending" };
+  return { state: slot.steps.length === 0 ? "running" : "pending" };
 }
 
 function healthView({ health }: EngineContainer): SlotView {

@@ -88,7 +88,7 @@ export class FormerIds {
   }
 }
 
-interface ListingOptions {
+export interface ListingOptions {
   readonly deviceId: string;
   readonly engine: Pick<ContainerEngine, "list">;
   readonly formerIds?: FormerIds | undefined;

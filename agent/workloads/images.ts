@@ -97,6 +97,11 @@ export class FetchedImages {
     this.#reports.keep((image) => this.#unfinished.has(image));
   }
 
+  /** Lets an image be pulled again at once, because space has been freed for it. */
+  endWait(image: string): void {
+    this.#setbacks.delete(image);
+  }
+
   #isWanted(image: string): boolean {
     return !this.#reserved.isAllKnown || this.#reserved.wanted.has(image);
   }

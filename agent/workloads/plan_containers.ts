@@ -32,6 +32,8 @@ import { inStartOrder } from "./start_order.ts";
 export interface Problem {
   readonly reason: DeploymentReason;
   readonly error: string;
+  /** Set if the disk is full: how much more space is needed at least, or 0 if that is unknown. */
+  readonly missingBytes?: number;
 }
 
 interface DeploymentPlan {

@@ -6,12 +6,16 @@
 import { bounded } from "../../contracts/formats.ts";
 import { RESTART_SCHEMA, type RestartAnswer, type RestartTarget } from "../../contracts/restart.ts";
 import type { EngineContainer } from "../podman/port.ts";
+import { matchesSpec, specDigests } from "./container_labels.ts";
 import type { DeploymentRecord } from "./kept_workloads.ts";
-import { hasEnded, type SlotPlan } from "./plan_slots.ts";
+import { withMemoryNote } from "./out_of_memory.ts";
+import { hasEnded, isAwaitedJob, type SlotPlan } from "./plan_slots.ts";
 
 export interface Restarted {
   readonly name: string;
   readonly container: EngineContainer;
+  /** With the container's own image, which its tag may no longer name. */
+  readonly slot: SlotPlan;
   /**
    * Whether the container is killed at once. A job that exited with 0 on a stop would let its dependents start too
    * early.
@@ -24,6 +28,8 @@ export interface Restarted {
 export interface RestartPlan {
   readonly deploymentId: string;
   readonly containers: readonly Restarted[];
+  /** Whether the containers are created again, so that only their volumes stay. */
+  readonly recreates: boolean;
 }
 
 /** The answer of a device that has touched no container, or does not know what has become of them. */
@@ -41,9 +47,10 @@ export function switchRefusal(deployment: string, records: Iterable<DeploymentRe
 
 /** @param slots Those of the workloads in service */
 export function planRestart(
-  { container, deployment }: RestartTarget,
+  target: RestartTarget,
   slots: readonly SlotPlan[],
 ): RestartPlan | RestartAnswer {
+  const { container, deployment, recreate = false } = target;
   const own = slots.filter(({ owner, wanted }) => owner.deployment === deployment && wanted !== undefined);
   const [first] = own;
   if (first === undefined) return refusal("NotFound", `it runs no deployment ${deployment}`);
@@ -52,26 +59,26 @@ export function planRestart(
     const names = own.map(({ owner }) => owner.container).join(", ");
     return refusal("NotFound", `${deployment} has no container ${container} there, only ${names}`);
   }
-  const judged = named.map((slot) => ({ slot, obstacle: obstacleOf(slot, container !== undefined) }));
+  const judged = named.map((slot) => ({ slot, obstacle: obstacleOf(slot, target) }));
   const chosen = judged.filter(({ obstacle }) => obstacle === undefined).map(({ slot }) => slot);
   if (chosen.length === 0) {
     return refusal("Busy", judged.map(({ obstacle, slot }) => `${slot.owner.container} ${obstacle}`).join("; "));
   }
   const names = new Set(chosen.map(({ owner }) => owner.container));
-  const awaitedJobs = own.flatMap(({ wanted }) => wanted?.dependsOn ?? []).filter(({ condition }) =>
-    condition === "completed"
-  );
-  const containers = chosen.flatMap(({ owner: { container: name }, state, wanted }): Restarted[] => {
+  const workload = own.flatMap(({ wanted }) => wanted ?? []);
+  const containers = chosen.flatMap((slot): Restarted[] => {
+    const { owner: { container: name }, state, wanted } = slot;
     if (state.kind !== "present") return [];
-    const isKilled = awaitedJobs.some((job) => job.name === name);
+    const { container } = state;
     const waits = wanted?.dependsOn?.some((dependency) => names.has(dependency.name)) ?? false;
-    return [{ name, container: state.container, isKilled, waits }];
+    const isKilled = isAwaitedJob(name, workload);
+    return [{ name, container, slot: { ...slot, imageId: container.imageId }, isKilled, waits }];
   });
-  return { deploymentId: first.owner.deploymentId, containers };
+  return { deploymentId: first.owner.deploymentId, containers, recreates: recreate };
 }
 
 /** Why a container cannot be restarted now, if so. */
-function obstacleOf({ awaitsOthers, state, wanted }: SlotPlan, isNamed: boolean): string | undefined {
+function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: RestartTarget): string | undefined {
   // A job that a repair has removed is listed without an ID.
   if (state.kind !== "present" || wanted === undefined || state.container.id === "") {
     return "is missing or under repair";
@@ -80,6 +87,19 @@ function obstacleOf({ awaitsOthers, state, wanted }: SlotPlan, isNamed: boolean)
   if (awaitsOthers) return "is waiting for its dependencies";
   if (container.phase === "other" && container.state !== "paused") return `is ${container.state}`;
   // A migration must not run twice only because someone has restarted the application.
+  const isNamed = target.container !== undefined;
   if (!isNamed && hasEnded(container, wanted)) return "is a job that has ended; name it to run it again";
-  return undefined;
+  // If an earlier agent has left a container without a record of its workload, `wanted` is only a guess.
+  const isRecorded = matchesSpec(owner, specDigests(wanted), owner.generation);
+  return target.recreate && !isRecorded ? "cannot be created again, because its workload was not recorded" : undefined;
+}
+
+/** How a container has failed since it was restarted, if it has. A job may finish. */
+export function exitOf({ name, slot: { wanted } }: Restarted, container: EngineContainer): string | undefined {
+  const { exitCode, phase, restarts = 0 } = container;
+  if (phase !== "exited" && restarts === 0) return undefined;
+  if (wanted !== undefined && hasEnded(container, wanted) && exitCode === 0) return undefined;
+  // Podman resets the code when it restarts a container.
+  const code = exitCode > 0 && phase === "exited" ? ` with code ${exitCode}` : "";
+  return withMemoryNote(`${name} does not stay up: it exited${code} right after starting`, container, wanted);
 }

@@ -1,39 +1,44 @@
 /**
- * Restarts containers because an administrator has asked for it. The workload loop does so in its next pass, so that no
- * other change is under way. The request is held only in memory, and only until its deadline.
+ * Restarts containers through no fault of their own, so that it counts as no crash. An administrator's request waits for
+ * the workload loop's next pass, so that no other change is under way. The request is held only in memory, and only
+ * until its deadline.
  *
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { RESTART_SCHEMA, type RestartAnswer, type RestartTarget } from "../../contracts/restart.ts";
+import type { RestartAnswer, RestartTarget } from "../../contracts/restart.ts";
 import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { ContainerEngine } from "../podman/port.ts";
+import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
+import type { ApplyOptions } from "./apply_steps.ts";
 import type { DeploymentChanges } from "./deployment_changes.ts";
 import type { DeploymentView } from "./deployment_view.ts";
-import type { MutationGate } from "./mutation_gate.ts";
-import { planRestart, refusal, type Restarted, type RestartPlan, switchRefusal } from "./plan_restart.ts";
+import { type ListingOptions, listOwn } from "./former_ids.ts";
+import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "./plan_restart.ts";
 import type { SlotPlan } from "./plan_slots.ts";
 import type { Restarts } from "./restarts.ts";
 
 /** The longest time that a restarted deployment stays `ready` while its containers are still starting, in ms. */
 const COMEBACK_MAX_MS = 60 * 60_000;
 
-interface RequestedRestartsOptions {
-  readonly engine: Pick<ContainerEngine, "start" | "stop" | "unpause">;
-  readonly gate: MutationGate;
+interface RequestedRestartsOptions extends ListingOptions {
   readonly clock: Clock;
   readonly log: Logger;
-  readonly onProgress: () => void;
+  /** How long a restarted container must run to count as staying up. */
+  readonly provenMs: number;
 }
 
 interface Request {
   readonly target: RestartTarget;
-  readonly answer: (answer: RestartAnswer) => void;
+  readonly answer: (outcome: RestartOutcome) => void;
   isTaken: boolean;
+}
+
+function refused(answer: RestartAnswer): RestartOutcome {
+  return { answer, started: new Map() };
 }
 
 export class RequestedRestarts {
@@ -58,9 +63,9 @@ export class RequestedRestarts {
   /** Refuses unless a pass takes the request within the time, and before the signal aborts. */
   async ask(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     if (this.#request !== undefined) return refusal("Busy", "another restart is under way");
-    const refused = switchRefusal(target.deployment, this.#changes.records.values());
-    if (refused !== undefined) return refused;
-    const answered = Promise.withResolvers<RestartAnswer>();
+    const switching = this.#switchRefusal(target);
+    if (switching !== undefined) return switching;
+    const answered = Promise.withResolvers<RestartOutcome>();
     const request = this.#request = { target, answer: answered.resolve, isTaken: false as boolean };
     const ended = new AbortController();
     try {
@@ -68,7 +73,7 @@ export class RequestedRestarts {
         answered.promise,
         pause(this.#options.clock, withinMs, AbortSignal.any([signal, ended.signal])),
       ]);
-      if (request.isTaken) return await answered.promise;
+      if (request.isTaken) return await this.#verified(target, await answered.promise, signal);
       return refusal("Busy", "its agent is busy with other containers, is stopping, or cannot reach Podman");
     } finally {
       ended.abort();
@@ -76,70 +81,87 @@ export class RequestedRestarts {
     }
   }
 
-  /** @returns whether it changed a container, which makes the listing stale */
-  async tend(slots: readonly SlotPlan[]): Promise<boolean> {
+  #switchRefusal({ deployment }: RestartTarget): RestartAnswer | undefined {
+    return switchRefusal(deployment, this.#changes.records.values());
+  }
+
+  /** Watches the started containers for a while, and adds to the answer if one does not stay up. */
+  async #verified(target: RestartTarget, outcome: RestartOutcome, signal: AbortSignal): Promise<RestartAnswer> {
+    const { answer, started } = outcome;
+    if (answer.problem !== undefined || started.size === 0) return answer;
+    await pause(this.#options.clock, this.#options.provenMs, signal);
+    const listed = await listOwn(this.#options).catch((error) => {
+      if (!isFleetError(error)) throw error;
+      return [];
+    });
+    // A change that has begun meanwhile stops the containers too.
+    if (this.#switchRefusal(target) !== undefined) return answer;
+    const exits = listed.flatMap((container) => {
+      const one = started.get(container.id);
+      return (one && exitOf(one, container)) ?? [];
+    });
+    return exits.length === 0
+      ? answer
+      : { ...answer, problem: { reason: "Exited", message: bounded(exits.join("; ")) } };
+  }
+
+  /** Serves an administrator's request. @returns whether it may have changed a container, which makes the listing stale */
+  async tend(slots: readonly SlotPlan[], options: ApplyOptions): Promise<boolean> {
     const request = this.#request;
     if (request === undefined || request.isTaken) return false;
     request.isTaken = true;
-    const { target } = request;
-    const plan = switchRefusal(target.deployment, this.#changes.records.values()) ?? planRestart(target, slots);
-    if (!("containers" in plan)) {
-      request.answer(plan);
-      return false;
-    }
-    let answer = refusal("Failed", "the agent has met an internal error");
+    let outcome = refused(refusal("Failed", "the agent has met an internal error"));
     try {
-      const mutation = await this.#options.gate.run(() => this.#restart(plan));
-      answer = mutation.admitted ? mutation.value : refusal("Busy", "its agent is stopping");
-      return mutation.admitted;
+      outcome = await this.#restart(request.target, "on request", slots, options);
+      return true;
     } finally {
-      request.answer(answer);
+      request.answer(outcome);
     }
   }
 
-  async #restart({ containers, deploymentId }: RestartPlan): Promise<RestartAnswer> {
-    const { clock, engine, log, onProgress } = this.#options;
-    log.info("restarting containers on request", {
-      containers: containers.map(({ container }) => container.name).join(" "),
-    });
+  /**
+   * Restarts one container for a reason of the agent's own, with which `why` completes "restarting containers" in the log.
+   *
+   * @returns whether it has succeeded
+   */
+  async restartSlot(
+    { owner: { container, deployment } }: SlotPlan,
+    { recreate, why }: { readonly recreate: boolean; readonly why: string },
+    slots: readonly SlotPlan[],
+    options: ApplyOptions,
+  ): Promise<boolean> {
+    const { answer } = await this.#restart({ deployment, container, recreate }, why, slots, options);
+    return answer.problem === undefined;
+  }
+
+  async #restart(
+    target: RestartTarget,
+    why: string,
+    slots: readonly SlotPlan[],
+    options: ApplyOptions,
+  ): Promise<RestartOutcome> {
+    const { log } = this.#options;
+    const plan = this.#switchRefusal(target) ?? planRestart(target, slots);
+    if (!("containers" in plan)) return refused(plan);
+    const containers = plan.containers.map(({ container }) => container.name).join(" ");
+    log.info(`${plan.recreates ? "recreating" : "restarting"} containers ${why}`, { containers });
+    const mutation = await options.gate.run(() =>
+      applyRestart(plan, { ...options, onStopping: () => this.#excuse(plan) })
+    );
+    if (!mutation.admitted) return refused(refusal("Busy", "its agent is stopping"));
+    const { problem } = mutation.value.answer;
+    if (problem !== undefined) log.warn("cannot restart a container", { error: problem.message });
+    return mutation.value;
+  }
+
+  async #excuse({ containers, deploymentId }: RestartPlan): Promise<void> {
     const before = this.#shown.find((view) => view.deploymentId === deploymentId);
     if (before?.phase === "ready") {
-      this.#comebacks.set(deploymentId, { entry: entryOf(before), untilMs: clock.monotonicMs() + COMEBACK_MAX_MS });
+      const untilMs = this.#options.clock.monotonicMs() + COMEBACK_MAX_MS;
+      this.#comebacks.set(deploymentId, { entry: entryOf(before), untilMs });
     }
     await this.#changes.noteStop(deploymentId, containers.map(({ container }) => container));
-    const problems = new Map<string, string>();
-    const attempt = async (name: string, step: () => Promise<void>) => {
-      onProgress();
-      try {
-        await step();
-      } catch (error) {
-        if (!isFleetError(error)) throw error;
-        problems.set(name, `${name}: ${errorText(error)}`);
-      }
-    };
-    const unharmed = () => containers.filter(({ name }) => !problems.has(name));
-    // All at once, so that the whole restart fits in a drain.
-    await Promise.all(containers.map((one) => attempt(one.name, () => this.#stop(one))));
-    for (const { container, name, waits } of unharmed()) {
-      if (!waits) {
-        await attempt(name, () => engine.start(container.id));
-      }
-    }
-    const [message] = problems.values();
-    if (message !== undefined) log.warn("cannot restart a container", { error: message });
-    return defined({
-      schema: RESTART_SCHEMA,
-      restarted: unharmed().filter(({ waits }) => !waits).map(({ name }) => name),
-      waiting: unharmed().filter(({ waits }) => waits).map(({ name }) => name),
-      problem: message === undefined ? undefined : { reason: "Failed" as const, message: bounded(message) },
-    });
-  }
-
-  async #stop({ container: { id, phase, state }, isKilled }: Restarted): Promise<void> {
-    const { engine } = this.#options;
-    this.#restarts.excuse(id);
-    if (state === "paused") await engine.unpause(id);
-    if (phase !== "created") await engine.stop(id, isKilled);
+    for (const { container } of containers) this.#restarts.excuse(container.id);
   }
 
   /**

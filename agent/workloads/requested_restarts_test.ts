@@ -1,6 +1,8 @@
-import { assert, assertEquals, assertMatch } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert";
+import { defined } from "../../contracts/defined.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { RESTART_BEGINS_WITHIN_MS, type RestartAnswer } from "../../contracts/restart.ts";
+import { RESTART_BEGINS_WITHIN_MS, type RestartAnswer, type RestartTarget } from "../../contracts/restart.ts";
+import { reboot } from "../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { pure } from "../../testing/pure.ts";
 import { containerOf, entryOf, IMAGE } from "../../testing/samples/workload_samples.ts";
@@ -27,9 +29,13 @@ async function run(world: WorkloadWorld, containers: WorkloadContainer[]): Promi
   await untilWell(world);
 }
 
-async function restart(world: WorkloadWorld, container?: string, deployment = "web-1"): Promise<RestartAnswer> {
+async function restart(
+  world: WorkloadWorld,
+  container?: string,
+  more: Partial<RestartTarget> = {},
+): Promise<RestartAnswer> {
   let answer: RestartAnswer | undefined;
-  const target = container === undefined ? { deployment } : { deployment, container };
+  const target = defined({ deployment: "web-1", container, ...more });
   void world.life.loop.restart(target, RESTART_BEGINS_WITHIN_MS, new AbortController().signal).then((got) =>
     answer = got
   );
@@ -102,7 +108,7 @@ pure(
   () =>
     WorkloadWorld.use(async (world) => {
       await run(world, [containerOf("app", CHECKED)]);
-      assertEquals((await restart(world, undefined, "shop")).problem?.reason, "NotFound");
+      assertEquals((await restart(world, undefined, { deployment: "shop" })).problem?.reason, "NotFound");
       assertMatch((await restart(world, "db")).problem?.message ?? "", /no container db there, only app/);
       const changes = world.changes();
       world.engine.away = true;
@@ -133,3 +139,84 @@ pure(
       ]);
     }),
 );
+
+const RECREATE = { recreate: true };
+const STACK = [
+  containerOf("app", { dependsOn: [{ name: "db", condition: "healthy" }] }),
+  containerOf("db", { ...CHECKED, secrets: [{ name: "key" }], pullPolicy: "missing" }),
+];
+
+function stackTest(name: string, story: (world: WorkloadWorld) => Promise<void>): void {
+  pure(name, () =>
+    WorkloadWorld.use(async (world) => {
+      world.engine.declared.set(IMAGE, ["/data"]);
+      world.engine.secrets.add("key");
+      await run(world, STACK);
+      const volumes = () => STACK.map(({ name }) => world.engine.volumesOf(idOf(world, name)));
+      const before = volumes();
+      await story(world);
+      assertEquals([volumes(), world.running()], [before, ["web-1.app", "web-1.db"]]);
+    }));
+}
+
+stackTest("recreated containers start in order, and leave their deployment ready", async (world) => {
+  const [ids, shown] = [world.engine.all.map(({ id }) => id), [...world.life.shown]];
+  assertEquals(await restart(world, undefined, RECREATE), { schema: 1, restarted: ["db"], waiting: ["app"] });
+  assertEquals(world.running(), ["web-1.db"]);
+  await untilWell(world);
+  assertEquals([world.engine.all.filter(({ id }) => ids.includes(id)), world.life.shown], [[], shown]);
+});
+
+stackTest("a container is recreated on a disk that it has filled itself", async (world) => {
+  world.engine.written.set(idOf(world, "app"), world.engine.free);
+  world.engine.free = 0;
+  world.isDiskFull = true;
+  assertMatch((await restart(world, "app")).problem?.message ?? "", /disk is full/);
+  assertEquals((await restart(world, "app", RECREATE)).restarted, ["app"]);
+  assertNotEquals(world.engine.free, 0);
+});
+
+stackTest("no container is touched if one could not be created again", async (world) => {
+  const before = world.engine.all;
+  world.engine.secrets.delete("key");
+  const { problem } = await restart(world, undefined, RECREATE);
+  assertMatch(problem?.message ?? "", /^db: .*no such secret; no container was touched$/);
+  assertEquals(world.engine.all, before);
+});
+
+// Two rehearsals of two steps each come first. Then two containers are stopped, removed and created, and one is started.
+for (let nth = 1; nth <= 11; nth++) {
+  stackTest(
+    `a power cut after step ${nth} of recreating containers loses nothing, even without NATS`,
+    async (world) => {
+      let steps = 0;
+      world.engine.after = () => ++steps >= nth ? new Promise(() => {}) : undefined;
+      void world.life.loop.restart({ deployment: "web-1", ...RECREATE }, 30_000, new AbortController().signal);
+      await world.until("the step", () => steps >= nth, 1_000);
+      world.engine.after = () => {};
+      reboot(world);
+      world.begin();
+      await world.until("both containers", () => {
+        for (const { id } of world.engine.all) if (id === idOf(world, "db")) world.engine.check(id);
+        return world.running().length === 2 && world.engine.all.length === 2;
+      }, 60_000);
+    },
+  );
+}
+
+pure("a restart says if a container does not stay up, but lets a job finish", () =>
+  WorkloadWorld.use(async (world) => {
+    await run(world, [containerOf("app"), containerOf("job", { restartPolicy: "no" })]);
+    const problemIf = async (name: string, happen: (id: string) => void) => {
+      void world.clock.sleep(2_000).then(() => happen(idOf(world, name)));
+      return (await restart(world, name)).problem;
+    };
+    assertEquals(await problemIf("job", (id) => world.engine.exit(id, 0)), undefined);
+    assertEquals(await problemIf("job", (id) => world.engine.exit(id, 3)), {
+      reason: "Exited",
+      message: "job does not stay up: it exited with code 3 right after starting",
+    });
+    const looping = await problemIf("app", (id) => world.engine.restart(id, 5));
+    assertEquals(looping?.message, "app does not stay up: it exited right after starting");
+    await world.until("the status", () => world.life.states("web-1")?.[0]?.state === "restarting", 1_000);
+  }));

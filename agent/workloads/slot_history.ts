@@ -98,7 +98,7 @@ export class SlotHistory {
     return [...this.#slots].flatMap(([key, { rollback, target }]) => {
       if (rollback === null) return [];
       const { generation, problem, tries } = rollback;
-      return [{ place: key, wish: target, generation, tries, ...problem }];
+      return [{ place: key, wish: target, generation, tries, reason: problem.reason, error: problem.error }];
     });
   }
 

@@ -34,6 +34,7 @@ import { keptImages } from "./deployment_record.ts";
 import { awaitsHealth } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type FormerIds, listOwn } from "./former_ids.ts";
+import { FullLayers } from "./full_layers.ts";
 import { FetchedImages, ImagePuller } from "./images.ts";
 import { InterruptedRuns } from "./interrupted_runs.ts";
 import { KEPT_WORKLOADS_SCHEMA, type KeptRestarts, type KeptWorkloadsStore } from "./kept_workloads.ts";
@@ -44,6 +45,7 @@ import { type ContainerPlan, isRemoved, planContainers } from "./plan_containers
 import type { SlotPlan } from "./plan_slots.ts";
 import { Prefetch } from "./prefetch.ts";
 import { PullReports } from "./pull_reports.ts";
+import { RepluggedHardware } from "./replugged_hardware.ts";
 import { RequestedRestarts } from "./requested_restarts.ts";
 import { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
@@ -92,6 +94,8 @@ export class WorkloadLoop {
   readonly #wakeUp: WakeUp;
   readonly #changes: DeploymentChanges;
   readonly #requested: RequestedRestarts;
+  readonly #fullLayers: FullLayers;
+  readonly #hardware: RepluggedHardware;
   #saved = Promise.resolve(true);
   /** Brought up to date only when the loop ends: a crash loop must not wear the disk. */
   #keptRestarts: KeptRestarts[] = [];
@@ -124,13 +128,16 @@ export class WorkloadLoop {
       onEnd: (ended) => void this.#afterTrial(ended),
     });
     this.#requested = new RequestedRestarts(options, this.#restarts, this.#changes);
+    this.#fullLayers = new FullLayers(engine, this.#changes.attempts);
+    this.#hardware = new RepluggedHardware(clock);
   }
 
   /** Restarts containers in the next pass. Refuses if that does not begin within the time, or the signal aborts first. */
   restart(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     const answer = this.#requested.ask(target, withinMs, signal);
     this.wake();
-    return answer;
+    // A container that does not stay up must show in the status too.
+    return answer.finally(() => this.wake());
   }
 
   /** Runs the next pass immediately. */
@@ -254,10 +261,13 @@ export class WorkloadLoop {
     await this.#prefetch.advance();
     if (isAllKnown) this.#volumes.follow(desired.entries);
     if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
-    this.#show(desired, plan, trials);
-    if (await this.#requested.tend(slots)) return true;
-    if (await this.#restarts.tend(slots) || await this.#lateDns.tend(containers, this.#changes.records)) return true;
     const due = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
+    // This comes before the status, so that a lack of space which the agent can mend holds no rollout.
+    if (await this.#makeRoom(desired, due, slots)) return true;
+    this.#show(desired, plan, trials);
+    if (await this.#requested.tend(slots, this.#applyOptions(slots))) return true;
+    if (await this.#restarts.tend(slots) || await this.#lateDns.tend(containers, this.#changes.records)) return true;
+    if (await this.#returnHardware(slots.filter(({ owner }) => !trials.has(owner.deploymentId)))) return true;
     const changed = await this.#apply(desired, { ...plan, slots }, due, signal);
     if (changed === null) return held() !== desired;
     if (changed || slots.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) || due.some(awaitsContainer)) {
@@ -269,6 +279,45 @@ export class WorkloadLoop {
     // An image is only known to be unused when both the desired and the actual state are fully known.
     if (isAllKnown && trials.size + this.#changes.trials.size === 0) await this.#prune(containers);
     return false;
+  }
+
+  #applyOptions(slots: readonly SlotPlan[]) {
+    return { ...this.#options, slots, puller: this.#puller, secrets: this.#secrets, survey: this.#survey };
+  }
+
+  /** Recreates the old containers whose own files leave no room for a change. @returns whether it has tried to */
+  async #makeRoom(desired: HeldState, changes: readonly ChangePlan[], slots: readonly SlotPlan[]): Promise<boolean> {
+    const how = { recreate: true, why: "whose own files leave no room for a change" };
+    // Recreating interrupts the service, so it must keep to the change window too.
+    for (const change of changes.filter((change) => !this.#isTooLate(desired, change))) {
+      const full = await this.#fullLayers.inTheWayOf(change, slots);
+      if (full.length === 0) continue;
+      const results: boolean[] = [];
+      for (const slot of full) {
+        results.push(await this.#requested.restartSlot(slot, how, slots, this.#applyOptions(slots)));
+      }
+      if (results.includes(true)) this.#retryAtOnce(change);
+      return true;
+    }
+    return false;
+  }
+
+  #retryAtOnce(change: ChangePlan): void {
+    this.#fullLayers.served(change);
+    this.#changes.attempts.renew({ hasNewLogin: false, renewed: [change.deploymentId] });
+    for (const slot of change.incoming) {
+      this.#images.endWait(slot.wanted.image);
+      this.#puller.forget(pullKeyOf(slot));
+    }
+  }
+
+  /** Restarts the containers whose hardware has been plugged in again. @returns whether there are any */
+  async #returnHardware(slots: readonly SlotPlan[]): Promise<boolean> {
+    const how = { recreate: false, why: "whose hardware has been plugged in again" };
+    const options = this.#applyOptions(slots);
+    const replugged = await this.#hardware.find(slots, options);
+    for (const slot of replugged) await this.#requested.restartSlot(slot, how, slots, options);
+    return replugged.length > 0;
   }
 
   /**
@@ -283,7 +332,7 @@ export class WorkloadLoop {
     signal: AbortSignal,
   ): Promise<boolean | null> {
     const { clock, gate, held } = this.#options;
-    const options = { ...this.#options, slots, puller: this.#puller, secrets: this.#secrets, survey: this.#survey };
+    const options = this.#applyOptions(slots);
     const isStale = () => !gate.isOpen || signal.aborted || held() !== desired || this.#failedLists > 0;
     /** By the ID of a new deployment. */
     const hasImages = new Map<string, boolean>();
@@ -375,6 +424,7 @@ export class WorkloadLoop {
       // These come last, so that their failure does not prevent the pruning of images.
       if (this.#puller.isIdle) await this.#images.discardDownloads();
       await this.#volumes.prune();
+      await engine.reserveSpace();
     } catch (error) {
       if (!isFleetError(error)) throw error;
       this.#mustPrune = true;

@@ -28,7 +28,10 @@ export function restartsSection(records: readonly RestartRecord[], nowMs: number
   const table = tableBlock(records.slice(0, RESTARTS_LISTED_MAX), [
     { title: "AT", cell: ({ at }) => instantWithAge(at, nowMs) },
     { title: "DEVICE", cell: ({ deviceId }) => deviceId },
-    { title: "TARGET", cell: restartTargetText },
+    {
+      title: "TARGET",
+      cell: (record) => withDetail(restartTargetText(record), record.recreate ? "recreate" : undefined),
+    },
     { title: "BY", cell: ({ author }) => authorText(author) },
     {
       title: "OUTCOME",

@@ -30,18 +30,21 @@ import { DeviceRequests } from "../connection/device_requests.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandRunner } from "../runner.ts";
 
-/** How long a device may need to begin, and to stop a frozen container, in ms. `--timeout` is added for the rest. */
-const RESTART_WAIT_MS = RESTART_BEGINS_WITHIN_MS + CONTAINER_STOP_MAX_S * 1_000;
+/** How long a device may need to create containers again, and to see whether they stay up, in ms. */
+const START_WAIT_MS = 30_000;
+/** That, and how long it may need to begin and to stop a frozen container, in ms. `--timeout` is added for the rest. */
+const RESTART_WAIT_MS = RESTART_BEGINS_WITHIN_MS + CONTAINER_STOP_MAX_S * 1_000 + START_WAIT_MS;
 
-const PROBLEM_CODES = { NotFound: "E_NOT_FOUND", Busy: "E_STATE", Failed: "E_RESTART" } as const;
+const PROBLEM_CODES = { NotFound: "E_NOT_FOUND", Busy: "E_STATE", Failed: "E_RESTART", Exited: "E_RESTART" } as const;
 
 const HELP = `
 The device must be online: it restarts the containers now or not at all. The restart does not
 count as a crash, and is recorded in the history. 'fleetctl describe device NAME' lists its containers.
 
 Examples:
-  fleetctl restart device-1 web/nginx  one container, even if it is frozen
-  fleetctl restart device-1 web        all containers of the deployment, except jobs that have ended`;
+  fleetctl restart device-1 web/nginx       one container, even if it is frozen
+  fleetctl restart device-1 web             all containers of the deployment, except jobs that have ended
+  fleetctl restart device-1 web --recreate  also get rid of a stale lock file or a runaway log`;
 
 interface Restart {
   readonly deviceId: string;
@@ -54,9 +57,11 @@ export function addRestart(root: Command, runner: CommandRunner): void {
   root.command("restart").description("restart a deployment's containers on one device")
     .argument("<device>", "device name", (name) => checkedName(root, "Device", name))
     .argument("<deployment[/container]>", "what to restart", (text) => parseTarget(root, text))
+    .option("--recreate", "create the containers again: keeps their volumes, and deletes all their other files")
     .addHelpText("after", HELP)
-    .action((deviceId: string, target: RestartTarget) =>
+    .action((deviceId: string, named: RestartTarget, { recreate }: { recreate?: true }) =>
       runner.onServer((core, settings) => {
+        const target = defined({ ...named, recreate });
         const { timeoutMs } = settings;
         return restart({ deviceId, target, timeoutMs, author: runner.author(settings) }, core, runner.world.terminal);
       })
@@ -74,7 +79,7 @@ function parseTarget(command: Command, text: string): RestartTarget {
 async function restart({ author, deviceId, target, timeoutMs }: Restart, core: BusCore, terminal: Terminal) {
   const what = `${restartTargetText(target)} on ${deviceId}`;
   const requests = new DeviceRequests(core, deviceId, `restart ${what}`);
-  await requireRestarts(requests);
+  await requireRestarts(requests, target);
   const id = crypto.randomUUID();
   const at = new Date(await requests.brokerNowMs()).toISOString();
   const record = (outcome: RestartRecord["outcome"], message?: string) =>
@@ -101,23 +106,38 @@ async function restart({ author, deviceId, target, timeoutMs }: Restart, core: B
   }
   const { problem, restarted, waiting } = decodeBytes(restartAnswer, bytes, RESTART_ANSWER_MAX_BYTES);
   if (problem === undefined) await record("Restarted");
-  else await record(problem.reason === "Failed" ? "Failed" : "Refused", problem.message);
+  else await record(PROBLEM_CODES[problem.reason] === "E_RESTART" ? "Failed" : "Refused", problem.message);
+  const done = target.recreate ? "recreated" : "restarted";
   const lines = [
-    ...restarted.map((name) => `${target.deployment}/${name} restarted on ${deviceId}\n`),
+    ...restarted.map((name) => `${target.deployment}/${name} ${done} on ${deviceId}\n`),
     ...waiting.map((name) =>
       `${target.deployment}/${name} stopped on ${deviceId}; it starts once its dependencies are ready\n`
     ),
   ];
   await terminal.out(lines.join(""));
-  if (problem !== undefined) throw requests.error(PROBLEM_CODES[problem.reason], problem.message);
+  if (problem === undefined) return;
+  const advice = problem.reason === "Exited" ? `; ${adviceAfterExit(deviceId, target)}` : "";
+  throw requests.error(PROBLEM_CODES[problem.reason], problem.message + advice);
 }
 
-async function requireRestarts(requests: DeviceRequests): Promise<void> {
-  const { agentVersion, restart } = await requests.info();
+function adviceAfterExit(deviceId: string, target: RestartTarget): string {
+  if (target.recreate) {
+    const container = restartTargetText({ container: "CONTAINER", ...target });
+    return `its log may say why: ${shell`fleetctl logs ${deviceId} ${container}`}`;
+  }
+  const command = shell`fleetctl restart ${deviceId} ${restartTargetText(target)} --recreate`;
+  return `to start it without the files that it has left outside its volumes: ${command}`;
+}
+
+async function requireRestarts(requests: DeviceRequests, target: RestartTarget): Promise<void> {
+  const { agentVersion, recreate, restart } = await requests.info();
   if (restart === undefined) {
     throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for that; upgrade it`);
   }
   if (!restart) throw requests.error("E_NOT_FOUND", "it runs no containers, because Podman is not enabled");
+  if (target.recreate && !recreate) {
+    throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for --recreate; upgrade it`);
+  }
   await requests.requireReachable("E_RESTART");
 }
 

@@ -160,6 +160,8 @@ async function answer(engine: FakeEngine, request: Request, logFileOf: LogFileOf
     return action === "exists" ? new Response(null, { status: 204 }) : Response.json({ Id: id, Digest, Config });
   }
   if (name === "json") return await list(engine, searchParams.get("filters"));
+  if (action === "archive") return new Response(null, { status: 404 });
+  if (searchParams.has("size")) return Response.json({ SizeRw: await engine.layerBytes(name) });
   if (action === "json") return await inspect(engine, name, logFileOf);
   if (name === "create") {
     const id = await engine.create(specOf(await request.json()));

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { engineError, pullFailure } from "../../agent/podman/engine_error.ts";
+import { DiskFullError, engineError, pullFailure } from "../../agent/podman/engine_error.ts";
 import type {
   AnonymousVolume,
   ContainerDetails,
@@ -22,6 +22,8 @@ interface Made {
   container: EngineContainer;
   readonly volumes?: readonly AnonymousVolume[];
   isDamaged?: boolean;
+  /** The paths in the container whose hardware was unplugged during its run. */
+  lostPaths?: readonly string[];
 }
 
 /** A registry's response to a pull: the image, an error, nothing until released, or a download to play. */
@@ -65,6 +67,8 @@ export class FakeEngine implements ContainerEngine {
   readonly layers = new Map<string, string>();
   /** Containers that cannot be started, by name, with Podman's messages. */
   readonly broken = new Map<string, string>();
+  /** By container ID: what it has written outside its volumes, in bytes. Its removal gives that back to {@link free}. */
+  readonly written = new Map<string, number>();
   /** Each call, as `create web.app`, before it has happened. */
   readonly calls: string[] = [];
   /** Called before each call, with its number from 0; what it throws comes in the call's place. */
@@ -72,8 +76,10 @@ export class FakeEngine implements ContainerEngine {
   /** Called after each change, before it is answered. */
   after: (call: number, what: string) => void | Promise<void> = () => {};
   away = false;
-  /** The space left for images, in bytes. */
+  /** The space left for images and containers, in bytes. */
   free = 1e9;
+  #isSpaceReserved = false;
+  readonly #unplugged = new Set<string>();
   readonly #containers = new Map<string, Made>();
   readonly #damagedLayers = new Set<string>();
   #ids = 0;
@@ -122,6 +128,16 @@ export class FakeEngine implements ContainerEngine {
     signal?.throwIfAborted();
     await this.#call(`inspect ${this.#nameOf(id)}`);
     return { volumes: this.volumesOf(id), isDamaged: this.#must(id, "inspect").isDamaged ?? false };
+  }
+
+  async layerBytes(id: string): Promise<number> {
+    await this.#call(`measure ${this.#nameOf(id)}`);
+    return this.written.get(id) ?? 0;
+  }
+
+  async hasLostHardware({ id }: EngineContainer, paths: readonly string[]): Promise<boolean> {
+    await this.#call(`look into ${this.#nameOf(id)}`);
+    return paths.some((path) => this.#containers.get(id)?.lostPaths?.includes(path));
   }
 
   async pull(image: string, signal: AbortSignal, options: PullOptions = {}): Promise<string> {
@@ -175,6 +191,8 @@ export class FakeEngine implements ContainerEngine {
       if (missing !== undefined) {
         throw engineError("E_ENGINE_NO_SECRET", `Cannot create ${spec.name}: ${missing.name}: no such secret`);
       }
+      this.#requireHardware(spec, "create");
+      if (this.free <= 0) throw new DiskFullError(`Cannot create ${spec.name}: no space left on device`);
       const id = (++this.#ids).toString(16).padStart(64, "0");
       const container: EngineContainer = {
         id,
@@ -210,6 +228,7 @@ export class FakeEngine implements ContainerEngine {
         : this.broken.get(spec.name) ?? this.broken.get(container.name) ?? this.#portProblem(id);
       if (problem !== undefined) throw engineError("E_ENGINE_REFUSED", `Cannot start ${container.name}: ${problem}`);
       if (container.phase !== "running") {
+        this.#requireHardware(spec, "start");
         const health = spec.healthCheck === undefined ? null : "starting";
         this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), health, restarts: 0 });
       }
@@ -233,7 +252,10 @@ export class FakeEngine implements ContainerEngine {
 
   async stop(id: string, kill = false): Promise<void> {
     await this.#change(`stop ${this.#nameOf(id)}`, () => {
-      if (this.#containers.get(id)?.container.phase === "running") this.exit(id, kill ? 137 : 0);
+      if (this.#containers.get(id)?.container.phase !== "running") return;
+      // Podman 5 first writes to its database.
+      if (this.free <= 0) throw new DiskFullError(`Cannot stop ${this.#nameOf(id)}: database or disk is full`);
+      this.exit(id, kill ? 137 : 0);
     });
   }
 
@@ -246,8 +268,20 @@ export class FakeEngine implements ContainerEngine {
         throw engineError("E_ENGINE_REFUSED", `Cannot remove ${made.container.name}: it is running`);
       }
       this.#containers.delete(id);
+      this.free += this.written.get(id) ?? 0;
       for (const { name } of made.volumes ?? []) if (withVolumes) this.#removeUnused(name);
     });
+  }
+
+  async reserveSpace(): Promise<void> {
+    this.#isSpaceReserved ||= this.free > 0;
+  }
+
+  async killOnFullDisk(id: string): Promise<boolean> {
+    if (!this.#isSpaceReserved) return false;
+    this.#isSpaceReserved = false;
+    await this.#change(`kill ${this.#nameOf(id)}`, () => this.exit(id, 137));
+    return true;
   }
 
   async removeVolume(name: string): Promise<void> {
@@ -279,6 +313,25 @@ export class FakeEngine implements ContainerEngine {
   /** What a power cut does to a container that is not on the disk yet. */
   damageContainer(id: string): void {
     this.#must(id, "damage").isDamaged = true;
+  }
+
+  /** Removes a device node. The containers that have it keep a dead node until they start again. */
+  unplug(node: string): void {
+    this.#unplugged.add(node);
+    for (const made of this.#containers.values()) {
+      const lost = (made.spec.devices ?? []).filter(({ source }) => source === node);
+      made.lostPaths = [...made.lostPaths ?? [], ...lost.map(({ source, target = source }) => target)];
+    }
+  }
+
+  plug(node: string): void {
+    this.#unplugged.delete(node);
+  }
+
+  #requireHardware({ devices = [], name }: ContainerSpec, what: string): void {
+    const missing = devices.find(({ source }) => this.#unplugged.has(source));
+    if (missing === undefined) return;
+    throw engineError("E_ENGINE_NO_HARDWARE", `Cannot ${what} ${name}: statfs ${missing.source}: no such file`);
   }
 
   /** All containers, without a call. */
@@ -395,7 +448,10 @@ export class FakeEngine implements ContainerEngine {
   #put(id: string, change: Partial<EngineContainer>): void {
     const made = this.#containers.get(id);
     if (made === undefined) return;
-    if (change.startedAtS !== undefined) this.networking.started(id);
+    if (change.startedAtS !== undefined) {
+      this.networking.started(id);
+      made.lostPaths = [];
+    }
     const { restarts, ...container } = { ...made.container, ...change };
     made.container = restarts ? { ...container, restarts } : container;
   }

@@ -29,6 +29,8 @@ export interface EngineWorld {
   readonly exit: (container: EngineContainer, code: number) => Promise<void>;
   /** Lets the fake do what a real container does whose command fails at once. */
   readonly crash?: (id: string, times: number) => void;
+  /** Lets the fake do what a real container does whose command writes a file. */
+  readonly write?: (id: string, sizeBytes: number) => void;
   /** Runs a container's health check once, besides what the engine does by itself. */
   readonly check: (container: EngineContainer) => Promise<void>;
   /** Makes a secret on the device. */
@@ -264,6 +266,19 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       assertEquals((await world.volumes()).length, 2);
       assertEquals((await heir("last", { image })).volumes, inheritedVolumes);
       await assertCode(() => engine.inspect(old), "E_ENGINE_NO_CONTAINER");
+    },
+  },
+  {
+    name: "measures what a container has written outside its volumes",
+    async run(world) {
+      const { engine } = world;
+      const sizeBytes = 4 * 1_024 * 1_024;
+      const command = ["/bin/sh", "-c", `/bin/busybox head -c ${sizeBytes} /dev/zero >/runaway; exec sleep 600`];
+      const id = await engine.create(spec(world, "writer", { command, stopTimeoutS: 0 }));
+      assert(await engine.layerBytes(id) < sizeBytes / 4);
+      await engine.start(id);
+      world.write?.(id, sizeBytes);
+      await waitUntil("its file", async () => await engine.layerBytes(id) >= sizeBytes, 20_000);
     },
   },
   {

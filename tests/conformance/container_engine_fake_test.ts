@@ -21,6 +21,7 @@ function fakeWorld(engine = new FakeEngine()): EngineWorld {
     damageContainer: (id) => Promise.resolve(engine.damageContainer(id)),
     exit: ({ id }, code) => Promise.resolve(engine.exit(id, code)),
     crash: (id, times) => engine.restart(id, times),
+    write: (id, sizeBytes) => void engine.written.set(id, sizeBytes),
     check: ({ id }) => Promise.resolve(engine.check(id)),
     secret: (name) => Promise.resolve(void engine.secrets.add(name)),
     volumes: () => Promise.resolve([...engine.volumes.keys()]),

@@ -111,7 +111,9 @@ Deno.test("the Podman adapter recognizes the refusals of each Podman version", a
     ["E_ENGINE_REFUSED", 500, "crun: executable file `/bin/none` not found in $PATH: No such file or directory"],
   ];
   for (const [code, status, text] of words) {
-    await answered(() => refused(status, text), async (engine) => {
+    const answer = ({ url }: Request) =>
+      url.endsWith("/version") ? Response.json({ Version: "4.3.1" }) : refused(status, text);
+    await answered(answer, async (engine) => {
       assertEquals(await failure(() => engine.create(SPEC)), `${code} policy Cannot create web.app: ${text}`);
     });
   }
@@ -174,4 +176,43 @@ Deno.test("the Podman adapter pulls an image that it cannot inspect, but needs p
   await answered(failing("readlink /storage/overlay/l: invalid argument"), async (engine) => {
     assertEquals(await engine.imageId("c0ffee"), null);
   });
+});
+
+const refusal = (message: string) => Response.json({ message }, { status: 500 });
+
+/** The sysctls of each request that it takes to create a container. */
+async function sysctlsSent(changes: Partial<ContainerSpec>, KernelVersion: string, netns = "private") {
+  const sent: unknown[] = [];
+  await answered(async (request) => {
+    if (request.url.endsWith("/version")) return Response.json({ Version: "5.4.2", KernelVersion });
+    if (!request.url.endsWith("/create")) {
+      return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "vfs" } });
+    }
+    const { sysctl } = await request.json();
+    sent.push(sysctl);
+    if (sysctl && netns === "host") return refusal("sysctl net.x=0 can't be set since Network Namespace set to host");
+    return Response.json({ Id: "1" }, { status: 201 });
+  }, async (engine) => void await engine.create({ ...SPEC, ...changes }));
+  return sent;
+}
+
+Deno.test("the Podman adapter opens low ports only in a container's own network", async () => {
+  const from = (port: string) => ({ "net.ipv4.ip_unprivileged_port_start": port });
+  assertEquals(await sysctlsSent({}, "4.11.0"), [from("0")]);
+  assertEquals(await sysctlsSent({ sysctls: from("1024") }, "6.1.0"), [from("1024")]);
+  assertEquals(await sysctlsSent({}, "4.10.17"), [undefined]);
+  assertEquals(await sysctlsSent({ networkMode: "host" }, "6.1.0"), [undefined]);
+  assertEquals(await sysctlsSent({}, "6.1.0", "host"), [from("0"), undefined]);
+});
+
+Deno.test("the Podman adapter waits for pasta to release a port, but tries no other failed start again", async () => {
+  const messages = [
+    "pasta failed with exit code 1: Failed to bind port 80 (Address already in use)",
+    "no such program",
+  ];
+  await answered((request) => {
+    if (!request.url.endsWith("/start")) return new Response(null, { status: 404 });
+    const message = messages.shift();
+    return message === undefined ? new Response(null, { status: 204 }) : refusal(message);
+  }, async (engine) => assertMatch(await failure(() => engine.start("1")), /no such program$/));
 });

@@ -26,8 +26,8 @@ Deno.test("fleetctl restart", async (t) => {
   const auth = (user: string) => ({ kind: "password", user, password: { value: "x" } } as const);
   const admin = stack.adopt(await openTestBus(server, { auth: auth("admin") }), (bus) => bus.close());
   await admin.ensureBuckets(BUCKET_SPECS, 1, 1);
-  const report = async (restart?: boolean) =>
-    await (await admin.bucket(BUCKETS.deviceInfo)).put("d", bytesOf({ ...INFO, restart }));
+  const report = async (restart?: boolean, recreate?: boolean) =>
+    await (await admin.bucket(BUCKETS.deviceInfo)).put("d", bytesOf({ ...INFO, restart, recreate }));
   const bus = stack.adopt(await openTestBus(server, { auth: auth("d"), deviceId: "d" }), (opened) => opened.close());
   const file = stack.adopt(await Deno.makeTempFile(), (path) => Deno.remove(path));
   await Deno.writeTextFile(file, "x");
@@ -41,6 +41,7 @@ Deno.test("fleetctl restart", async (t) => {
     await report(false);
     await fails(`${command} d web`, 3, "Podman is not enabled");
     await report(true);
+    await fails(`${command} d web --recreate`, 1, "too old for --recreate");
     await fails(`${as(READ_ONLY_USER)} d web`, 6, "read-only login");
     await fails(`${command} d web`, 5, "Cannot restart web on d: it is offline");
     for (const words of ["d", "d web/a/b", "d web/A", "d web/"]) await fails(`${command} ${words}`.trim(), 2);
@@ -48,8 +49,8 @@ Deno.test("fleetctl restart", async (t) => {
 
   const asked: (string | undefined)[] = [];
   let answer: RestartAnswer = { schema: 1, restarted: ["db"], waiting: ["app"] };
-  const restart = ({ container }: RestartTarget) => {
-    asked.push(container);
+  const restart = ({ container, recreate }: RestartTarget) => {
+    asked.push(recreate ? `${container} anew` : container);
     return Promise.resolve(answer);
   };
   const ending = new AbortController();
@@ -81,5 +82,17 @@ Deno.test("fleetctl restart", async (t) => {
       /too late/,
     );
     assertEquals(asked, [undefined, "app"]);
+  });
+  await t.step("names --recreate if a container does not stay up, and passes that option on", async () => {
+    await report(true, true);
+    answer = { schema: 1, restarted: ["app"], waiting: [], problem: { reason: "Exited", message: "app exited" } };
+    await fails(`${command} d web/app`, 1, "fleetctl restart d web/app --recreate");
+    await fails(`${command} d web/app --recreate`, 1, "fleetctl logs d web/app");
+    answer = { schema: 1, restarted: ["app"], waiting: [] };
+    assertEquals(await succeeds(`${command} d web/app --recreate`), "web/app recreated on d\n");
+    assertEquals(asked.slice(2), ["app", "app anew", "app anew"]);
+    const { found } = await readRestarts(admin, { deviceId: "d" });
+    const outcomes = found.filter(({ recreate }) => recreate).map(({ outcome }) => outcome);
+    assertEquals(outcomes.sort(), ["Failed", "Restarted"]);
   });
 });
