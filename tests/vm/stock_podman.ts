@@ -44,7 +44,7 @@ async function assertLimited(device: Device): Promise<void> {
 /** Debian's own Podman. */
 export const STOCK_PODMAN: Scenario = {
   name: "stock-podman",
-  title: "on Debian's own Podman, containers get their memory limit, stop once for a reboot, and come back after it",
+  title: "on Debian's own Podman, containers stop once for a reboot, come back, and are killed at their memory limit",
   system: "debian-12",
   options: { setupOptions: "--podman" },
   async run(lab, note) {
@@ -76,5 +76,16 @@ export const STOCK_PODMAN: Scenario = {
       assertEquals(await records(policy), `start ${first}\nstop ${first}\nstart ${second}\n`, policy);
     }
     await assertLimited(device);
+
+    const hungry = containerOf("hungry", {
+      command: ["/bin/sh", "-c", "text=x; while :; do text=$text$text; done"],
+      limits: { memoryMiB: 16 },
+    });
+    await new DesiredStateWriter(fleet.bus, DEVICE_ID).write([entryDocument(2, [hungry])]);
+    const isNamed = async () => {
+      const [status] = await untilReported(fleet.bus, ["web-2 1 failed ContainerRestarts"], DEVICE_ID, waitMs);
+      return status?.error?.includes("running out of memory (its limits.memoryMiB is 16)");
+    };
+    await waitUntil("the memory limit to be named", isNamed, waitMs, kind.lookIntervalMs);
   },
 };

@@ -27,6 +27,7 @@ import { POWER_CUTS } from "./power_cuts.ts";
 import { PRODUCTION_GUIDE } from "./production.ts";
 import { BEHIND_A_PROXY } from "./proxy.ts";
 import { REBOOTS } from "./reboots.ts";
+import { RECOVERY } from "./recovery.ts";
 import { REPORTED_FIELDS } from "./reported_fields.ts";
 import { RESUMED_PULLS } from "./resumed_pulls.ts";
 import { STACKS } from "./stacks.ts";
@@ -68,6 +69,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...STACKS,
   COMPOSE_STACK,
   ...REBOOTS,
+  ...RECOVERY,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,
   ...UPDATER_PACKAGES,
