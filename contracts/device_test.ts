@@ -23,6 +23,7 @@ pure("a device info validates every field", () => {
     workloads,
     logs: true,
     hostLogs: true,
+    recreate: true,
     restart: true,
     serverMove: 1,
     serverTrust: { caFile: false, authorities: ["0123456789abcdef"] },

@@ -18,7 +18,7 @@ import { KEPT_VOLUMES_MAX, type KeptVolume, keptVolume } from "./kept_workloads.
 import { slotKey } from "./plan_slots.ts";
 
 /** How long the volumes of a deployment that has left the device wait for its return, in ms. */
-export const VOLUMES_WAIT_MS = 30 * 24 * 60 * 60_000;
+const VOLUMES_WAIT_MS = 30 * 24 * 60 * 60_000;
 /** The remaining time is saved in steps of this many ms, to limit writes to the disk. */
 const WAIT_STEP_MS = 60 * 60_000;
 

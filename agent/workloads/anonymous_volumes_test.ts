@@ -5,11 +5,11 @@ import { app, publish, until } from "../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { entryOf } from "../../testing/samples/workload_samples.ts";
 import { engineError } from "../podman/engine_error.ts";
-import { VOLUMES_WAIT_MS } from "./anonymous_volumes.ts";
 import { NOTHING_HELD } from "./desired_state.ts";
 import { keptWorkloads } from "./kept_workloads.ts";
 
 const HOUR_MS = 60 * 60_000;
+const VOLUMES_WAIT_MS = 30 * 24 * HOUR_MS;
 const DB = [app("db", "1", undefined, { volumes: [{ type: "named", source: "backups", target: "/backups" }] })];
 
 const volumeOf = ({ engine }: WorkloadWorld, name = "web-1.db") =>
