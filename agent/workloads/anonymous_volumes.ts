@@ -17,12 +17,11 @@ import type { HeldState } from "./desired_state.ts";
 import { KEPT_VOLUMES_MAX, type KeptVolume, keptVolume } from "./kept_workloads.ts";
 import { slotKey } from "./plan_slots.ts";
 
-/** How long the volumes of a deployment that has left the device wait for its return, in ms. */
-const VOLUMES_WAIT_MS = 30 * 24 * 60 * 60_000;
-/** The remaining time is saved in steps of this many ms, to limit writes to the disk. */
-const WAIT_STEP_MS = 60 * 60_000;
+/** How long the volumes of a deployment that has left the device wait for its return, in hours. */
+const VOLUMES_WAIT_HOURS = 30 * 24;
+const HOUR_MS = 60 * 60_000;
 
-interface Remembered extends Omit<KeptVolume, "isSpared" | "leftMs"> {
+interface Remembered extends Omit<KeptVolume, "isSpared" | "leftHours"> {
   /** When it is deleted, on the monotonic clock. Undefined while its deployment is on the device. */
   readonly endsMs?: number | undefined;
 }
@@ -50,8 +49,8 @@ export class AnonymousVolumes {
   /** Restores what the previous agent process saved. */
   restore(volumes: readonly KeptVolume[]): void {
     const nowMs = this.#clock.monotonicMs();
-    this.#volumes = volumes.map(({ isSpared, leftMs = VOLUMES_WAIT_MS, ...volume }) =>
-      isSpared ? { ...volume, endsMs: nowMs + leftMs } : volume
+    this.#volumes = volumes.map(({ isSpared, leftHours = VOLUMES_WAIT_HOURS, ...volume }) =>
+      isSpared ? { ...volume, endsMs: nowMs + leftHours * HOUR_MS } : volume
     );
   }
 
@@ -60,8 +59,7 @@ export class AnonymousVolumes {
     const nowMs = this.#clock.monotonicMs();
     return this.#volumes.map(({ endsMs, ...volume }): KeptVolume => {
       if (endsMs === undefined) return volume;
-      const steps = Math.max(0, Math.ceil((endsMs - nowMs) / WAIT_STEP_MS));
-      return { ...volume, isSpared: true, leftMs: steps * WAIT_STEP_MS };
+      return { ...volume, isSpared: true, leftHours: Math.max(0, Math.ceil((endsMs - nowMs) / HOUR_MS)) };
     }).filter((volume) => accepts(keptVolume, volume));
   }
 
@@ -91,7 +89,7 @@ export class AnonymousVolumes {
    * @param entries All of the device's deployments
    */
   follow(entries: HeldState["entries"]): void {
-    const endsMs = this.#clock.monotonicMs() + VOLUMES_WAIT_MS;
+    const endsMs = this.#clock.monotonicMs() + VOLUMES_WAIT_HOURS * HOUR_MS;
     this.#volumes = this.#volumes.map((volume) => {
       const isWanted = entries.values().some(({ deploymentId, name }) => isOfDeployment(volume, deploymentId, name));
       return defined({ ...volume, endsMs: isWanted ? undefined : volume.endsMs ?? endsMs });

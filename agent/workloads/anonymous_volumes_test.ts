@@ -9,7 +9,6 @@ import { NOTHING_HELD } from "./desired_state.ts";
 import { keptWorkloads } from "./kept_workloads.ts";
 
 const HOUR_MS = 60 * 60_000;
-const VOLUMES_WAIT_MS = 30 * 24 * HOUR_MS;
 const DB = [app("db", "1", undefined, { volumes: [{ type: "named", source: "backups", target: "/backups" }] })];
 
 const volumeOf = ({ engine }: WorkloadWorld, name = "web-1.db") =>
@@ -34,14 +33,14 @@ function afterLeaving(name: string, story: (world: WorkloadWorld, volume: string
 }
 
 /** Restarts the agent as if it had run until only this much of the wait was left. */
-async function restartWith(world: WorkloadWorld, leftMs: number): Promise<void> {
+async function restartWith(world: WorkloadWorld, leftHours: number): Promise<void> {
   await world.end();
-  world.kept = { ...world.kept, volumes: (world.kept.volumes ?? []).map((volume) => ({ ...volume, leftMs })) };
+  world.kept = { ...world.kept, volumes: (world.kept.volumes ?? []).map((volume) => ({ ...volume, leftHours })) };
   world.begin();
 }
 
 afterLeaving("a deployment that returns gets its volume back, and keeps it for good", async (world, volume) => {
-  await restartWith(world, HOUR_MS);
+  await restartWith(world, 1);
   world.desire([entryOf(1, DB)]);
   await until(world, "ready");
   await world.clock.advance(2 * HOUR_MS);
@@ -65,10 +64,10 @@ afterLeaving("a deployment that is deleted and created again at once keeps its v
 });
 
 afterLeaving("the wait for a deployment is 30 days long, whatever the clock says", async (world, volume) => {
-  world.clock.setNowMs(world.clock.nowMs() + 100 * VOLUMES_WAIT_MS);
+  world.clock.setNowMs(world.clock.nowMs() + 100_000 * HOUR_MS);
   await world.clock.advance(2.5 * HOUR_MS);
-  assertEquals(world.kept.volumes?.map(({ leftMs }) => leftMs), [(30 * 24 - 2) * HOUR_MS]);
-  await restartWith(world, HOUR_MS);
+  assertEquals(world.kept.volumes?.map(({ leftHours }) => leftHours), [30 * 24 - 2]);
+  await restartWith(world, 1);
   await world.clock.advance(HOUR_MS - 60_000);
   assert(world.engine.volumes.has(volume));
   await world.clock.advance(120_000);
@@ -98,12 +97,12 @@ afterLeaving("a volume that Podman fails to delete is deleted later", async (wor
 afterLeaving("a volume waits anew after an older agent has saved it", async (world, volume) => {
   await world.end();
   const asOlder = (world.kept.volumes ?? []).map((one) =>
-    defined({ ...one, deployment: undefined, leftMs: undefined })
+    defined({ ...one, deployment: undefined, leftHours: undefined })
   );
   world.kept = { ...world.kept, volumes: asOlder };
   world.begin();
   await world.clock.advance(1_000);
-  assertEquals(world.kept.volumes?.map(({ leftMs }) => leftMs), [VOLUMES_WAIT_MS]);
+  assertEquals(world.kept.volumes?.map(({ leftHours }) => leftHours), [30 * 24]);
   world.desire([entryOf(1, DB)]);
   await until(world, "ready");
   assertEquals(volumeOf(world), volume);

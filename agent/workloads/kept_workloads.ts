@@ -77,8 +77,8 @@ export const keptVolume = object({
   target: text({ what: "a path", maxChars: 512 }),
   /** Set once its deployment has left the device. An older agent remembers such a volume too, but never deletes it. */
   isSpared: optional(flag),
-  /** How much longer a spared volume is kept, in ms. */
-  leftMs: optional(integer(0)),
+  /** How much longer a spared volume is kept. Whole hours limit the writes to the disk. */
+  leftHours: optional(integer(0)),
 });
 export type KeptVolume = Decoded<typeof keptVolume>;
 
