@@ -62,6 +62,8 @@ export const UPGRADE_REASONS = [
   "KilledBeforeReady",
   "NeverReady",
   "WatchdogExpired",
+  // After the commit.
+  "AgentDamaged",
   // Any step.
   "EnvironmentUnavailable",
   "OutOfMemory",

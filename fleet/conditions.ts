@@ -57,6 +57,7 @@ export const CONDITION_REASONS = {
   UpgradeDeferred: [],
   LoginInClear: ["NoTls"],
   AgentReplaced: ["Starting"],
+  AgentDamaged: ["FileDamaged"],
   OnHold: ["InSpec", "OnDevice"],
 } as const;
 
@@ -75,6 +76,7 @@ export const CONDITIONS_OF_KIND: Readonly<Record<ResourceKind, readonly Conditio
     "UpgradeDeferred",
     "LoginInClear",
     "AgentReplaced",
+    "AgentDamaged",
     "OnHold",
   ],
   AgentRelease: ["Accepted", "Ready", "Progressing", "Held", "Degraded", "Reconciling", "Stalled", "Conflict"],

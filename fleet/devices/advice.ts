@@ -10,6 +10,7 @@ import type { ReadinessStep } from "../../contracts/readiness.ts";
 import type { SystemUpgradeReason } from "../../contracts/system_upgrade.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { conditionOf } from "../conditions.ts";
 import type { Advice } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, joined, withCause, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
@@ -72,6 +73,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     ...awaitedDeployments(details),
     failedSystemUpgrade(details),
     failedPackage(status, name),
+    damagedAgent(status, name),
     ...vitalsAdvice(details),
   ].filter((advice) => advice !== undefined);
 }
@@ -102,6 +104,16 @@ function failedPackage({ packageProblem }: DeviceStatus, name: string): Advice |
   return advise("UpdaterPackageFailed", `The previous updater is still running: ${packageProblem}`, [
     "fix the cause or publish a fixed package, then start 'fleetctl task run'",
     `read the updater's log: ${hostLogCommand(name, "updater")}`,
+  ]);
+}
+
+function damagedAgent(status: DeviceStatus, name: string): Advice | undefined {
+  const damage = conditionOf({ status }, "AgentDamaged");
+  if (damage === undefined) return undefined;
+  const problem = `The updater went back to the previous agent at ${damage.lastTransitionTime}: ${damage.message}`;
+  return advise("AgentDamaged", problem, [
+    `look for disk errors: ${hostLogCommand(name, "kernel")}`,
+    "if there are any, or this happens again, replace the disk",
   ]);
 }
 

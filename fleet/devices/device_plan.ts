@@ -10,7 +10,7 @@ import type { DeviceInfo } from "../../contracts/device.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { soonest } from "../../lib/async.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
-import type { ConditionInput } from "../conditions.ts";
+import { type ConditionInput, conditionOf } from "../conditions.ts";
 import {
   type AttemptContent,
   type AttemptDecision,
@@ -26,6 +26,7 @@ import { candidateOf } from "../releases/rollout.ts";
 import type { Candidate, Gate } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { withAbsences } from "./absences.ts";
+import { type Damage, recentDamage } from "./damage.ts";
 import {
   type DesiredReport,
   type InfoMembers,
@@ -142,6 +143,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   const replacedAtMs = release === undefined ? null : replacedSinceMs(facts, release.spec.version);
   const decision = atGate && awaitingRepairReport(atGate, replacedAtMs, nowMs);
   const vitals = nextVitals(previous, facts);
+  const damage = recentDamage(facts);
   const intentAtMs = facts.intent?.attempt?.attemptId === upgrade?.attemptId ? undefined : facts.intent?.receivedAtMs;
   const liveness = judgeLiveness({
     nowMs,
@@ -169,13 +171,14 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),
     failures,
     sharedIdSince,
-    conditions: deviceConditions(facts, desired, { sharedIdSince, hold, isReplaced: replacedAtMs !== null }),
+    conditions: deviceConditions(facts, desired, { sharedIdSince, hold, damage, isReplaced: replacedAtMs !== null }),
   });
   const withPast = withAbsences(previous, withEarlierFailures(reported, previous, release));
   const status = withMetered(withGoodBinaries(withPast, previous), facts);
+  const isNewDamage = damage !== undefined && conditionOf(device, "AgentDamaged") === undefined;
   return {
     status,
-    statusFirst: quarantined !== (previous?.quarantined ?? false) ||
+    statusFirst: isNewDamage || quarantined !== (previous?.quarantined ?? false) ||
       failures.notRetried.join() !== (previous?.notRetried ?? previous?.failedIdentities ?? []).join(),
     attempt: decision?.write ?? null,
     withdraw: decision?.withdraw ?? false,
@@ -184,6 +187,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
       liveness.recheckAtMs,
       decision?.recheckAtMs ?? null,
       hold ? nowMs + holdWaitMs(hold, nowMs) : null,
+      damage?.shownUntilMs ?? null,
     ),
     gate,
   };
@@ -270,7 +274,8 @@ function desiredReport(facts: DeviceFacts, desired: DesiredRelease, { reason }: 
 function deviceConditions(
   facts: DeviceFacts,
   desired: DesiredRelease | null,
-  { hold, isReplaced, sharedIdSince }: {
+  { damage, hold, isReplaced, sharedIdSince }: {
+    readonly damage: Damage | undefined;
     readonly sharedIdSince: string | undefined;
     readonly hold: ActiveHold | undefined;
     readonly isReplaced: boolean;
@@ -307,6 +312,9 @@ function deviceConditions(
   if (isReplaced) {
     const message = `version ${facts.info?.agentVersion} is starting in place of the release's`;
     conditions.push({ type: "AgentReplaced", status: "True", reason: "Starting", message });
+  }
+  if (damage !== undefined) {
+    conditions.push({ type: "AgentDamaged", status: "True", reason: "FileDamaged", message: damage.message });
   }
   if (hold !== undefined) {
     conditions.push({

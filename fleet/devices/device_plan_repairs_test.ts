@@ -5,6 +5,7 @@ import { ARTIFACT, release } from "../../testing/samples/operator_samples.ts";
 import { DEVICE_INFO_SETTLE_MS, type IntentFacts } from "../releases/attempt.ts";
 import { releaseTarget } from "../releases/desired_release.ts";
 import type { Gate } from "../rollout/gate.ts";
+import { DAMAGE_SHOWN_MS } from "./damage.ts";
 import { type DevicePlan, type InfoReport, planDevice, type UpgradeStatusReport } from "./device_plan.ts";
 
 const START_MS = Date.parse("2026-11-30T08:00:00.000Z");
@@ -195,4 +196,29 @@ Deno.test("planDevice() lets a retry follow a repair during the switch, and a re
   const { attempt, status } = plan(READY, failed);
   assertEquals([attempt, status.desiredReason], [null, "RolledBack"]);
   assertEquals(plan(READY, failed, { revision: 2 }).attempt?.releaseRevision, 2);
+});
+
+const DAMAGE = { ...REPAIR, reason: "AgentDamaged", failureClass: "environment", error: "it was damaged" } as const;
+
+Deno.test("planDevice() installs a release again once the updater has replaced its damaged agent", () => {
+  const attempt = { attemptId: COMPLETE.attemptId ?? "", targetVersion: "1.1.0", artifactSha256: ARTIFACT.sha256 };
+  const carried = { revision: 1, attempt: { ...attempt, releaseIdentity: COMPLETE.releaseIdentity ?? "" } };
+  for (const [blamed, now] of [[COMPLETE, { intent: carried }], [COMPLETE, {}], [STAND_IN, {}]] as const) {
+    const plan = planner(1);
+    plan(RUNNING, COMPLETE, now);
+    const { attempt, status, statusFirst } = plan(READY, { ...blamed, ...DAMAGE, phase: "failed" }, now);
+    assertEquals([attempt?.targetVersion, status.desiredReason, statusFirst], ["1.1.0", "Pending", true]);
+    assertEquals([status.failedIdentities, status.notRetried], [[], undefined]);
+  }
+});
+
+Deno.test("planDevice() shows a damaged agent for three days, whether or not another attempt follows", () => {
+  const failed = { ...COMPLETE, ...DAMAGE, phase: "failed" } as const;
+  for (const [info, upgrade] of [[RUNNING, STAND_IN], [READY, failed]] as const) {
+    const plan = planner(1);
+    plan(READY, failed);
+    const shown = [-1, 0, 1].map((ms) => plan(info, upgrade, { afterMs: DAMAGE_SHOWN_MS + ms }).status);
+    assertEquals(shown.map(({ conditions }) => conditions?.[0]?.message), ["it was damaged", undefined, undefined]);
+    assertEquals(shown[0]?.earlierFailures, undefined);
+  }
 });

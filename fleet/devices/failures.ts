@@ -20,6 +20,7 @@ import {
   NOT_RETRIED_MAX,
 } from "../../contracts/limits.ts";
 import { conditionOf } from "../conditions.ts";
+import { countsAsFailure } from "../releases/attempt.ts";
 import { releaseTarget } from "../releases/desired_release.ts";
 
 /** The failures recorded in a device's status. */
@@ -65,8 +66,7 @@ export function nextFailures(
     };
   }
   if (upgrade.phase !== "failed" && upgrade.phase !== "rollback-failed") return { failedIdentities, notRetried };
-  // A hold or another attempt replaced this attempt before it ran, so the release has not failed on the device.
-  if (upgrade.reason === "Withdrawn") return { failedIdentities, notRetried };
+  if (!countsAsFailure(upgrade.reason)) return { failedIdentities, notRetried };
   const candidate = candidateOf(upgrade, revision);
   const failed = candidate === undefined || isFetchFailure(upgrade.reason) ? identity : candidate;
   return {
@@ -115,7 +115,7 @@ export function withEarlierFailures(
   if (previous?.upgrade?.phase === "failed" || previous?.upgrade?.phase === "rollback-failed") {
     const { artifactSha256, reason, releaseName, rolledBack, targetVersion, updatedAt } = previous.upgrade;
     const error = previous.upgrade.error && bounded(previous.upgrade.error, HISTORY_ERROR_MAX_CHARS);
-    if (targetVersion !== undefined && artifactSha256 !== undefined && reason !== "Withdrawn") {
+    if (targetVersion !== undefined && artifactSha256 !== undefined && countsAsFailure(reason)) {
       failures.push(defined({ targetVersion, artifactSha256, releaseName, reason, error, updatedAt, rolledBack }));
     }
   }

@@ -36,6 +36,7 @@ export const DEVICE_PROBLEMS = [
   "Conflict",
   "Unreadable",
   "UpdaterPackageFailed",
+  "AgentsDamaged",
   "SharedId",
   "GroupsUnknown",
   "DevicesUngrouped",
@@ -107,6 +108,7 @@ const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
   OnHold: null,
   // The step of its start is the sign.
   AgentReplaced: null,
+  AgentDamaged: "AgentsDamaged",
   Accepted: "Unreadable",
   Stalled: "Unreadable",
   Conflict: "Conflict",

@@ -236,6 +236,11 @@ function isOfSameBytes(upgrade: PastAttempt, { spec, artifact }: Target): boolea
   return upgrade.targetVersion === spec.version && artifact !== undefined && upgrade.artifactSha256 === artifact.sha256;
 }
 
+/** Whether a failure counts against the release. A withdrawn attempt never ran, and a damaged file is the disk's fault. */
+export function countsAsFailure(reason: string | undefined): boolean {
+  return reason !== "Withdrawn" && reason !== "AgentDamaged";
+}
+
 /** The failures that occur only once the updater has begun to switch agents. */
 const SWITCH_FAILURES: ReadonlySet<string | undefined> = new Set<UpgradeReason>([
   "StopTimedOut",
@@ -260,7 +265,7 @@ function wasRolledBack({ past }: AttemptFacts, target: Target): boolean {
  * Whether the binary has run successfully since it last failed. A success removes the binary from the earlier failures.
  */
 function hasRunSince({ goodBinaries = [], past = [] }: AttemptFacts, target: Target): boolean {
-  const isFailure = ({ phase = "failed", reason }: PastAttempt) => phase === "failed" && reason !== "Withdrawn";
+  const isFailure = ({ phase = "failed", reason }: PastAttempt) => phase === "failed" && countsAsFailure(reason);
   return goodBinaries.includes(target.artifact?.sha256 ?? "") &&
     !past.some((attempt) => isOfSameBytes(attempt, target) && isFailure(attempt));
 }
@@ -331,7 +336,7 @@ function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): Atte
   const carried = intent !== null && answers(upgrade, intent) && isCarried(facts, target);
   const isKnown = facts.notRetried.includes(identity) || facts.notRetried.includes(candidate);
   const isLatest = carried || upgrade?.releaseIdentity === identity;
-  const hasFailed = upgrade?.phase === "failed" && upgrade.reason !== "Withdrawn";
+  const hasFailed = upgrade?.phase === "failed" && countsAsFailure(upgrade.reason);
   if (hasFailed && (isLatest || (isKnown && isOfSameBytes(upgrade, target)))) {
     return noWrite(upgrade.rolledBack ? "RolledBack" : "Failed");
   }

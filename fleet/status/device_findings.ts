@@ -5,6 +5,7 @@
  */
 import { CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { DAMAGE_SHOWN_MS } from "../devices/damage.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../devices/health.ts";
 import { AGENT_STEADY_AFTER_MS } from "../devices/vitals.ts";
 import { age, counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
@@ -86,6 +87,10 @@ const WORDING: Readonly<Record<DeviceProblemCode, Wording>> = {
   UpdaterPackageFailed: {
     what: "The packaged updater did not take over on",
     next: "Each keeps its previous updater, and tries again at the next boot if it has tries left",
+  },
+  AgentsDamaged: {
+    what: "The updater has replaced a damaged agent on",
+    next: `Each installs its release again, but its disk may be failing; this clears after ${age(DAMAGE_SHOWN_MS)}`,
   },
   SharedId: {
     what: "Several machines share the id of",

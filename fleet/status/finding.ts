@@ -53,6 +53,7 @@ export const FINDING_CODES = [
   "DeploymentStuck",
   "WindowProblem",
   "UpdaterPackageFailed",
+  "AgentsDamaged",
   "ReleaseStuck",
   "ReleasePaused",
   "DeploymentPaused",

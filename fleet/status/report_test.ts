@@ -62,6 +62,14 @@ Deno.test("an updater package that did not take over is reported with its cause,
   assert(finding?.what.includes("on 2 devices") && finding.why[0]?.endsWith(": it crashed"));
 });
 
+Deno.test("a damaged agent is reported although its device is up to date again", async () => {
+  const damage = { type: "AgentDamaged", status: "True", reason: "FileDamaged", message: "it was damaged" } as const;
+  const conditions = [{ ...damage, lastTransitionTime: "2026-06-01T11:00:00.000Z" }];
+  const fleet = await releasing([1, { ...target("UpToDate"), conditions }]);
+  assertEquals(await codes(fleet), "AgentsDamaged");
+  assert((await reportOf(fleet)).findings[0]?.why[0]?.endsWith(": it was damaged"));
+});
+
 Deno.test("a failing release is urgent only while enough recent failures can still spread", async () => {
   assertEquals(await codes(releasing(FAILED, PENDING, [146, target("UpToDate")])), "ReleaseFailing!");
   assertEquals(await codes(releasing(FAILED, PENDING, [147, target("UpToDate")])), "ReleaseFailing");

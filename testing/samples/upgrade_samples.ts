@@ -113,6 +113,15 @@ const accepted = {
   targetPath: binaryPath(SAMPLE_PATHS, "3.0.0"),
 } as const;
 
+const replacement = {
+  path: binaryPath(SAMPLE_PATHS, "1.0.0"),
+  installedBy: {
+    attempt: sampleAttempt(),
+    digest: canonicalDigest(sampleAttempt()),
+    targetPath: binaryPath(SAMPLE_PATHS, "2.0.0"),
+  },
+};
+
 /** Events of one kind, by the name that tables show: where a field changes the answer there are two. */
 const SAMPLES_BY_KIND: {
   readonly [K in AgentEvent["kind"]]: Readonly<Record<string, Extract<AgentEvent, { kind: K }>>>;
@@ -141,17 +150,8 @@ const SAMPLES_BY_KIND: {
   JournalRefused: { "JournalRefused": { kind: "JournalRefused", error: "the file system is read-only" } },
   RetryDue: { "RetryDue": { kind: "RetryDue" } },
   RepairRequested: { "RepairRequested": { kind: "RepairRequested", path: binaryPath(SAMPLE_PATHS, "1.0.0") } },
-  AgentAbandoned: {
-    "AgentAbandoned": {
-      kind: "AgentAbandoned",
-      path: binaryPath(SAMPLE_PATHS, "1.0.0"),
-      installedBy: {
-        attempt: sampleAttempt(),
-        digest: canonicalDigest(sampleAttempt()),
-        targetPath: binaryPath(SAMPLE_PATHS, "2.0.0"),
-      },
-    },
-  },
+  AgentAbandoned: { "AgentAbandoned": { kind: "AgentAbandoned", ...replacement } },
+  AgentDamaged: { "AgentDamaged": { kind: "AgentDamaged", ...replacement } },
 };
 
 /** One event of every kind that changes the answer, by the name that tables show. */

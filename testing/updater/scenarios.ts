@@ -17,4 +17,5 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: "previous agent does not stop", candidate: "ready", refusedStops: 2, ends: "failed" },
   { name: "previous agent does not start again", candidate: "exits-1", previous: "exits-1", ends: "rollback-failed" },
   { name: "old agents are deleted", candidate: "ready", oldAgents: ["0.7.0", "0.8.0", "0.9.0"], ends: "complete" },
+  { name: "a damaged agent is replaced and installed again", candidate: "ready", damaged: true, ends: "complete" },
 ];

@@ -20,6 +20,7 @@ import { AgentUpgradeMachine } from "../../updater/agent_upgrade/machine.ts";
 import type { Prober } from "../../updater/agent_upgrade/probe.ts";
 import { UpgradeService } from "../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../updater/machine/mutex.ts";
+import { replaceDamagedAgent } from "../../updater/repair/damaged_agent.ts";
 import { NO_SYSTEM_UPGRADES } from "../../updater/system_upgrade/system_upgrade_service.ts";
 import { MemoryFileSystem } from "../fakes/memory_file_system.ts";
 import { sampleAttempt } from "../samples/upgrade_samples.ts";
@@ -43,6 +44,8 @@ export interface Scenario {
   readonly refusedStops?: number;
   /** Versions that earlier releases have left, on a disk with so little room that they must go. */
   readonly oldAgents?: readonly string[];
+  /** Whether an earlier attempt has committed the candidate, whose file has been damaged since. */
+  readonly damaged?: boolean;
   /** Another attempt than the one before, for the same version. */
   readonly next?: boolean;
   /** Public phase in which the attempt ends when nothing is interrupted. */
@@ -65,6 +68,8 @@ export interface LifeOptions {
   readonly scenario: Scenario;
   /** Whether the scenario's attempt is sent once the updater is READY. */
   readonly send: boolean;
+  /** What is sent. Default the scenario's attempt */
+  readonly attempt?: AgentUpgradeAttempt;
   readonly gate?: Gate;
   /** Whether the machine has just booted: the unit is then started as the system does. */
   readonly boot?: boolean;
@@ -124,8 +129,23 @@ export async function newDevice(scenario: Scenario): Promise<SimulatedDevice> {
     await replaceFile(disk, binaryPath(PATHS, version), agentBinary(version), { mode: 0o755 });
   }
   if (scenario.oldAgents !== undefined) disk.setFreeBlocks(SMALL_DISK_FREE_BLOCKS);
+  if (scenario.damaged === true) await commitAndDamage(disk, scenario);
   disk.syncAll();
-  return { disk, process: runningAgent(scenario) };
+  return { disk, process: { ...runningAgent(scenario), ...scenario.damaged === true && { running: null } } };
+}
+
+async function commitAndDamage(disk: MemoryFileSystem, scenario: Scenario): Promise<void> {
+  const attempt = { ...attemptOf(scenario), attemptId: "2b9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f" };
+  await live({ disk, process: runningAgent(scenario), scenario, send: true, attempt });
+  await damageAgent(disk, attempt.targetVersion);
+}
+
+/** Zeroes the first block of an installed agent. */
+export async function damageAgent(disk: LinkedFileSystem, version: string): Promise<void> {
+  const file = await disk.openExisting(binaryPath(PATHS, version));
+  if (file === null) throw new RangeError(`${version} is not installed`);
+  await file.write(new Uint8Array(4_096));
+  await file.close();
 }
 
 export function fetcherOf({ candidate, fetch = "whole" }: Scenario): Fetcher {
@@ -205,13 +225,18 @@ export function live(options: LifeOptions, killed: Promise<void> = new Promise((
     if (boot) await services.boot();
     proceed();
     await machine.settled();
+    const lock = new Mutex();
+    if (process.running === null) {
+      await replaceDamagedAgent({ machine, lock, fs, paths: PATHS, log: QUIET }, new AbortController().signal);
+      await machine.settled();
+    }
     await machine.deleteOldAgents();
     let response: UpdaterResponse | undefined;
     if (send && !isActive(machine.record)) {
       const service = new UpgradeService({
         machine,
         journal: store,
-        lock: new Mutex(),
+        lock,
         systemUpgrades: NO_SYSTEM_UPGRADES,
         fs,
         paths: PATHS,
@@ -222,7 +247,7 @@ export function live(options: LifeOptions, killed: Promise<void> = new Promise((
         updaterVersion: "1.0.0",
         journalUnit: services.unit,
       });
-      const attempt = attemptOf(scenario);
+      const { attempt = attemptOf(scenario) } = options;
       response = await service.upgrade(attempt, attempt, new AbortController().signal);
       await machine.settled();
       await machine.deleteOldAgents();

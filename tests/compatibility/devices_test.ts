@@ -1,12 +1,13 @@
 /** Devices as the earlier release has left them, under today's operator; a person still has its `fleetctl`. */
 import { assertEquals, assertGreater, assertObjectMatch } from "@std/assert";
 import { buildScript } from "../../build/script_form.ts";
+import { binaryPath } from "../../contracts/managed_paths.ts";
 import { startChild } from "../../testing/child_process.ts";
 import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { selfTestProber } from "../../updater/agent_upgrade/probe.ts";
-import { OLDEST_RELEASES, testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
-import { MixedFleet } from "./mixed_fleet.ts";
+import { FIRST_RELEASE, OLDEST_RELEASES, testWithRelease, THIRD_RELEASE } from "./kept_releases.ts";
+import { MixedFleet, resource, untilShown } from "./mixed_fleet.ts";
 
 /** What must outlive an exchange of the updater: the agent, and what is known of the last attempt. */
 async function lasting(device: FleetDevice) {
@@ -86,6 +87,30 @@ testWithRelease("an earlier agent and updater take today's agent, and its contai
   assertEquals(await mixed.ends("1.2.0"), ["complete"]);
   assertEquals([await mixed.versions(), engine?.all], [["1.2.0"], containers]);
 }, { only: [THIRD_RELEASE] });
+
+testWithRelease("an earlier agent replaces a damaged one and reports it, under any operator", async (release) => {
+  const { programs, version } = release;
+  const agent = { version, path: programs["fleet-agent"].path };
+  for (const earlier of [{}, { operator: programs["fleet-operator"], fleetctl: programs.fleetctl }]) {
+    await using mixed = await MixedFleet.start({ devices: { "device-1": { agent } }, ...earlier });
+    const device = mixed.fleet.device("device-1");
+    const shows = (text: string, ...command: string[]) =>
+      untilShown(text, async () => (await mixed.run(...command)).includes(text));
+    await mixed.apply(resource("Device", device.id, { groups: ["edge"] }));
+    await mixed.release({ version: "1.2.0" });
+    assertEquals(await mixed.ends("1.2.0"), ["complete"]);
+    await device.stop();
+    await Deno.truncate(binaryPath(device.paths, "1.2.0"), 4_096);
+    device.startUpdater();
+    await shows("AgentDamaged", "describe", "device", device.id);
+    if ("operator" in earlier) {
+      await shows("RolledBack", "get", "devices");
+      await mixed.run("release", "retry", "agent");
+    }
+    await shows("UpToDate", "get", "devices");
+    assertEquals([await mixed.ends("1.2.0"), await mixed.versions()], [["complete"], ["1.2.0"]]);
+  }
+}, { only: [FIRST_RELEASE] });
 
 testWithRelease("an agent from before join tokens fails its probe on a device that has joined", async (release) => {
   await using folder = await tempFolder();

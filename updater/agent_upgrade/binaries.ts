@@ -95,6 +95,20 @@ export async function installedDigest(
   return await digestFile(fs, path, { maxBytes: ARTIFACT_MAX_BYTES, signal });
 }
 
+/** Like {@link installedDigest}, but a file with a block that the disk cannot read counts as missing. */
+export async function readableDigest(
+  fs: FileSystem,
+  path: string,
+  signal: AbortSignal,
+): ReturnType<typeof installedDigest> {
+  try {
+    return await installedDigest(fs, path, signal);
+  } catch (error) {
+    if (isFleetError(error, "E_FS_EIO")) return null;
+    throw error;
+  }
+}
+
 /** The version in a managed binary's path. Undefined for any other path, such as a temporary file. */
 function managedVersion(paths: ManagedPaths, path: string): string | undefined {
   try {

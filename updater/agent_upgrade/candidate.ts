@@ -26,7 +26,7 @@ import type { Fetcher, FetchRequest, IndexedArtifact } from "../../lib/fetch/fet
 import { BusyError } from "../../lib/http/fetch_error.ts";
 import { FETCH_RESUME_MIN_MS } from "../../lib/http/fetch_run.ts";
 import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
-import { installedDigest } from "./binaries.ts";
+import { readableDigest } from "./binaries.ts";
 import { assemble, deltaError, findSeeds, locateBlocks, planSegments } from "./delta.ts";
 
 /** Maximum downloads from scratch per attempt: one for mismatched parts, two for wrong responses. */
@@ -55,8 +55,8 @@ export interface PreparedCandidate {
 }
 
 /**
- * Durably installs an attempt's candidate. A file with a different digest is replaced by rename; admission has made
- * sure that it is not in use.
+ * Durably installs an attempt's candidate. A damaged or different file is replaced by rename; admission has made sure
+ * that it is not in use.
  *
  * @throws {FleetError} `E_DISK_SPACE`, `E_DIGEST_MISMATCH`, `E_FSYNC` (fatal), or a fetch or file system error
  */
@@ -72,7 +72,7 @@ export async function prepareCandidate(
   const { directory } = splitPath(targetPath);
   await makeDirectoryDurably(fs, directory, DIRECTORY_MODE);
   await removeStaleTemps(fs, directory);
-  const present = await installedDigest(fs, targetPath, signal);
+  const present = await readableDigest(fs, targetPath, signal);
   if (present?.sha256 === artifact.sha256) {
     // If the last updater was killed between rename and sync, the binary is not durable yet.
     await syncDirectory(fs, directory);

@@ -91,8 +91,10 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
     return this.resume(recover(this.record, this.#context.clock.nowMs()), ({ kind }) => kind === "RestorePrevious");
   }
 
-  /** Abandons what is in progress and switches to root's choice. Returns false if the state does not allow that. */
-  repair(event: Extract<AgentEvent, { kind: "RepairRequested" | "AgentAbandoned" }>): Promise<boolean> {
+  /** Abandons what is in progress and switches to another binary. Returns false if the state does not allow that. */
+  repair(
+    event: Extract<AgentEvent, { kind: "RepairRequested" | "AgentAbandoned" | "AgentDamaged" }>,
+  ): Promise<boolean> {
     return this.preempt(event, () => {
       this.#backoff.reset();
       // A start that is waiting for READY ends only when it times out or the service is stopped.

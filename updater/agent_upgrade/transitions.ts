@@ -28,6 +28,15 @@ interface Downloaded {
   readonly downloadedBytes?: number;
 }
 
+/** The upgrade that installed an agent, or a stand-in if the journal has no such upgrade. */
+export type InstallingUpgrade = Pick<Transaction, "attempt" | "digest" | "targetPath">;
+
+/** The binary to select in place of an agent that no upgrade is switching. */
+interface Replacement {
+  readonly path: string;
+  readonly installedBy: InstallingUpgrade;
+}
+
 export type AgentEvent =
   | {
     readonly kind: "AttemptAccepted";
@@ -63,12 +72,9 @@ export type AgentEvent =
   /** Root chose a binary, to leave `rollback-failed` or a switch that never finishes. */
   | { readonly kind: "RepairRequested"; readonly path: string }
   /** Root chose a binary in place of one that no longer starts, while no upgrade was in progress. */
-  | {
-    readonly kind: "AgentAbandoned";
-    readonly path: string;
-    /** The upgrade that installed the broken agent, or a stand-in if there was no such upgrade. */
-    readonly installedBy: Pick<Transaction, "attempt" | "digest" | "targetPath">;
-  };
+  | { readonly kind: "AgentAbandoned" } & Replacement
+  /** The committed agent does not become ready, and its file no longer has its digest. */
+  | { readonly kind: "AgentDamaged" } & Replacement;
 
 export type AgentEffect =
   /** Fetch, verify and durably install the candidate, or verify the one already installed. */
@@ -203,7 +209,8 @@ export function transition(record: UpdaterRecord, event: Timed<AgentEvent>): Age
   // Admission has already checked this; the table does not rely on it.
   const isAtRest = now === null || stateOf(now) === AT_REST;
   if (event.kind === "AttemptAccepted") return isAtRest ? begin(record, event) : { record };
-  if (event.kind === "AgentAbandoned") return isAtRest ? abandon(record, event) : { record };
+  if (event.kind === "AgentAbandoned") return isAtRest ? abandon(record, event, chosenByRoot(event)) : { record };
+  if (event.kind === "AgentDamaged") return isAtRest ? abandon(record, event, damage(event)) : { record };
   if (now === null) return { record };
   const [next, effect] = applyRow<Transaction, AgentEvent, Next>(stateOf(now), now, event) ?? [now];
   if (next === now) return { record, effect };
@@ -254,8 +261,12 @@ function begin(record: UpdaterRecord, event: EventOf<"AttemptAccepted">): AgentO
   return { record: begun, effect: { kind: "PrepareCandidate", attempt, targetPath } };
 }
 
-/** Rolls back an upgrade that had finished, so that it ends as failed and the operator does not repeat it. */
-function abandon(record: UpdaterRecord, { atMs, installedBy, path }: EventOf<"AgentAbandoned">): AgentOutcome {
+/** Rolls back an upgrade that had finished, so that it ends as failed. */
+function abandon(
+  record: UpdaterRecord,
+  { atMs, installedBy, path }: Timed<Replacement>,
+  failure: Failure,
+): AgentOutcome {
   const { attempt, digest, targetPath } = installedBy;
   const at = instantAt(atMs);
   const committed: Transaction = record.transaction?.digest === digest
@@ -271,13 +282,20 @@ function abandon(record: UpdaterRecord, { atMs, installedBy, path }: EventOf<"Ag
       updatedAt: at,
       transitions: [],
     };
-  const error = `version ${attempt.targetVersion} no longer ran, and root selected ${path}`;
-  const [transaction, effect] = rollBack(committed, atMs, {
-    reason: "RepairRequested",
-    failureClass: "version",
-    error,
-  });
+  const [transaction, effect] = rollBack(committed, atMs, failure);
   return { record: { ...record, transaction }, effect };
+}
+
+/** Blames the version, so that the operator does not send it again. */
+function chosenByRoot({ installedBy, path }: Replacement): Failure {
+  const error = `version ${installedBy.attempt.targetVersion} no longer ran, and root selected ${path}`;
+  return { reason: "RepairRequested", failureClass: "version", error };
+}
+
+/** Blames the disk, so that the release may install again. */
+function damage({ installedBy }: Replacement): Failure {
+  const error = `the file of version ${installedBy.attempt.targetVersion} was damaged on the disk`;
+  return environmental("AgentDamaged", error);
 }
 
 /** Replaces both ids together: an invocation id next to another boot's id would point at the wrong log. */

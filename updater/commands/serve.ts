@@ -30,8 +30,11 @@ import { HostLogService } from "../host_logs/host_log_service.ts";
 import type { SystemJournal } from "../host_logs/system_journal.ts";
 import { Mutex } from "../machine/mutex.ts";
 import { RebootService } from "../reboot/reboot_service.ts";
+import { replaceDamagedAgent } from "../repair/damaged_agent.ts";
+import { watchForFailingAgent } from "../repair/failing_agent.ts";
 import { UNJOINED_ID } from "../repair/replace_records.ts";
 import { RepairService, serveRepairSocket } from "../repair/repair_service.ts";
+import { followProcess } from "../services/processes.ts";
 import type { ManagedService } from "../services/service_manager.ts";
 import { openProcessService } from "../services/supervisor/process_service.ts";
 import { endTransientUnit, systemTool } from "../services/systemd/system_tool.ts";
@@ -285,9 +288,12 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   // Recovery starts the agent itself, and would only stop one that was started here.
   if (!isActive(machine.record)) services.ensureRunning();
   const isInstalling = () => isInstallerRunning(paths);
+  const onFailing = () =>
+    replaceDamagedAgent({ machine, lock: updater.admissionLock, fs: osFileSystem, paths, log }, closing.signal);
   const maintenance = Promise.all([
     maintainStores(updater, { requested, announce: socket.readState }, log, closing.signal),
     keepDeletingOldAgents({ machine, clock: systemClock, isInstalling }, closing.signal),
+    watchForFailingAgent({ services, clock: systemClock, log, follow: followProcess, onFailing }, closing.signal),
   ]);
   const fatal = await Promise.race([updater.failed, aborted(signal)]);
 

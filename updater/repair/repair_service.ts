@@ -27,14 +27,7 @@ import {
   shortText,
   version,
 } from "../../contracts/formats.ts";
-import {
-  isActive,
-  isRetrying,
-  publicPhase,
-  statusOf,
-  type Transaction,
-  type UpdaterRecord,
-} from "../../contracts/journal.ts";
+import { isActive, isRetrying, publicPhase, statusOf, type UpdaterRecord } from "../../contracts/journal.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import {
@@ -49,6 +42,7 @@ import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { BINARIES_SHOWN_MAX, installedBinaries, installedDigest, selectedBinary } from "../agent_upgrade/binaries.ts";
 import type { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
+import type { InstallingUpgrade } from "../agent_upgrade/transitions.ts";
 import { refuse } from "../machine/refusal.ts";
 import type { ServiceManager } from "../services/service_manager.ts";
 import { type RequestServer, type ResponseDocument, serveRequests } from "../socket/request_server.ts";
@@ -173,7 +167,7 @@ export class RepairService {
   async #upgradeTo(
     path: string | undefined,
     deviceId: string,
-  ): Promise<Pick<Transaction, "attempt" | "digest" | "targetPath"> | undefined> {
+  ): Promise<InstallingUpgrade | undefined> {
     const { machine: { record: { transaction } }, fs, paths, arch } = this.#options;
     // The link selects nothing if that binary is gone.
     if (transaction?.phase === "committed" && (path ?? transaction.targetPath) === transaction.targetPath) {

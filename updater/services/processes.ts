@@ -50,6 +50,12 @@ export function isAlive({ pid, startTicks }: ProcessIdentity): boolean {
   return info !== null && !info.ended && info.startTicks === startTicks;
 }
 
+/** Returns a test of whether the process that has this pid now is still alive. */
+export function followProcess(pid: number): () => boolean {
+  const identity = processInfo(pid);
+  return () => identity !== null && isAlive(identity);
+}
+
 function processIds(): number[] {
   return [...Deno.readDirSync("/proc")].filter(({ name }) => PID_REGEXP.test(name)).map(({ name }) => Number(name));
 }

@@ -6,6 +6,7 @@
  */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT } from "../lab_fleet.ts";
@@ -119,5 +120,27 @@ const repairAfterCommit: Scenario = {
   },
 };
 
+const damagedAgent: Scenario = {
+  name: "damaged-agent",
+  title: "the updater replaces a committed agent whose file is damaged, and the same version installs again",
+  async run(lab) {
+    const { device, paths } = lab;
+    const attempt = await lab.release({ version: "2.0.0" });
+    await assertEnd(lab, attempt, { version: "2.0.0", phase: "complete" });
+    await device.sh(`systemctl stop ${AGENT} && truncate --size 4096 ${binaryPath(paths, "2.0.0")}`);
+    await device.sh(`systemctl start --no-block ${AGENT}`);
+    await waitUntil("the report", async () => (await publishedStatus(lab))?.phase === "failed", 120_000);
+    assertEquals((await publishedStatus(lab))?.reason, "AgentDamaged");
+    await assertSound(lab, "1.0.0");
+    await assertEnd(lab, await lab.release({ version: "2.0.0" }), { version: "2.0.0", phase: "complete" });
+  },
+};
+
 /** Agents that are not READY. */
-export const NOT_READY: readonly Scenario[] = [refusedPassword, imageWithPodman, podmanMended, repairAfterCommit];
+export const NOT_READY: readonly Scenario[] = [
+  refusedPassword,
+  imageWithPodman,
+  podmanMended,
+  repairAfterCommit,
+  damagedAgent,
+];

@@ -75,7 +75,9 @@ async function liveOn(scenario: Scenario, below: string, atChange: number, syncs
     assert(end.kind === "idle" || end.kind === "waiting", `${what}: ${JSON.stringify(end)}`);
     if (await canRun(device.disk, scenario)) assert(device.process.running !== null, `${what}: no agent runs`);
     else if (end.kind === "idle" && end.response !== undefined && scenario.ends !== "rollback-failed") {
-      assertStringIncludes(JSON.stringify(end.response), "the file system is read-only", what);
+      // A damaged agent that cannot be replaced quarantines the device before the attempt arrives.
+      const why = scenario.damaged === true ? "quarantined" : "the file system is read-only";
+      assertStringIncludes(JSON.stringify(end.response), why, what);
     }
   }
   const wasHit = disk.isReadOnly;
@@ -85,7 +87,10 @@ async function liveOn(scenario: Scenario, below: string, atChange: number, syncs
   if (await phaseOn(device.disk) === "rollback-failed" && scenario.ends !== "rollback-failed") {
     await repair({ ...device, scenario }, "1.0.0");
   }
-  await assertLegalEnd(what, device.disk, device.process, scenario);
+  // A damaged agent is replaced even if the journal cannot say so. The operator then takes the device for reflashed.
+  const isUnrecorded = scenario.damaged === true && await phaseOn(device.disk) === "complete";
+  if (isUnrecorded) assert(device.process.running !== null, `${what}: no agent runs`);
+  else await assertLegalEnd(what, device.disk, device.process, scenario);
   return wasHit;
 }
 

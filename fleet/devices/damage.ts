@@ -1,0 +1,41 @@
+/**
+ * Remembers that an updater found its agent's file damaged. The release installs again within moments and overwrites
+ * that report, but the disk is probably wearing out, so a condition keeps it in view.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { conditionOf } from "../conditions.ts";
+import type { UpgradeReport } from "./device_status.ts";
+
+/** How long the damage is shown, in ms: long enough to outlast a weekend. */
+export const DAMAGE_SHOWN_MS = 3 * 24 * 3_600_000;
+
+export interface Damage {
+  readonly message: string;
+  /** In the broker's time. */
+  readonly shownUntilMs: number;
+}
+
+interface DamageFacts {
+  readonly nowMs: number;
+  readonly device: Pick<Device, "status">;
+  readonly upgrade: Pick<UpgradeReport, "error" | "reason" | "receivedAtMs"> | null;
+}
+
+/** The damage to show, if there is any. */
+export function recentDamage(facts: DamageFacts): Damage | undefined {
+  const damage = reported(facts) ?? remembered(facts);
+  return damage !== undefined && facts.nowMs < damage.shownUntilMs ? damage : undefined;
+}
+
+function reported({ upgrade }: DamageFacts): Damage | undefined {
+  if (upgrade?.reason !== "AgentDamaged") return undefined;
+  const message = upgrade.error ?? "the agent's file was damaged";
+  return { message, shownUntilMs: upgrade.receivedAtMs + DAMAGE_SHOWN_MS };
+}
+
+function remembered({ device }: DamageFacts): Damage | undefined {
+  const known = conditionOf(device, "AgentDamaged");
+  return known && { message: known.message, shownUntilMs: Date.parse(known.lastTransitionTime) + DAMAGE_SHOWN_MS };
+}

@@ -1,0 +1,79 @@
+/**
+ * Replaces a committed agent whose file has been damaged, as by a worn SD card, with the previous agent. This is the
+ * only rollback after a commit that root does not have to ask for.
+ *
+ * @module
+ */
+import { canonicalDigest } from "../../contracts/digest.ts";
+import { isActive, isQuarantined, lastCommit, type Transaction } from "../../contracts/journal.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
+import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
+import type { Logger } from "../../lib/log.ts";
+import { readableDigest, selectedBinary } from "../agent_upgrade/binaries.ts";
+import type { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
+import type { InstallingUpgrade } from "../agent_upgrade/transitions.ts";
+import type { Mutex } from "../machine/mutex.ts";
+import { standInAttempt } from "./replace_records.ts";
+
+interface DamageContext {
+  readonly machine: AgentUpgradeMachine;
+  /** The lock of admission, so that no attempt and no trial of an updater overlaps with the decision. */
+  readonly lock: Mutex;
+  readonly fs: LinkedFileSystem;
+  readonly paths: ManagedPaths;
+  readonly log: Logger;
+}
+
+/**
+ * Starts the rollback if the selected agent no longer has the digest that it was committed with. Call it only for an
+ * agent that does not become ready.
+ *
+ * @throws {FleetError} If a file cannot be read for a reason that says nothing about its content
+ */
+export async function replaceDamagedAgent(context: DamageContext, signal: AbortSignal): Promise<void> {
+  const { machine, lock, fs, paths, log } = context;
+  const { record } = machine;
+  const { transaction } = record;
+  const commit = lastCommit(record);
+  if (transaction === null || commit === undefined || isActive(record) || isQuarantined(record)) return;
+  if (await selectedPath(context) !== commit.path || !await isDamaged(fs, commit, signal)) return;
+  const { previous } = commit;
+  if (previous === undefined || await isDamaged(fs, previous, signal)) {
+    const next = "install an agent with install.sh --switch-agent";
+    log.error("the agent is damaged, and there is no intact previous agent", { path: commit.path, next });
+    return;
+  }
+  const installedBy = transaction.phase === "committed" ? transaction : standIn(paths, transaction, commit);
+  await lock.hold(async () => {
+    // Reading the files takes seconds, in which an upgrade or install.sh may have chosen another agent.
+    if (await selectedPath(context) !== commit.path || machine.record !== record) return;
+    await machine.repair({ kind: "AgentDamaged", path: previous.path, installedBy });
+  });
+}
+
+/** Also names a file that is gone, as after a file system check. */
+async function selectedPath({ fs, paths }: DamageContext): Promise<string | null> {
+  return (await selectedBinary(fs, paths)).path ?? await fs.readLink(paths.agentLink);
+}
+
+/** A file without a recorded digest is known to be damaged only if it is missing or unreadable. */
+async function isDamaged(
+  fs: LinkedFileSystem,
+  { path, sha256 }: { readonly path: string; readonly sha256?: string },
+  signal: AbortSignal,
+): Promise<boolean> {
+  const found = await readableDigest(fs, path, signal);
+  return found === null || (sha256 !== undefined && found.sha256 !== sha256);
+}
+
+/** For an upgrade that a later, failed attempt has replaced in the journal. */
+function standIn(
+  paths: ManagedPaths,
+  { attempt: { arch, deviceId } }: Transaction,
+  { path, sha256 }: { readonly path: string; readonly sha256: string },
+): InstallingUpgrade {
+  const choice = { arch, deviceId, version: versionOfBinary(paths, path), attemptId: crypto.randomUUID() };
+  const attempt = standInAttempt(choice, { sha256, sizeBytes: ARTIFACT_MAX_BYTES });
+  return { attempt, digest: canonicalDigest(attempt), targetPath: path };
+}
