@@ -13,6 +13,7 @@ import { type Clock, systemClock } from "../lib/deadline.ts";
 import { Informer, type RunnableInformer } from "../lib/informer.ts";
 import { DeploymentCache } from "./cache/deployment_cache.ts";
 import { FleetCache } from "./cache/fleet_cache.ts";
+import { HeartbeatCompactor } from "./cleanup/heartbeat_compactor.ts";
 import { Sweeper } from "./cleanup/sweeper.ts";
 import { sendHeartbeats } from "./control_plane/alarms.ts";
 import type { OperatorContext } from "./controller/context.ts";
@@ -70,6 +71,7 @@ export class Operator {
   readonly #upgradeTimes: UpgradeTimes;
   readonly #schedules: Schedules;
   readonly #sweeper: Sweeper;
+  readonly #compactor: HeartbeatCompactor | undefined;
 
   constructor(options: OperatorOptions) {
     const { admin, bounds, buckets, bus, clock = systemClock, taskSettleMs = ORPHAN_SETTLE_MS, ...shared } = options;
@@ -146,6 +148,7 @@ export class Operator {
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
+    this.#compactor = admin && new HeartbeatCompactor(context, admin.space);
     time.onStep(({ byMs }) => {
       log.warn("the NATS server's clock has stepped, or this machine was suspended", { byMs });
       // The queues wait by the monotonic clock, even for dates such as a task's deadline. After a clock step, those
@@ -203,6 +206,7 @@ export class Operator {
     });
     try {
       const watching = [this.#keeper.run(signal), this.#time.run(signal), groups.run(signal)];
+      await this.#compactor?.recover(signal);
       // One at a time: listing all sources at once would overflow the broker's buffer for this connection.
       for (const informer of this.#informers) {
         watching.push(informer.run(signal));
@@ -213,6 +217,7 @@ export class Operator {
       await Promise.all([
         ...this.#queues.values().map((queue) => queue.run(signal)),
         this.#sweeper.run(signal),
+        this.#compactor?.run(signal),
         this.#upgradeTimes.catchUp(),
         sendHeartbeats(this.#context, () => this.state.current, signal),
         ...watching,

@@ -8,6 +8,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { FLEET_SIZE_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_directory.ts";
 import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
+import { measureAged } from "./aged_fleet.ts";
 import { measureAgents, measureAgentsRestart } from "./agent_fleet.ts";
 import { measureApply } from "./apply.ts";
 import { measureHawkbit } from "./hawkbit.ts";
@@ -28,6 +29,7 @@ const SERIES = {
   restart: measureAgentsRestart,
   scripted: measureScripted,
   watched: measureWatched,
+  aged: measureAged,
   logins: measureLogins,
   joins: measureJoins,
   apply: measureApply,
@@ -51,6 +53,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --restart N,...    the same, without the slow figures of memory and release
   --scripted N,...   fleets of devices that only report: one release, against an earlier operator
   --watched N,...    the same devices: a release and a deployment, with status and the dashboard open
+  --aged N,...       the same devices, one of them off: status and the operator's start, after ten years of heartbeats
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --joins N,...      fleets that join with one token at once, then log in by key and by token
   --apply N,...      fleetctl apply of up to 10000 Devices over a link of 50 ms: new, unchanged, all changed

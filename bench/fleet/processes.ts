@@ -4,6 +4,7 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
+import { defined } from "../../contracts/defined.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
@@ -55,19 +56,28 @@ export interface Broker {
   readonly caFile: string;
 }
 
-/** @param users Number of devices that may log in */
+/**
+ * @param users Number of devices that may log in
+ * @param program Default the usual `nats-server`
+ */
 export async function startBroker(
   stack: AsyncDisposableStack,
   parent: string,
   users: number,
   config = "",
+  program?: string,
 ): Promise<Broker> {
   const accounts = fleetAccountsConfig({
     programs: [{ user: "operator", password: PASSWORD }],
     devices: deviceIds(users).map((deviceId) => ({ deviceId, password: PASSWORD })),
   });
   const { server, caFile } = stack.use(
-    await startTlsNatsServer({ parent, jetStream: true, config: MONITORING_CONFIG + config + accounts }),
+    await startTlsNatsServer({
+      parent,
+      jetStream: true,
+      config: MONITORING_CONFIG + config + accounts,
+      ...defined({ program }),
+    }),
   );
   // An orderly end takes long with this many connections.
   stack.defer(() => server.kill9());

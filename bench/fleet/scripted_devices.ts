@@ -47,7 +47,7 @@ export class ScriptedDevices {
 
   async boot(deviceId: string): Promise<void> {
     await this.#start(deviceId, FIRST_VERSION);
-    await this.#beat(deviceId);
+    await this.beat(deviceId);
   }
 
   /** Each device that has booted sends a heartbeat at the usual interval. They are spread evenly over it. */
@@ -56,7 +56,7 @@ export class ScriptedDevices {
     for (let sent = 0; !signal.aborted; await sleep(TICK_MS)) {
       const due = Math.floor((performance.now() - startedMs) / HEARTBEAT_INTERVAL_MS * ids.length);
       const batch = Array.from({ length: due - sent }, () => ids[sent++ % ids.length] ?? "");
-      await Promise.all(batch.map((deviceId) => this.#beat(deviceId)));
+      await Promise.all(batch.map((deviceId) => this.beat(deviceId)));
     }
   }
 
@@ -121,7 +121,8 @@ export class ScriptedDevices {
     });
   }
 
-  async #beat(deviceId: string): Promise<void> {
+  /** Does nothing for a device that has not booted. */
+  async beat(deviceId: string): Promise<void> {
     const process = this.#processes.get(deviceId);
     if (process === undefined) return;
     const { agentVersion, startedAtMs } = process;

@@ -15,6 +15,7 @@ import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import { decodeEntry, type FleetAccess } from "../fleet_access.ts";
+import { getHeartbeat } from "../heartbeat_copies.ts";
 import { REVOCATIONS } from "../logins/records.ts";
 import { revokedSince } from "../logins/revocations.ts";
 import type { OnMalformed, ResourceStore } from "../resource_store.ts";
@@ -116,7 +117,11 @@ export function busFleet(
       return await orUnavailable(decoded, { kind: "unavailable" } as const);
     },
     info: deviceDocument(BUCKETS.deviceInfo, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)),
-    heartbeat: deviceDocument(BUCKETS.deviceHeartbeat, heartbeat, DEVICE_DOCUMENT_MAX_BYTES),
+    heartbeat: (deviceId) => {
+      const read = async () => await getHeartbeat(await bus.bucket(BUCKETS.deviceHeartbeat), deviceKey(deviceId));
+      const decoded = read().then((entry) => decodeEntry(entry, heartbeat, DEVICE_DOCUMENT_MAX_BYTES));
+      return orUnavailable(decoded, { kind: "unavailable" } as const);
+    },
     upgradeStatus: deviceDocument(BUCKETS.upgradeStatus, agentUpgradeStatus, STATUS_MAX_BYTES),
     upgradeIntent: deviceDocument(BUCKETS.upgradeIntent, agentUpgradeAttempt, ATTEMPT_MAX_BYTES),
     revokedAt: (deviceId) => {

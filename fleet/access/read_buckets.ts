@@ -49,6 +49,7 @@ import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../li
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { CLOCK_STEP_KEY, steppedAtMs } from "../clock_step.ts";
 import { readEntryContent } from "../deployments/entries.ts";
+import { getHeartbeat, listHeartbeats } from "../heartbeat_copies.ts";
 import { changesWithWorkloads, rolloutsWithWorkloads } from "../history/workloads.ts";
 import type { Heard } from "../liveness.ts";
 import {
@@ -88,16 +89,17 @@ export function heardIn(heartbeat: BusEntry, mark: BusEntry | null): Heard {
 
 export async function readHeartbeatTimes(bus: Bus, ids: readonly string[]): Promise<Listing<Map<string, Heard>>> {
   const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
-  const mark = await bucket.get(CLOCK_STEP_KEY);
+  const mark = await getHeartbeat(bucket, CLOCK_STEP_KEY);
   const found = new Map<string, Heard>();
   if (ids.length > HEARTBEATS_ONE_BY_ONE_MAX) {
-    await bucket.snapshot("*", (entry) => {
+    await listHeartbeats(bucket, (entry) => {
+      if (entry.key === CLOCK_STEP_KEY) return;
       if (entry.deleted) found.delete(entry.key);
       else found.set(entry.key, heardIn(entry, mark));
     });
   } else {
     for (const id of ids) {
-      const entry = await bucket.get(deviceKey(id));
+      const entry = await getHeartbeat(bucket, deviceKey(id));
       if (entry !== null) found.set(id, heardIn(entry, mark));
     }
   }

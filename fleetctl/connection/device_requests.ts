@@ -12,6 +12,7 @@ import { heardIn } from "../../fleet/access/read_buckets.ts";
 import { CLOCK_STEP_KEY } from "../../fleet/clock_step.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import { age } from "../../fleet/display/format.ts";
+import { getHeartbeat } from "../../fleet/heartbeat_copies.ts";
 import { staleAtMs } from "../../fleet/liveness.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
@@ -63,11 +64,11 @@ export class DeviceRequests {
     }
     // The server takes minutes to notice that a device has lost its power.
     const heartbeats = new NatsBucket(this.#core, BUCKETS.deviceHeartbeat);
-    const heartbeat = await heartbeats.get(deviceKey(this.#device)).catch(ifNobodyListens);
+    const heartbeat = await getHeartbeat(heartbeats, deviceKey(this.#device)).catch(ifNobodyListens);
     // None is on record after a restart of the server.
     if (heartbeat === null) return;
     const nowMs = await this.brokerNowMs();
-    if (nowMs <= staleAtMs(heardIn(heartbeat, await heartbeats.get(CLOCK_STEP_KEY)))) return;
+    if (nowMs <= staleAtMs(heardIn(heartbeat, await getHeartbeat(heartbeats, CLOCK_STEP_KEY)))) return;
     throw this.error(
       "E_DEVICE_OFFLINE",
       `it is offline; its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago`,

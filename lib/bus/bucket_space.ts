@@ -1,5 +1,5 @@
 /**
- * Measures and enlarges buckets, and purges single entries, through the stream API, which the leader answers even for a full bucket.
+ * Measures, enlarges and purges buckets through the stream API, which the leader answers even for a full bucket.
  *
  * @module
  */
@@ -7,7 +7,7 @@ import { BUCKET_SPECS, type BucketName } from "../../contracts/buckets.ts";
 import { API_PREFIX, keySubject, READ_ONLY_DELIVERY_PREFIX, streamName } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
 import { API_ERROR, apiError, busError } from "./bus_error.ts";
-import type { BucketSpace, BucketUsage, EntryVersion } from "./port.ts";
+import type { BucketExtent, BucketSpace, BucketUsage, EntryVersion } from "./port.ts";
 
 const OPTIONAL_BUCKETS = new Set(BUCKET_SPECS.filter(({ optional }) => optional).map(({ name }) => name));
 
@@ -30,6 +30,30 @@ export class NatsBucketSpace implements BucketSpace {
     const info = await this.#core.apiCall(apiSubject("INFO", bucket), null, `measure bucket ${bucket}`);
     const { config, state } = info as { config: { max_bytes: number }; state: { bytes: number } };
     return { usedBytes: state.bytes, maxBytes: config.max_bytes > 0 ? config.max_bytes : Infinity };
+  }
+
+  async extent(bucket: BucketName): Promise<BucketExtent> {
+    const info = await this.#core.apiCall(apiSubject("INFO", bucket), null, `measure bucket ${bucket}`);
+    const { state } = info as { state: { messages: number; first_seq: number; last_seq: number } };
+    return { entries: state.messages, firstRevision: state.first_seq, lastRevision: state.last_seq };
+  }
+
+  async keys(bucket: BucketName): Promise<string[]> {
+    const keyStart = keySubject(bucket, "").length;
+    const keys: string[] = [];
+    // The server answers with at most 100,000 subjects at a time.
+    while (true) {
+      const request = { subjects_filter: ">", offset: keys.length };
+      const info = await this.#core.apiCall(apiSubject("INFO", bucket), request, `list the keys of ${bucket}`);
+      const { state, total = 0 } = info as { state: { subjects?: Record<string, number> }; total?: number };
+      const subjects = Object.keys(state.subjects ?? {});
+      for (const subject of subjects) keys.push(subject.slice(keyStart));
+      if (subjects.length === 0 || keys.length >= total) return keys;
+    }
+  }
+
+  async clear(bucket: BucketName): Promise<void> {
+    await this.#core.apiCall(apiSubject("PURGE", bucket), null, `empty bucket ${bucket}`);
   }
 
   async purge(bucket: BucketName, { key, receivedAtMs, revision }: EntryVersion): Promise<boolean> {

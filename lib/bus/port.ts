@@ -170,12 +170,24 @@ export interface BucketUsage {
   readonly maxBytes: number;
 }
 
+/** The revisions that a bucket's values and markers span. An empty bucket's first revision is not below its last. */
+export interface BucketExtent {
+  readonly entries: number;
+  readonly firstRevision: number;
+  readonly lastRevision: number;
+}
+
 /** Identifies a value or a marker. The time tells it from one with the same revision in a recreated bucket. */
 export type EntryVersion = Pick<BusEntry, "key" | "revision"> & { readonly receivedAtMs?: number };
 
 /** Measures, frees and adds space in buckets. */
 export interface BucketSpace {
   usage(bucket: BucketName): Promise<BucketUsage>;
+  extent(bucket: BucketName): Promise<BucketExtent>;
+  /** The keys of all values and markers. Unlike a snapshot, it takes no longer if the bucket spans many revisions. */
+  keys(bucket: BucketName): Promise<string[]>;
+  /** Removes every value and marker, which no watch reports. Revisions go on counting. */
+  clear(bucket: BucketName): Promise<void>;
   /**
    * Removes one value or marker, even from a full bucket. It leaves no marker, so no watch reports it.
    *

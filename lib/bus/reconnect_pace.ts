@@ -46,6 +46,8 @@ export class ReconnectPace {
   }
 
   onHeartbeat(revision: number): void {
+    // An operator writes to the same bucket, but so seldom that the revisions in between say nothing about the fleet.
+    if (this.#options.deviceId === undefined) return;
     const writes = revision - (this.#revision ?? revision);
     this.#devices = Math.max(this.#devices * ESTIMATE_DECAY, writes / (this.#unacknowledged + 1));
     this.#revision = revision;

@@ -17,6 +17,12 @@ Deno.test("the first reconnect is spread by the size of the fleet", () => {
   assertEquals(deviceAmong(10_000).reconnectMs("expired", 1), 500);
 });
 
+Deno.test("a program's rare writes among the heartbeats do not delay its reconnects", () => {
+  const pace = new ReconnectPace({ deviceId: undefined, backoff: BACKOFF });
+  for (const revision of [1, 1_000_000]) pace.onHeartbeat(revision);
+  assertEquals(pace.reconnectMs("other", 1), 500);
+});
+
 Deno.test("a device pauses widely after a refused login, but not after being logged out", () => {
   const pace = deviceAmong(5);
   const pauses = (["refused", "refused", "other"] as const).map((cause) => pace.reconnectMs(cause, 1));

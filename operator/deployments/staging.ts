@@ -14,6 +14,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
+import { getHeartbeat } from "../../fleet/heartbeat_copies.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
 import { areValuesHeld, rememberedGeneration } from "../../fleet/deployments/migration.ts";
 import {
@@ -252,7 +253,7 @@ export class Staging {
     if (!isPlacedOn(resource, device, groups)) return undefined;
     const { uid } = deploymentChange(resource);
     // Heartbeat first: if a container had crashed by then, the report shows that.
-    const heartbeat = await (await bucket(BUCKETS.deviceHeartbeat)).get(deviceKey(id));
+    const heartbeat = await getHeartbeat(await bucket(BUCKETS.deviceHeartbeat), deviceKey(id));
     const report = await (await bucket(BUCKETS.deploymentStatus)).get(deploymentStatusKey(id, uid));
     const info = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(id));
     const desired = await (await bucket(BUCKETS.desiredState)).get(desiredEntryKey(id, uid));

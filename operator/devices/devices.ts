@@ -45,7 +45,7 @@ import { DocumentReader } from "./document_reader.ts";
 import { IntentWriter } from "./intent_writer.ts";
 import type { Joins } from "./joins.ts";
 import { deliverMetering } from "./metering.ts";
-import { StepMarker } from "./step_marker.ts";
+import { type DocumentHandlers, StepMarker } from "./step_marker.ts";
 
 /** The operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {
@@ -97,11 +97,13 @@ export class Devices implements DeviceAccess {
     this.#stepMarker = new StepMarker(context);
     context.time.onStep(({ byMs }) => this.#heartbeatsLostAtMs &&= this.#heartbeatsLostAtMs + byMs);
     for (const name of DEVICE_BUCKETS) {
-      inform(this.#documents.source(name), {
+      const handlers: DocumentHandlers = {
         cachedKeys: () => fleet.idsWhere(({ documents }) => documents[name] !== null),
         onPut: (entry) => this.#onDocument(name, entry),
         onDelete: (key, how) => this.#onDocumentGone(name, key, how),
-      });
+      };
+      const hasMark = name === BUCKETS.deviceHeartbeat;
+      inform(this.#documents.source(name), hasMark ? this.#stepMarker.handlersWith(handlers) : handlers);
     }
   }
 

@@ -5,6 +5,7 @@
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import { getHeartbeat, heartbeatEvents } from "../../fleet/heartbeat_copies.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Source } from "../../lib/informer.ts";
@@ -29,12 +30,18 @@ export class DocumentReader {
     this.#context = context;
   }
 
-  /** For the informer that fills the cache. */
+  /** For the informer that fills the cache. The heartbeats come with the mark of a clock step. */
   source(name: DeviceBucket): Source<BusEntry> {
     const { bucket, clock } = this.#context;
     const progress = new WatchProgress(clock);
     this.#watches.set(name, progress);
-    return { name, open: async (signal, onLoss) => progress.watch(await bucket(name), "*", signal, onLoss) };
+    return {
+      name,
+      async open(signal, onLoss) {
+        if (name !== BUCKETS.deviceHeartbeat) return progress.watch(await bucket(name), "*", signal, onLoss);
+        return heartbeatEvents(progress.watch(await bucket(name), ">", signal, onLoss));
+      },
+    };
   }
 
   async all(id: string): Promise<Documents> {
@@ -86,7 +93,8 @@ export class DocumentReader {
 
   async #read<B extends DeviceBucket>(name: B, id: string): Promise<HeldDocument<B> | null> {
     const { bucket, interner } = this.#context;
-    const entry = await (await bucket(name)).get(deviceKey(id));
+    const [bound, key] = [await bucket(name), deviceKey(id)];
+    const entry = await (name === BUCKETS.deviceHeartbeat ? getHeartbeat(bound, key) : bound.get(key));
     return entry === null ? null : holdDocument(name, entry, interner);
   }
 }

@@ -6,13 +6,16 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { CLOCK_STEP_KEY, steppedAtMs } from "../../fleet/clock_step.ts";
-import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Position } from "../../lib/bus/position.ts";
+import type { Handlers } from "../../lib/informer.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { documentBytes } from "../runtime/documents.ts";
 
-/** The name of the watch and of the queue. */
-const NAME = "clock-step";
+/** The handlers of a bucket with one document per device. */
+export interface DocumentHandlers extends Required<Pick<Handlers<BusEntry>, "onDelete" | "onPut">> {
+  readonly cachedKeys: () => Set<string>;
+}
 
 export class StepMarker {
   readonly #context: OperatorContext;
@@ -20,16 +23,27 @@ export class StepMarker {
   #hasMarked = false;
 
   constructor(context: OperatorContext) {
-    const { bucket, fleet, inform, queue, time } = this.#context = context;
-    this.#queue = queue(NAME, () => this.#write());
+    const { queue, time } = this.#context = context;
+    this.#queue = queue("clock-step", () => this.#write());
     time.onStep(({ isSmall }) => {
       if (!isSmall) this.#mark();
     });
-    inform(bucketSource(NAME, () => bucket(BUCKETS.deviceHeartbeat), CLOCK_STEP_KEY), {
-      cachedKeys: () => new Set([CLOCK_STEP_KEY]),
-      onPut: ({ receivedAtMs, revision }) => fleet.clockStep = { receivedAtMs, revision },
-      onDelete: () => fleet.clockStep = null,
-    });
+  }
+
+  /** Adds the mark to the handlers of the heartbeats, whose watch delivers it. */
+  handlersWith(heartbeats: DocumentHandlers): Handlers<BusEntry> {
+    const { fleet } = this.#context;
+    return {
+      cachedKeys: () => heartbeats.cachedKeys().add(CLOCK_STEP_KEY),
+      onPut(entry) {
+        if (entry.key !== CLOCK_STEP_KEY) return heartbeats.onPut(entry);
+        fleet.clockStep = { receivedAtMs: entry.receivedAtMs, revision: entry.revision };
+      },
+      onDelete(key, how) {
+        if (key !== CLOCK_STEP_KEY) return heartbeats.onDelete(key, how);
+        fleet.clockStep = null;
+      },
+    };
   }
 
   /**

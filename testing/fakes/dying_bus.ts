@@ -16,6 +16,9 @@ export class DyingBus implements Bus, BusAdmin {
   readonly dead: Promise<void>;
   readonly space: BucketSpace = {
     usage: (name) => this.#alive(() => this.#bus.space.usage(name)),
+    extent: (name) => this.#alive(() => this.#bus.space.extent(name)),
+    keys: (name) => this.#alive(() => this.#bus.space.keys(name)),
+    clear: (name) => this.#write(name, ">", () => this.#bus.space.clear(name)),
     purge: (name, entry) => this.#write(name, entry.key, () => this.#bus.space.purge(name, entry)),
     enlarge: (name, maxBytes) => this.#alive(() => this.#bus.space.enlarge(name, maxBytes)),
   };

@@ -74,6 +74,11 @@ export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
         const { maxBytes, usedBytes } = this.stream(name, `measure bucket ${name}`);
         return { usedBytes, maxBytes };
       }),
+    extent: (name) =>
+      this.answer(`measure bucket ${name}`, "read", () => this.stream(name, `measure bucket ${name}`).extent),
+    keys: (name) =>
+      this.answer(`list ${name}`, "read", () => this.stream(name, `list ${name}`).matching(">").map(({ key }) => key)),
+    clear: (name) => this.answer(`empty ${name}`, "write", () => this.stream(name, `empty ${name}`).clear()),
     purge: (name, entry) =>
       this.answer(`purge ${name}`, "write", () => this.stream(name, `purge ${name}`).purge(entry)),
     enlarge: (name, maxBytes) =>

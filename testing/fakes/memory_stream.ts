@@ -7,7 +7,7 @@ import type { BucketSpec } from "../../contracts/buckets.ts";
 import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
 import { storeError } from "../../lib/bus/bus_error.ts";
 import { matchesFilter } from "../../lib/bus/key.ts";
-import type { BusEntry, EntryVersion, WriteResult } from "../../lib/bus/port.ts";
+import type { BucketExtent, BusEntry, EntryVersion, WriteResult } from "../../lib/bus/port.ts";
 
 /** Bytes that a real server keeps beside a key and its value, about. */
 const ENTRY_OVERHEAD_BYTES = 64;
@@ -39,6 +39,16 @@ export class MemoryStream {
 
   get lastRevision(): number {
     return this.#lastRevision;
+  }
+
+  get extent(): BucketExtent {
+    const firstRevision = this.#entries.values().next().value?.revision ?? this.#lastRevision + 1;
+    return { entries: this.#entries.size, firstRevision, lastRevision: this.#lastRevision };
+  }
+
+  /** As if this many values had been written and then replaced. */
+  skipRevisions(count: number): void {
+    this.#lastRevision += count;
   }
 
   /** The newest entry of a key, deletions included. */
@@ -87,6 +97,11 @@ export class MemoryStream {
     if (entry?.revision !== revision || entry.receivedAtMs !== (receivedAtMs ?? entry.receivedAtMs)) return false;
     this.#bytes -= entryBytes(entry);
     return this.#entries.delete(key);
+  }
+
+  clear(): void {
+    this.#entries.clear();
+    this.#bytes = 0;
   }
 
   listen(listener: StreamListener): () => void {

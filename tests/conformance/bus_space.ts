@@ -47,6 +47,30 @@ export function testBusSpace(test: RegisterTest): void {
     }
   });
 
+  test("extent() and keys() cover values and markers, and follow a purge", async ({ bus }) => {
+    const bucket = await bus.bucket(name);
+    assertEquals(await bus.space.keys(name), []);
+    for (const key of ["a", "b.c", "b.c"]) await bucket.put(key, bytes("1"));
+    await bucket.delete("d");
+    assertEquals((await bus.space.keys(name)).sort(), ["a", "b.c", "d"]);
+    assertEquals(await bus.space.extent(name), { entries: 3, firstRevision: 1, lastRevision: 4 });
+    await bus.space.purge(name, { key: "a", revision: 1 });
+    assertEquals(await bus.space.extent(name), { entries: 2, firstRevision: 3, lastRevision: 4 });
+  });
+
+  test("clear() empties a bucket, whose revisions and watches go on", async ({ bus }) => {
+    const bucket = await bus.bucket(name);
+    await bucket.put("a", bytes("1"));
+    await bucket.delete("b");
+    const watch = new WatchTaker(bucket, ">");
+    await watch.takeUntil("current");
+    await bus.space.clear(name);
+    assertEquals(await bus.space.extent(name), { entries: 0, firstRevision: 3, lastRevision: 2 });
+    await bucket.put("c", bytes("2"));
+    assertEquals([await bucket.get("a"), await watch.next()], [null, "c=2@3"]);
+    await watch.end();
+  });
+
   test("purge() removes only the named entry", async ({ bus }) => {
     const bucket = await bus.bucket(name);
     await bucket.delete("a");

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { defined } from "../../../contracts/defined.ts";
 import {
   createTestAuthority,
   type IssueOptions,
@@ -15,7 +16,7 @@ import { tlsConfig } from "./server_config.ts";
 /** How it is started: what its certificate says, and configuration lines beside those of TLS. */
 export type TlsServerOptions =
   & IssueOptions
-  & Pick<NatsServerOptions, "config" | "jetStream">
+  & Pick<NatsServerOptions, "config" | "jetStream" | "program">
   & {
     readonly expired?: boolean;
     /** Also listens for `wss://`, on a port of its choice. */
@@ -46,7 +47,7 @@ export interface TlsNatsServer extends AsyncDisposable {
  * @param options What its certificate says
  */
 export async function startTlsNatsServer(options: TlsServerOptions = {}): Promise<TlsNatsServer> {
-  const { config = "", expired = false, jetStream = false, parent, websocket = false, ...issue } = options;
+  const { config = "", expired = false, jetStream = false, parent, program, websocket = false, ...issue } = options;
   const authority = await createTestAuthority();
   const directory = await Deno.makeTempDir({ prefix: "nats-tls-", ...(parent === undefined ? {} : { dir: parent }) });
   const [caFile, certFile, keyFile] = [`${directory}/ca.pem`, `${directory}/cert.pem`, `${directory}/key.pem`];
@@ -58,7 +59,12 @@ export async function startTlsNatsServer(options: TlsServerOptions = {}): Promis
   await show(expired ? await authority.issueExpired() : await authority.issue(issue));
   const tls = tlsConfig({ certFile, keyFile });
   const all = [config, tls, websocket ? `websocket { listen: "127.0.0.1:-1", ${tls} }` : ""].join("\n");
-  const server = await startNatsServer({ directory: `${directory}/server`, jetStream, config: all });
+  const server = await startNatsServer({
+    directory: `${directory}/server`,
+    jetStream,
+    config: all,
+    ...defined({ program }),
+  });
   return {
     server,
     url: `tls://localhost:${server.port}`,

@@ -1,0 +1,97 @@
+/**
+ * Reads the heartbeat bucket, in which the operator replaces old entries by copies, because NATS lists the bucket slowly
+ * while it has an old entry. Readers get the original back, with its revision and its receive time. A copy has a key of
+ * its own, so that no other client mistakes it for a new heartbeat. See docs/design/control-plane.md#old-heartbeats.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { BUCKETS, documentMaxBytes } from "../contracts/buckets.ts";
+import { accepts, integer, object, text } from "../contracts/codec.ts";
+import { deviceId } from "../contracts/formats.ts";
+import type { BusEntry, KvBucket, WatchEvent } from "../lib/bus/port.ts";
+import { CLOCK_STEP_KEY } from "./clock_step.ts";
+import { decodeEntry, reportedValue } from "./fleet_access.ts";
+
+const COPY_PREFIX = "_operator.copy.";
+const COPY_MAX_BYTES = documentMaxBytes(BUCKETS.deviceHeartbeat);
+
+const copyDocument = object({
+  revision: integer(1),
+  receivedAtMs: integer(0),
+  value: text({ what: "base64", minChars: 0, maxChars: COPY_MAX_BYTES }),
+});
+
+/** Whether a key holds something that must outlast compaction: a heartbeat, the mark of a clock step, or a copy of one. */
+export function isLasting(key: string): boolean {
+  const original = key.startsWith(COPY_PREFIX) ? key.slice(COPY_PREFIX.length) : key;
+  return original === CLOCK_STEP_KEY || accepts(deviceId, original);
+}
+
+export function copyKey(key: string): string {
+  return COPY_PREFIX + key;
+}
+
+/** A value that is too large to copy is left out. Its device still keeps its time of last contact. */
+export function copyValue({ receivedAtMs, revision, value }: BusEntry): Uint8Array {
+  const encode = (value: string) => new TextEncoder().encode(JSON.stringify({ revision, receivedAtMs, value }));
+  const whole = encode(Buffer.from(value).toString("base64"));
+  return whole.length <= COPY_MAX_BYTES ? whole : encode("");
+}
+
+/** The heartbeat or mark that an entry is or stands for. Null for other entries, such as alarms and unreadable copies. */
+export function originalOf(entry: BusEntry): BusEntry | null {
+  const { key } = entry;
+  if (!key.includes(".") || key === CLOCK_STEP_KEY) return entry;
+  if (!key.startsWith(COPY_PREFIX) || !isLasting(key)) return null;
+  const copy = reportedValue(decodeEntry(entry, copyDocument, COPY_MAX_BYTES));
+  // A copy that precedes its original was on its way while the server restarted, and describes the lost bucket.
+  if (copy === undefined || copy.revision >= entry.revision) return null;
+  const value = new Uint8Array(Buffer.from(copy.value, "base64"));
+  return { ...copy, key: key.slice(COPY_PREFIX.length), value, deleted: false };
+}
+
+/** Turns the entries of one listing or watch of the whole bucket into their originals. */
+class Originals {
+  readonly #revisions = new Map<string, number>();
+
+  /** Skips a copy that says nothing new: a device may have sent a heartbeat while its previous one was being copied. */
+  next(entry: BusEntry): BusEntry | null {
+    const original = originalOf(entry);
+    if (original === null) return null;
+    const isCopy = original !== entry;
+    if (isCopy && original.revision <= (this.#revisions.get(original.key) ?? 0)) return null;
+    this.#revisions.set(original.key, original.revision);
+    return original;
+  }
+}
+
+/** A device's newest heartbeat, or the mark at {@link CLOCK_STEP_KEY}. */
+export async function getHeartbeat(bucket: Pick<KvBucket, "get">, key: string): Promise<BusEntry | null> {
+  // The original is purged only once its copy exists, so this order misses neither.
+  const entry = await bucket.get(key) ?? await bucket.get(copyKey(key));
+  return entry && originalOf(entry);
+}
+
+/** Reads every device's newest heartbeat, and the mark. A later call for the same key replaces the earlier one. */
+export async function listHeartbeats(bucket: KvBucket, onEntry: (entry: BusEntry) => void): Promise<void> {
+  const originals = new Originals();
+  await bucket.snapshot(">", (entry) => {
+    const original = originals.next(entry);
+    if (original !== null) onEntry(original);
+  });
+}
+
+/** Turns a watch of the whole bucket into a watch of the heartbeats and the mark. */
+export async function* heartbeatEvents(events: AsyncIterable<WatchEvent>): AsyncIterable<WatchEvent> {
+  let originals = new Originals();
+  for await (const event of events) {
+    if (event.kind === "restarted") originals = new Originals();
+    if (event.kind !== "entry") {
+      yield event;
+      continue;
+    }
+    const entry = originals.next(event.entry);
+    if (entry !== null) yield { kind: "entry", entry };
+  }
+}

@@ -1,0 +1,179 @@
+/**
+ * Keeps the heartbeat bucket quick to list. NATS looks up every revision between the oldest and the newest entry of a
+ * bucket in memory, so the last heartbeat of one device that is switched off would make each listing slower for ever.
+ * See docs/design/control-plane.md#old-heartbeats.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { copyKey, copyValue, isLasting, originalOf } from "../../fleet/heartbeat_copies.ts";
+import { forEachConcurrently, pause } from "../../lib/async.ts";
+import type { BucketExtent, BucketSpace, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { PACING } from "../runtime/work_queue.ts";
+
+const BUCKET = BUCKETS.deviceHeartbeat;
+
+/** Interval between checks, in ms. Each costs two requests. */
+const CHECK_INTERVAL_MS = 60_000;
+/** The pause after a refusal, in ms. A login that may not purge would otherwise read the whole bucket at every check. */
+const REFUSED_PAUSE_MS = 3_600_000;
+/** Revisions that the bucket may span for each of its entries: about two hours of heartbeats. */
+const SPAN_PER_ENTRY = 250;
+/** Revisions that any bucket may span. They add about 5 ms to a listing. */
+const SPAN_MIN = 250_000;
+/** Revisions beyond the limit from which the bucket is rebuilt. Compacting it would block it for seconds or minutes. */
+export const REBUILD_EXCESS = 50_000_000;
+/** Requests in flight: enough to hide the round trips, too few to delay other requests. */
+const CONCURRENCY = 16;
+/** The failures that end by themselves. */
+const OUTAGES: ReadonlySet<string> = new Set([
+  "E_BUS_UNREACHABLE",
+  "E_BUS_TIMEOUT",
+  "E_BUS_UNKNOWN_OUTCOME",
+  "E_BUS_NO_LEADER",
+  "E_BUS_SNAPSHOT_INCOMPLETE",
+]);
+
+/** The most revisions that may lie between the oldest and the newest entry before the bucket is compacted. */
+export function spanLimit(entries: number): number {
+  return Math.max(SPAN_MIN, SPAN_PER_ENTRY * entries);
+}
+
+function excessOf({ entries, firstRevision, lastRevision }: BucketExtent): number {
+  return lastRevision - firstRevision - spanLimit(entries);
+}
+
+/** What becomes of an old entry: its original is copied if there is one, and then the entry is purged. */
+interface Move {
+  readonly entry: BusEntry;
+  readonly original: BusEntry | undefined;
+}
+
+/**
+ * Plans the removal of every entry up to a revision. Only the newest value of a device or of the mark is copied.
+ *
+ * @param entries Values and delete markers
+ */
+function planMoves(entries: Iterable<BusEntry>, untilRevision: number): Move[] {
+  const newest = new Map<string, Move & { readonly original: BusEntry }>();
+  const outdated: BusEntry[] = [];
+  for (const entry of entries) {
+    const original = isLasting(entry.key) ? originalOf(entry) : null;
+    const rival = original && newest.get(original.key);
+    if (original === null || (rival && rival.original.revision > original.revision)) {
+      outdated.push(entry);
+      continue;
+    }
+    if (rival) outdated.push(rival.entry);
+    newest.set(original.key, { entry, original });
+  }
+  return [
+    ...outdated.map((entry) => ({ entry, original: undefined })),
+    ...newest.values().map(({ entry, original }) => ({ entry, original: original.deleted ? undefined : original })),
+  ].filter(({ entry }) => entry.revision <= untilRevision);
+}
+
+/** Any number of operators can compact at once: they write the same copies, and a purge spares later writes. */
+export class HeartbeatCompactor {
+  readonly #context: Pick<OperatorContext, "bucket" | "clock" | "log">;
+  readonly #space: BucketSpace;
+  /** The originals that a rebuild has removed and not yet copied. */
+  #unwritten = new Set<BusEntry>();
+
+  constructor(context: Pick<OperatorContext, "bucket" | "clock" | "log">, space: BucketSpace) {
+    this.#context = context;
+    this.#space = space;
+  }
+
+  /** Rebuilds a bucket that has grown too old to list, and waits out an outage. Call it before the first listing. */
+  async recover(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      try {
+        return await this.#rebuildIfNeeded();
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        // The first check tries again, and logs the failure.
+        if (!OUTAGES.has(error.code)) return;
+      }
+      await pause(this.#context.clock, PACING.retry.minMs, signal);
+    }
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { clock, log } = this.#context;
+    while (!signal.aborted) {
+      let pauseMs = CHECK_INTERVAL_MS;
+      try {
+        await this.check(signal);
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        // The connection keeper logs outages, and creates the bucket after a restart of the server.
+        if (!OUTAGES.has(error.code) && error.code !== "E_BUS_NO_BUCKET") {
+          log.state("compaction", "cannot compact the heartbeats", { error: errorText(error) }, "warn");
+        }
+        if (error.code === "E_BUS_AUTH") pauseMs = REFUSED_PAUSE_MS;
+      }
+      await pause(clock, pauseMs, signal);
+    }
+  }
+
+  /** The signal ends a compaction early, but not a rebuild, which would then lose heartbeats. */
+  async check(signal?: AbortSignal): Promise<void> {
+    await this.#rebuildIfNeeded();
+    const extent = await this.#space.extent(BUCKET);
+    if (excessOf(extent) > 0) await this.#compact(extent.lastRevision - spanLimit(extent.entries) / 2, signal);
+  }
+
+  async #compact(untilRevision: number, signal?: AbortSignal): Promise<void> {
+    const bucket = await this.#context.bucket(BUCKET);
+    const entries = new Map<string, BusEntry>();
+    await bucket.snapshot(">", (entry) => entries.set(entry.key, entry), 1);
+    const moves = planMoves(entries.values(), untilRevision);
+    await forEachConcurrently(moves, CONCURRENCY, async ({ entry, original }) => {
+      if (signal?.aborted) return;
+      if (original !== undefined) await writeCopy(bucket, original);
+      await this.#space.purge(BUCKET, entry);
+    });
+    this.#context.log.debug("heartbeats compacted", { entries: moves.length });
+  }
+
+  /** Also finishes a rebuild that was interrupted. */
+  async #rebuildIfNeeded(): Promise<void> {
+    const extent = await this.#space.extent(BUCKET);
+    if (excessOf(extent) > REBUILD_EXCESS) await this.#empty(extent.lastRevision);
+    if (this.#unwritten.size === 0) return;
+    const bucket = await this.#context.bucket(BUCKET);
+    await forEachConcurrently(this.#unwritten, CONCURRENCY, async (original) => {
+      await writeCopy(bucket, original);
+      this.#unwritten.delete(original);
+    });
+    this.#context.log.info("heartbeat bucket rebuilt", { revisions: extent.lastRevision });
+  }
+
+  /**
+   * Listing the bucket, or purging its oldest entry, would make the server look up every revision. Reading a key and
+   * emptying the whole bucket do not.
+   */
+  async #empty(lastRevision: number): Promise<void> {
+    const bucket = await this.#context.bucket(BUCKET);
+    const entries = new Map<string, BusEntry>();
+    const keys = await this.#space.keys(BUCKET);
+    await forEachConcurrently(keys.filter(isLasting), CONCURRENCY, async (key) => {
+      // Unlike `get`, `last` returns a delete marker too, which outdates the key's copy.
+      const entry = await (bucket.last?.(key) ?? bucket.get(key));
+      if (entry !== null) entries.set(key, entry);
+    });
+    // Devices have sent heartbeats meanwhile, and a metered one will not send another for a long time.
+    await bucket.snapshot(">", (entry) => entries.set(entry.key, entry), lastRevision);
+    // If another operator has emptied the bucket meanwhile, some entries were missed here, and that operator has them.
+    if (excessOf(await this.#space.extent(BUCKET)) <= REBUILD_EXCESS) return;
+    this.#unwritten = new Set(planMoves(entries.values(), Infinity).flatMap(({ original }) => original ?? []));
+    await this.#space.clear(BUCKET);
+  }
+}
+
+async function writeCopy(bucket: KvBucket, original: BusEntry): Promise<void> {
+  await bucket.put(copyKey(original.key), copyValue(original));
+}
