@@ -48,7 +48,8 @@ CONTAINER_UNITS="stop-containers.sh:$LIBRARY/stop-containers.sh
 $CONTAINERS_STOP:$UNITS/$CONTAINERS_STOP
 user-manager.conf:$UNITS/user@.service.d/harmony-fleet.conf
 fleet-containers-start.service:/etc/systemd/user/fleet-containers-start.service
-podman-restart.conf:/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf"
+podman-restart.conf:/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf
+podman-service.conf:/etc/systemd/user/podman.service.d/harmony-fleet.conf"
 # A release lists this file if its compiled programs are laid out for pages larger than 4 KiB.
 LARGE_PAGES=bin/aarch64/LARGE-PAGES
 
@@ -773,7 +774,7 @@ finish() {
   trap '' INT TERM
   $undo || :
   # The previous proxy may be back.
-  [ "${proxy_shared:-no}" = no ] || share_proxy
+  [ "${proxy_shared:-no}" = no ] || { share_proxy && reload_podman; }
   remove_leftovers
   rm -rf -- "$work"
 }
@@ -1153,6 +1154,7 @@ install() {
   put_proxy
   put_units
   [ "$live" = yes ] || put_image_files
+  reload_podman
   if [ "$live" = yes ]; then put_podman; else put_image_podman; fi
   put_devices
   put_lowest_port
@@ -1510,7 +1512,7 @@ put_container_units() {
     # An earlier release has none.
     in_release "$container_source" || continue
     put_parent "${container_path%/*}"
-    put_release "$container_source" "$container_path" 644 reload
+    put_release "$container_source" "$container_path" 644 'reload podman'
   done
 }
 
@@ -1888,7 +1890,10 @@ share_proxy() {
   # This applies to every user, but the others cannot read the file that it names.
   printf '[Service]\nEnvironmentFile=-%s\n' "$PROXY_FILE" >"$work/proxy"
   put_proxy_file "$PROXY_PODMAN" 644 podman
-  # Podman's service rereads the file whenever it starts, and exits after seconds without a request.
+}
+
+# Podman's service exits after seconds without a request, so it needs no restart for new settings.
+reload_podman() {
   [ "$dry" = no ] && marked podman || return 0
   as_agent --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- systemctl --user daemon-reload || :
   unmark podman

@@ -9,6 +9,7 @@ export const CONTAINER_UNIT_FILES = [
   "fleet-containers-start.service",
   "fleet-containers-stop.service",
   "podman-restart.conf",
+  "podman-service.conf",
   "stop-containers.sh",
   "user-manager.conf",
 ] as const;

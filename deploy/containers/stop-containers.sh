@@ -28,8 +28,9 @@ ask_for_each() {
 # Prints "ID|STATE|START|DEPLOYMENT|NAME|DEPENDENCIES" for each container that has a process, or is between two runs.
 list() {
   list_format='{{.ID}}|{{.ListContainer.State}}|{{.StartedAt}}'
+  # From Podman 6 on, .Labels is a text and no longer a map.
   for list_label in deployment-id container depends-on; do
-    list_format="$list_format|{{index .Labels \"$LABEL/$list_label\"}}"
+    list_format="$list_format|{{index .ListContainer.Labels \"$LABEL/$list_label\"}}"
   done
   ask ps --all --format "$list_format" | grep -E '^[^|]*\|(running|paused|stopping|stopped|initialized)\|'
 }

@@ -27,7 +27,8 @@ RUN=/run/fleet-updater-takeover
 PROBLEM=/run/harmony-fleet/package-problem
 # New files wait in a subdirectory of their destination, so that the switch needs only renames. The link goes last.
 NEXT=.harmony-next
-DESTINATIONS="$LIBRARY $UNITS $UNITS/user@.service.d $USER_UNITS $USER_UNITS/podman-restart.service.d ${LINK%/*}"
+DESTINATIONS="$LIBRARY $UNITS $UNITS/user@.service.d $USER_UNITS $USER_UNITS/podman-restart.service.d
+$USER_UNITS/podman.service.d ${LINK%/*}"
 
 # A power cut or an outage deserves another boot, but an updater that takes the device down must not do so forever.
 TRIES_MAX=3
@@ -137,6 +138,7 @@ stage() {
   cp "$PACKAGE/user-manager.conf" "$(staged "$UNITS/user@.service.d/harmony-fleet.conf")"
   cp "$PACKAGE/fleet-containers-start.service" "$(staged "$USER_UNITS/fleet-containers-start.service")"
   cp "$PACKAGE/podman-restart.conf" "$(staged "$USER_UNITS/podman-restart.service.d/harmony-fleet.conf")"
+  cp "$PACKAGE/podman-service.conf" "$(staged "$USER_UNITS/podman.service.d/harmony-fleet.conf")"
   # shellcheck disable=SC2086 # a list of words
   sync --file-system $DESTINATIONS
 }

@@ -33,6 +33,7 @@ Deno.test(`--deb makes reproducible packages that own nothing in service${skippe
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-containers-stop.service",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-updater.service",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/podman-restart.conf",
+      "-rw-r--r-- ./usr/lib/harmony-fleet-updater/podman-service.conf",
       "-rwxr-xr-x ./usr/lib/harmony-fleet-updater/script/fleet-updater",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/stop-containers.sh",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/takeover.sh",

@@ -50,6 +50,7 @@ Deno.test(`a sound package takes over${skipped}`, { ignore }, () => {
     "etc/systemd/system/user@.service.d/harmony-fleet.conf",
     "etc/systemd/user/fleet-containers-start.service",
     "etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
+    "etc/systemd/user/podman.service.d/harmony-fleet.conf",
     "usr/lib/harmony-fleet/stop-containers.sh",
   ]);
 });

@@ -266,6 +266,7 @@ Deno.test("install.sh adds the units for containers to a device without them, an
       "/etc/systemd/system/user@.service.d/harmony-fleet.conf",
       "/etc/systemd/user/fleet-containers-start.service",
       "/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
+      "/etc/systemd/user/podman.service.d/harmony-fleet.conf",
       "/usr/lib/harmony-fleet/stop-containers.sh",
     ]);
     assert((await world.orders()).includes("systemctl start fleet-containers-stop.service"));
