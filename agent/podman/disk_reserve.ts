@@ -12,7 +12,7 @@ import { dirname } from "node:path";
 export const RESERVE_BYTES = 16 * 1_024 * 1_024;
 const CHUNK_BYTES = 256 * 1_024;
 /** The reserve is made only while the disk has this much room, so that it is not itself what fills the disk. In bytes. */
-const ROOM_MIN_BYTES = 8 * RESERVE_BYTES;
+const ROOM_MIN_BYTES = 3 * RESERVE_BYTES;
 
 export class DiskReserve {
   readonly #path: string;

@@ -121,3 +121,8 @@ export function isHostNetworkRefusal(error: unknown): boolean {
 export function isPortTakenForPasta(error: unknown): boolean {
   return isFleetError(error, "E_ENGINE_REFUSED") && occursBefore(error.message, /\bpasta failed/, "already in use");
 }
+
+/** Whether the message of a failed start blames a host port, which is taken or not allowed. */
+export function namesTakenPort(message: string): boolean {
+  return /address already in use|failed to bind port|cannot expose privileged port/i.test(message);
+}

@@ -88,7 +88,7 @@ const PHASES: Readonly<Record<string, ContainerPhase>> = {
   stopped: "exited",
 };
 
-const KILLED_EXIT_CODE = 137;
+export const KILLED_EXIT_CODE = 137;
 
 const HEALTH: readonly ContainerHealth[] = ["starting", "healthy", "unhealthy"];
 

@@ -7,6 +7,7 @@ import { type Decoded, integer, list, object } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
+import { OWN_LABEL_PREFIX } from "../../contracts/podman_workload.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { ContainerFiles } from "./container_files.ts";
@@ -19,7 +20,9 @@ import {
   isOtherRefusal,
   isPortTakenForPasta,
 } from "./engine_error.ts";
+import { FileEditor } from "./file_editor.ts";
 import { HealthChecks } from "./health_checks.ts";
+import { LogLimit } from "./log_limit.ts";
 import {
   anyString,
   cgroupInfo,
@@ -30,6 +33,7 @@ import {
   inspectedRuns,
   inspectedSize,
   keepsRunning,
+  KILLED_EXIT_CODE,
   lacksMemoryController,
   listed,
   listedVolumes,
@@ -80,6 +84,9 @@ const STOP_TRIES_MAX = 10;
 const PORT_RELEASE_MS = 3_000;
 const PORT_RETRY_MS = 300;
 
+/** Names the version of Podman that has created a container. */
+const VERSION_LABEL = `${OWN_LABEL_PREFIX}podman-version`;
+
 interface PodmanEngineOptions {
   /** Size limit of a new container's log, if Podman logs to a file. */
   readonly logMaxBytes?: number;
@@ -109,6 +116,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly networking: PodmanNetworking;
   readonly #api: PodmanApi;
   readonly #volumes: PodmanVolumes;
+  readonly #logLimit: LogLimit;
   readonly #files: ContainerFiles;
   readonly #health: HealthChecks;
   readonly #pullTimeoutMs: number;
@@ -138,7 +146,15 @@ export class PodmanEngine implements ContainerEngine {
     this.#registryAuthFile = options.registryAuthFile;
     this.#machineRoot = options.machineRoot ?? "";
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot);
-    this.#volumes = new PodmanVolumes(this.#api, this.#machineRoot);
+    const editor = new FileEditor(this.#api, this.#machineRoot);
+    this.#volumes = new PodmanVolumes(this.#api, editor);
+    this.#logLimit = new LogLimit({
+      api: this.#api,
+      editor,
+      clock: systemClock,
+      machineRoot: this.#machineRoot,
+      maxBytes: size,
+    });
     // One sync follows the whole creation.
     this.#files = new ContainerFiles(new PodmanSecrets(this.#api, () => Promise.resolve()));
     this.#resuming = options.downloads && new ResumingPull(options.downloads, {
@@ -177,7 +193,10 @@ export class PodmanEngine implements ContainerEngine {
       const one = { ...asListed, health: await this.#health.of(asListed, signal) };
       const past = await this.#pastRunsOf(one, signal);
       const restarts = found.Restarts ?? past.restarts;
-      containers.push({ ...one, ...restarts > 0 && { restarts }, ...past.ranOutOfMemory && { ranOutOfMemory: true } });
+      // Podman never clears its mark of a kill, so a later failure with another exit code overrules the mark.
+      const ranOutOfMemory = past.ranOutOfMemory &&
+        (this.#failedWith.get(found.Id) ?? KILLED_EXIT_CODE) === KILLED_EXIT_CODE;
+      containers.push({ ...one, ...restarts > 0 && { restarts }, ...ranOutOfMemory && { ranOutOfMemory } });
     }
     return containers;
   }
@@ -220,6 +239,14 @@ export class PodmanEngine implements ContainerEngine {
   async hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean> {
     for (const path of paths) if (await isNodeRemoved(this.#api, container, path)) return true;
     return false;
+  }
+
+  async isFromOtherVersion({ labels }: EngineContainer): Promise<boolean> {
+    return labels[VERSION_LABEL] !== await this.version();
+  }
+
+  limitLogs(ids: readonly string[]): Promise<void> {
+    return this.#logLimit.enforce(ids);
   }
 
   async #anonymousVolumes(signal?: AbortSignal): Promise<string[]> {
@@ -373,7 +400,8 @@ export class PodmanEngine implements ContainerEngine {
   async create(given: ContainerSpec): Promise<string> {
     const what = `create ${given.name}`;
     const image = given.inheritedVolumes?.length ? await this.#image(given.image) : null;
-    const spec = await this.networking.adapted(given);
+    const labels = { ...given.labels, [VERSION_LABEL]: await this.version() };
+    const spec = await this.networking.adapted({ ...given, labels });
     // If a power failure has lost the container's network, the container would never start. So a new network is synced
     // to disk.
     if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();

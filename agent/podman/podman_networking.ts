@@ -6,7 +6,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { flag, object, optional } from "../../contracts/codec.ts";
+import { flag, list, nullable, object, optional } from "../../contracts/codec.ts";
 import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
 import { engineError } from "./engine_error.ts";
 import { anyString } from "./podman_answers.ts";
@@ -50,7 +50,7 @@ const versions = object({ Version: anyString, KernelVersion: optional(anyString)
 const inspectedFiles = object({
   ResolvConfPath: optional(anyString),
   HostsPath: optional(anyString),
-  HostConfig: object({ NetworkMode: optional(anyString) }),
+  HostConfig: object({ NetworkMode: optional(anyString), ExtraHosts: optional(nullable(list(anyString, 4_096))) }),
 });
 
 export class PodmanNetworking implements Networking {
@@ -163,13 +163,31 @@ export class PodmanNetworking implements Networking {
       await this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       await this.#api.expect({ what, method: "POST", path: `${path}/init` }, [204]);
       const { HostsPath = "" } = await this.#api.get({ what, path: `${path}/json` }, inspectedFiles);
-      const hosts = await readFile(this.#machineRoot + HostsPath, "utf8").catch(() => "");
-      const address = /^(\S+)\s.*\bhost\.containers\.internal\b/m.exec(hosts)?.[1];
+      const address = await this.#deviceAddressIn(HostsPath);
       if (address === undefined) throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: the device has no address yet`);
       return address;
     } finally {
       await remove();
     }
+  }
+
+  /** The address that Podman has given the device in a container's hosts file, which it writes at each start. */
+  async #deviceAddressIn(hostsPath: string): Promise<string | undefined> {
+    const hosts = await readFile(this.#machineRoot + hostsPath, "utf8").catch(() => "");
+    return /^(\S+)\s.*\bhost\.containers\.internal\b/m.exec(hosts)?.[1];
+  }
+
+  /**
+   * A container from before Podman 4.7 has the device's own address in place of `host-gateway`. Podman 5 connects bridge
+   * networks through pasta, which takes that address for itself. Other containers keep the kind of network that they had.
+   */
+  async hasStaleGateway(id: string, name: string): Promise<boolean> {
+    const { HostConfig, HostsPath = "" } = await this.#api.get(inspection(id), inspectedFiles);
+    const entries = HostConfig.ExtraHosts ?? [];
+    if (HostConfig.NetworkMode !== "bridge" || entries.includes(`${name}:${HOST_GATEWAY}`)) return false;
+    const address = await this.#deviceAddressIn(HostsPath);
+    if (address === undefined || entries.includes(`${name}:${address}`)) return false;
+    return !isBefore((await this.#versions()).Version, 4, 7);
   }
 
   async nameServers(): Promise<string[]> {

@@ -1,15 +1,12 @@
 /**
  * Prepares a container's volumes before it starts, and tidies them before it is removed. `mount_points.ts` decides how.
  *
- * The agent's sandbox cannot write to a volume, and Podman has no request that deletes a file. So a short-lived container
- * makes the edits. It runs the device's own shell on an empty root, because an image may have no shell.
- *
  * @module
  */
-import { existsSync } from "node:fs";
 import { posix } from "node:path";
 import { list, map, nullable, object, optional } from "../../contracts/codec.ts";
-import { engineError, ignoreRefusal } from "./engine_error.ts";
+import { ignoreRefusal } from "./engine_error.ts";
+import type { FileEditor } from "./file_editor.ts";
 import {
   editsBeforeFirstStart,
   editsBeforeRemoval,
@@ -20,11 +17,8 @@ import {
   type VolumeEdit,
 } from "./mount_points.ts";
 import { anyString } from "./podman_answers.ts";
-import { containerPath, decoded, inspectContainer, type PodmanApi } from "./podman_api.ts";
+import { containerPath, inspectContainer, type PodmanApi } from "./podman_api.ts";
 
-/** The name of the container that edits volumes, and of the empty volume that is its root. */
-const EDITOR = "fleet-volume-editor";
-const PROGRAM_FOLDERS = ["/usr", "/bin", "/lib", "/lib64"];
 /** Takes an action, an owner and a path for each edit. Only a failed `chown` fails it. */
 const EDITOR_SCRIPT = `while [ $# -gt 0 ]; do
   case $1 in
@@ -49,12 +43,11 @@ type Inspected = MountingContainer & { readonly id: string };
 
 export class PodmanVolumes {
   readonly #api: PodmanApi;
-  readonly #machineRoot: string;
-  #lastEdit: Promise<unknown> = Promise.resolve();
+  readonly #editor: FileEditor;
 
-  constructor(api: PodmanApi, machineRoot: string) {
+  constructor(api: PodmanApi, editor: FileEditor) {
     this.#api = api;
-    this.#machineRoot = machineRoot;
+    this.#editor = editor;
   }
 
   async beforeStart(id: string): Promise<void> {
@@ -118,50 +111,10 @@ export class PodmanVolumes {
     };
   }
 
-  /**
-   * Editors run one at a time and use one container name, so each editor removes what a killed agent has left behind.
-   */
-  #edit(what: string, edits: readonly VolumeEdit[]): Promise<void> {
-    if (edits.length === 0) return Promise.resolve();
-    const edit = this.#lastEdit.then(() => this.#runEditor(what, edits));
-    this.#lastEdit = edit.catch(() => {});
-    return edit;
-  }
-
-  async #runEditor(what: string, edits: readonly VolumeEdit[]): Promise<void> {
-    const path = containerPath(EDITOR);
-    const post = (path: string, status: number, body?: unknown) =>
-      this.#api.expect({ what, method: "POST", path, body }, [status]);
-    const remove = async () => {
-      await this.#api.ask({ what, method: "DELETE", path, query: { force: "true", timeout: "0" } });
-      await this.#api.ask({ what, method: "DELETE", path: `/libpod/volumes/${EDITOR}` });
-    };
-    await remove();
-    try {
-      const root = await post("/libpod/volumes/create", 201, { Name: EDITOR });
-      const { Mountpoint } = decoded(what, object({ Mountpoint: anyString }), root);
-      await post("/libpod/containers/create", 201, this.#editorSpec(Mountpoint, edits));
-      await post(`${path}/start`, 204);
-      const code = (await post(`${path}/wait`, 200)).body.trim();
-      if (code !== "0") throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: ${EDITOR} exited with code ${code}`);
-    } finally {
-      await remove();
-    }
-  }
-
-  #editorSpec(rootfs: string, edits: readonly VolumeEdit[]): Record<string, unknown> {
-    const folders = PROGRAM_FOLDERS.filter((folder) => existsSync(this.#machineRoot + folder));
-    const words = edits.flatMap(({ action, owner, path, volume }) => [action, owner, `/volumes/${volume}${path}`]);
-    return {
-      name: EDITOR,
-      rootfs,
-      command: ["/bin/sh", "-c", EDITOR_SCRIPT, "sh", ...words],
-      env: { PATH: "/usr/bin:/bin" },
-      httpproxy: false,
-      netns: { nsmode: "none" },
-      log_configuration: { driver: "none" },
-      mounts: folders.map((source) => ({ type: "bind", source, destination: source, options: ["rbind", "ro"] })),
-      volumes: [...new Set(edits.map(({ volume }) => volume))].map((Name) => ({ Name, Dest: `/volumes/${Name}` })),
-    };
+  async #edit(what: string, edits: readonly VolumeEdit[]): Promise<void> {
+    if (edits.length === 0) return;
+    const args = edits.flatMap(({ action, owner, path, volume }) => [action, owner, `/volumes/${volume}${path}`]);
+    const volumes = [...new Set(edits.map(({ volume }) => volume))];
+    await this.#editor.run(what, { script: EDITOR_SCRIPT, args, volumes });
   }
 }

@@ -1,5 +1,6 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { MOUNTS_ANNOTATION } from "./mount_points.ts";
+import { FileEditor } from "./file_editor.ts";
 import { PodmanApi } from "./podman_api.ts";
 import type { PodmanRequest } from "./podman_http.ts";
 import { PodmanVolumes } from "./podman_volumes.ts";
@@ -32,13 +33,15 @@ class FullDisk extends PodmanApi {
   }
 }
 
+const volumesOf = (api: PodmanApi) => new PodmanVolumes(api, new FileEditor(api, ""));
+
 Deno.test("a first start fails if the volume cannot be given to its owner", async () => {
-  const volumes = new PodmanVolumes(new FullDisk(NEVER), "");
+  const volumes = volumesOf(new FullDisk(NEVER));
   await assertRejects(() => volumes.beforeStart("app"), Error, "set the owner of the volumes of app");
 });
 
 Deno.test("a container that has run starts again, even if its volume cannot be edited", async () => {
   const podman = new FullDisk("2026-01-01T00:00:00Z");
-  await new PodmanVolumes(podman, "").beforeStart("app");
+  await volumesOf(podman).beforeStart("app");
   assertEquals(podman.refusals, 1);
 });

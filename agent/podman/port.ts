@@ -53,7 +53,7 @@ export interface EngineContainer {
   readonly health: ContainerHealth | null;
   /** Restarts by its policy since the last `start`, which a `stop` may also reset. Absent if none is known. */
   readonly restarts?: number;
-  /** Set once the kernel has killed one of its processes for lack of memory. It stays set in later runs. */
+  /** Set once the kernel has killed one of its processes for lack of memory. It stays set until a run fails otherwise. */
   readonly ranOutOfMemory?: true;
 }
 
@@ -103,6 +103,8 @@ export interface Networking {
   nameServers(): Promise<string[]>;
   /** Whether a running container started before the device had name servers, and would get them by a restart. */
   lacksNameServers(id: string): Promise<boolean>;
+  /** Whether a running container's name for `host-gateway` no longer leads to the device, and would in a new container. */
+  hasStaleGateway(id: string, name: string): Promise<boolean>;
 }
 
 export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["pull"]>;
@@ -133,6 +135,10 @@ export interface ContainerEngine {
   layerBytes(id: string): Promise<number>;
   /** Whether hardware that a running container has at one of these paths has been unplugged since its start. */
   hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean>;
+  /** Whether another version of the engine has created a container. True if an older agent has not noted the version. */
+  isFromOtherVersion(container: EngineContainer): Promise<boolean>;
+  /** Empties those of these containers' logs that have outgrown the size limit. It is cheap while none has. */
+  limitLogs(ids: readonly string[]): Promise<void>;
   /** Takes a reference or an ID. Null if the image is not on the device, or a power failure has damaged it. */
   imageId(image: string, signal?: AbortSignal): Promise<string | null>;
   /** The digest of an image's manifest, by the image's ID. Null if the image is missing or has none. */

@@ -8,7 +8,15 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { RESTART_SCHEMA, type RestartAnswer } from "../../contracts/restart.ts";
 import { rehearse, removeStopped } from "./apply_change.ts";
-import { type ApplyOptions, createContainer, despiteFullDisk, during, isDiskFull, StepFailure } from "./apply_steps.ts";
+import {
+  type ApplyOptions,
+  createContainer,
+  despiteFullDisk,
+  during,
+  isDiskFull,
+  largeLayerBytes,
+  StepFailure,
+} from "./apply_steps.ts";
 import { podmanName } from "./container_labels.ts";
 import { refusal, type Restarted, type RestartPlan } from "./plan_restart.ts";
 
@@ -19,7 +27,7 @@ export interface RestartOptions extends ApplyOptions {
 
 export interface RestartOutcome {
   readonly answer: RestartAnswer;
-  /** The containers that have been started, by their IDs. One that was created again has a new ID. */
+  /** The containers that have been started or left to the upkeep, by their IDs. A recreated one has a new ID. */
   readonly started: ReadonlyMap<string, Restarted>;
 }
 
@@ -39,20 +47,24 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   };
   const unharmed = () => containers.filter(({ name }) => !problems.has(name));
 
-  for (const one of recreates ? containers : []) await attempt(one, () => requireCreatable(one, options));
+  for (const one of recreates ? containers : []) await attempt(one, () => requireCreatable(one, plan, options));
   const [obstacle] = problems.values();
   if (obstacle !== undefined) return { answer: refusal("Failed", `${obstacle}; no container was touched`), started };
 
   await options.onStopping();
   // All at once, so that the whole restart fits in a drain.
-  await Promise.all(containers.map((one) => attempt(one, () => (recreates ? stopForRemoval : stop)(one, options))));
-  // All removals come first, because any of them may free the space that a new container needs.
-  for (const one of recreates ? unharmed() : []) await attempt(one, () => remove(one, options));
+  await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stop)(one, options))));
+  if (recreates && unharmed().length > 0) {
+    // On a full disk, Podman can remove the other containers only after the one that has filled it.
+    for (const one of containers.filter(({ name }) => problems.has(name))) {
+      problems.delete(one.name);
+      await attempt(one, () => discard(one, options));
+    }
+  }
   for (const one of unharmed()) {
     await attempt(one, async () => {
       const id = recreates ? await createContainer(one.slot, podmanName(one.slot.owner), options) : one.container.id;
-      if (one.waits) return;
-      await options.engine.start(id);
+      if (!one.waits) await options.engine.start(id);
       started.set(id, one);
     });
   }
@@ -67,15 +79,20 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
 }
 
 /**
- * A container whose secret or hardware is gone must not be removed, because it could not come back. A full disk is no
- * obstacle, since the container's own files may be what fills it.
+ * A container whose secret or hardware is gone must not be removed, because it could not come back. The same holds on a
+ * full disk, unless the restart itself frees the space.
  */
-async function requireCreatable({ slot }: Restarted, options: ApplyOptions): Promise<void> {
+async function requireCreatable({ slot }: Restarted, plan: RestartPlan, options: ApplyOptions): Promise<void> {
   try {
     await rehearse(slot, options);
   } catch (error) {
-    if (!isDiskFull(error)) throw error;
+    if (!isDiskFull(error) || !await freesSpace(plan, options)) throw error;
   }
+}
+
+async function freesSpace({ containers }: RestartPlan, { engine }: ApplyOptions): Promise<boolean> {
+  for (const { container } of containers) if (await largeLayerBytes(container.id, engine) > 0) return true;
+  return false;
 }
 
 async function stop({ container: { id, phase, state }, isKilled }: Restarted, { engine }: ApplyOptions): Promise<void> {
@@ -83,10 +100,9 @@ async function stop({ container: { id, phase, state }, isKilled }: Restarted, { 
   if (phase !== "created") await engine.stop(id, isKilled);
 }
 
-function stopForRemoval(one: Restarted, options: ApplyOptions): Promise<void> {
-  return despiteFullDisk(one.container.id, options.engine, () => during("stop", () => stop(one, options)));
-}
-
-function remove({ container }: Restarted, options: ApplyOptions): Promise<void> {
-  return despiteFullDisk(container.id, options.engine, () => removeStopped(container, options));
+async function discard(one: Restarted, options: ApplyOptions): Promise<void> {
+  await despiteFullDisk(one.container.id, options.engine, async () => {
+    await during("stop", () => stop(one, options));
+    await removeStopped(one.container, options);
+  });
 }

@@ -22,6 +22,12 @@ import { canRepair } from "./repair_check.ts";
 /** Delay before checking containers after a change, in ms: most broken ones exit by then. */
 export const WORKLOAD_SETTLE_MS = 5_000;
 
+/**
+ * On a full disk, a container is removed for its space only if its own layer has this many bytes. Whatever else is
+ * filling the disk could take a smaller amount before the container has been created again.
+ */
+const LARGE_LAYER_BYTES = 64 * 1_024 * 1_024;
+
 export interface ApplyOptions {
   readonly engine: ContainerEngine;
   readonly exposedBinds: ExposedBinds;
@@ -187,15 +193,27 @@ async function mutate(
 }
 
 /**
- * Takes a step towards a container's removal, with the reserved space if the disk is too full. Other steps must not use
- * that space, because only a removal gives it back.
+ * Takes a step towards a container's removal, with the reserved space if that container has filled the disk. Nothing else
+ * may use that space, because only this removal gives it back.
  */
 export async function despiteFullDisk(id: string, engine: ContainerEngine, step: () => Promise<void>): Promise<void> {
   try {
     await step();
   } catch (error) {
-    if (!isDiskFull(error) || !await during("stop", () => engine.killOnFullDisk(id))) throw error;
+    if (!isDiskFull(error) || await largeLayerBytes(id, engine) === 0) throw error;
+    if (!await during("stop", () => engine.killOnFullDisk(id))) throw error;
     await step();
+  }
+}
+
+/** The size of a container's own layer if that may be what fills a disk, and otherwise 0. Also 0 if Podman does not say. */
+export async function largeLayerBytes(id: string, engine: Pick<ContainerEngine, "layerBytes">): Promise<number> {
+  try {
+    const sizeBytes = await engine.layerBytes(id);
+    return sizeBytes >= LARGE_LAYER_BYTES ? sizeBytes : 0;
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return 0;
   }
 }
 

@@ -125,7 +125,8 @@ export class DeploymentChanges {
     }
     // A rollback is forgotten only on proof that its change is no longer desired.
     if (held.whole) this.attempts.observe(changesOf(plan, trials).flatMap(({ slots }) => slots), clock.monotonicMs());
-    // A record must be off the disk before its containers go. Otherwise a boot without NATS would bring them back.
+    // A record leaves the disk before its containers go, or a boot without NATS would bring them back. If the disk cannot
+    // be written, they go all the same, because their removal may be what frees it.
     return isTakenBack || removed.length > 0;
   }
 

@@ -5,15 +5,12 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
 import type { ContainerEngine } from "../podman/port.ts";
+import { largeLayerBytes } from "./apply_steps.ts";
 import type { ChangePlan } from "./plan_change.ts";
 import type { Problem } from "./plan_containers.ts";
 import { hasEnded, type SlotPlan } from "./plan_slots.ts";
 import type { SlotHistory } from "./slot_history.ts";
-
-/** Containers with less than this in their layers are not what fills a disk, in bytes. */
-const WORTH_FREEING_BYTES = 16 * 1_024 * 1_024;
 
 interface Layer {
   readonly slot: SlotPlan;
@@ -23,7 +20,7 @@ interface Layer {
 /** The fewest layers that together free the missing space. None if even all of them would not. */
 function layersToFree(layers: readonly Layer[], missingBytes: number): Layer[] {
   const chosen: Layer[] = [];
-  let leftBytes = Math.max(missingBytes, WORTH_FREEING_BYTES);
+  let leftBytes = missingBytes;
   for (const layer of layers.toSorted((a, b) => b.sizeBytes - a.sizeBytes)) {
     chosen.push(layer);
     leftBytes -= layer.sizeBytes;
@@ -63,17 +60,10 @@ export class FullLayers {
       const slot = serving.find((one) => one.key === key);
       // A job that has ended would run again.
       if (slot?.wanted === undefined || hasEnded(container, slot.wanted)) continue;
-      layers.push({ slot, sizeBytes: await this.#sizeOf(container.id) });
+      const sizeBytes = await largeLayerBytes(container.id, this.#engine);
+      if (sizeBytes > 0) layers.push({ slot, sizeBytes });
     }
     return layersToFree(layers, failure.missingBytes).map(({ slot }) => slot);
-  }
-
-  /** 0 if Podman does not say. */
-  #sizeOf(id: string): Promise<number> {
-    return this.#engine.layerBytes(id).catch((error) => {
-      if (!isFleetError(error)) throw error;
-      return 0;
-    });
   }
 
   /** Notes that containers have been recreated for a change. */

@@ -51,8 +51,8 @@ storyTest(
 );
 
 storyTest("a change whose image does not fit recreates as many old containers as it takes", async (world) => {
-  fill(world, { api: 20, ui: 30, cache: 5 });
-  needs(world, 45);
+  fill(world, { api: 200, ui: 300, cache: 100 });
+  needs(world, 450);
   desire(world, NEW);
   await until(world, "ready", 10_000);
   assertEquals([runs(world), recreated(world)], [NEW_RUNS, ["ui", "api"]]);
@@ -67,15 +67,15 @@ storyTest("a change that fails after room was made for it is rolled back as a wh
 });
 
 const IN_VAIN = {
-  "they hold too little for the image": { api: 20, ui: 30 },
-  "the disk is full of something else": { ui: 1 },
-  "the change leaves the container that fills the disk alone": { db: 500 },
+  "they hold too little for the image": { api: 200, ui: 300 },
+  "the disk is full of something else": { ui: 63 },
+  "the change leaves the container that fills the disk alone": { db: 900 },
 };
 for (const [condition, sizes] of Object.entries(IN_VAIN)) {
   storyTest(`no container is recreated if ${condition}`, async (world) => {
     const before = world.engine.all;
     fill(world, sizes);
-    needs(world, 60);
+    needs(world, "api" in sizes ? 600 : 1);
     desire(world, NEW);
     await world.clock.advance(600_000);
     assertEquals([world.engine.all, view(world)?.reason], [before, "ImageUnavailable"]);
@@ -105,4 +105,4 @@ Deno.test("a deployment that has filled the disk can be removed", () =>
     world.desire([]);
     await world.until("the removal", () => world.engine.all.length === 0, 10_000);
     assertEquals(world.engine.free, 500 * MIB);
-  }, [app("ui", "2")]));
+  }, [app("db", "4"), app("ui", "2")]));

@@ -7,6 +7,7 @@ import { bounded } from "../../contracts/formats.ts";
 import { RESTART_SCHEMA, type RestartAnswer, type RestartTarget } from "../../contracts/restart.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { matchesSpec, specDigests } from "./container_labels.ts";
+import { runOf } from "./deployment_record.ts";
 import type { DeploymentRecord } from "./kept_workloads.ts";
 import { withMemoryNote } from "./out_of_memory.ts";
 import { hasEnded, isAwaitedJob, type SlotPlan } from "./plan_slots.ts";
@@ -95,8 +96,11 @@ function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: Re
 }
 
 /** How a container has failed since it was restarted, if it has. A job may finish. */
-export function exitOf({ name, slot: { wanted } }: Restarted, container: EngineContainer): string | undefined {
+export function exitOf(restarted: Restarted, container: EngineContainer): string | undefined {
+  const { name, slot: { wanted }, waits } = restarted;
   const { exitCode, phase, restarts = 0 } = container;
+  const isStillWaiting = waits && runOf(container) === runOf(restarted.container);
+  if (isStillWaiting) return undefined;
   if (phase !== "exited" && restarts === 0) return undefined;
   if (wanted !== undefined && hasEnded(container, wanted) && exitCode === 0) return undefined;
   // Podman resets the code when it restarts a container.

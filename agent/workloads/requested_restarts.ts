@@ -31,6 +31,13 @@ interface RequestedRestartsOptions extends ListingOptions {
   readonly provenMs: number;
 }
 
+/** What the agent does to a container of its own accord. */
+export interface Remedy {
+  readonly recreate: boolean;
+  /** Completes "restarting containers" in the log. */
+  readonly why: string;
+}
+
 interface Request {
   readonly target: RestartTarget;
   readonly answer: (outcome: RestartOutcome) => void;
@@ -96,13 +103,19 @@ export class RequestedRestarts {
     });
     // A change that has begun meanwhile stops the containers too.
     if (this.#switchRefusal(target) !== undefined) return answer;
-    const exits = listed.flatMap((container) => {
+    const exits = new Map<string, string>();
+    for (const container of listed) {
       const one = started.get(container.id);
-      return (one && exitOf(one, container)) ?? [];
-    });
-    return exits.length === 0
-      ? answer
-      : { ...answer, problem: { reason: "Exited", message: bounded(exits.join("; ")) } };
+      const exit = one && exitOf(one, container);
+      if (one && exit) exits.set(one.name, exit);
+    }
+    if (exits.size === 0) return answer;
+    return {
+      ...answer,
+      restarted: answer.restarted.filter((name) => !exits.has(name)),
+      waiting: answer.waiting.filter((name) => !exits.has(name)),
+      problem: { reason: "Exited", message: bounded([...exits.values()].join("; ")) },
+    };
   }
 
   /** Serves an administrator's request. @returns whether it may have changed a container, which makes the listing stale */
@@ -119,14 +132,10 @@ export class RequestedRestarts {
     }
   }
 
-  /**
-   * Restarts one container for a reason of the agent's own, with which `why` completes "restarting containers" in the log.
-   *
-   * @returns whether it has succeeded
-   */
+  /** Restarts one container for a reason of the agent's own. @returns whether it has succeeded */
   async restartSlot(
     { owner: { container, deployment } }: SlotPlan,
-    { recreate, why }: { readonly recreate: boolean; readonly why: string },
+    { recreate, why }: Remedy,
     slots: readonly SlotPlan[],
     options: ApplyOptions,
   ): Promise<boolean> {

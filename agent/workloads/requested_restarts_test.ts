@@ -176,6 +176,27 @@ stackTest("a container is recreated on a disk that it has filled itself", async 
   assertNotEquals(world.engine.free, 0);
 });
 
+stackTest("on a full disk, no container is recreated without the one that has filled it", async (world) => {
+  const before = world.engine.all;
+  world.engine.written.set(idOf(world, "db"), world.engine.free);
+  world.engine.free = 0;
+  assertMatch((await restart(world, "app", RECREATE)).problem?.message ?? "", /no space.*no container was touched/);
+  assertEquals(world.engine.all, before);
+  assertEquals(await restart(world, undefined, RECREATE), { schema: 1, restarted: ["db"], waiting: ["app"] });
+  await untilWell(world);
+});
+
+pure(
+  "a restart says if a container does not stay up that had to wait for another",
+  () =>
+    WorkloadWorld.use(async (world) => {
+      await run(world, [containerOf("app", { dependsOn: [{ name: "db" }] }), containerOf("db")]);
+      void world.clock.sleep(2_000).then(() => world.engine.restart(idOf(world, "app")));
+      const { problem, restarted, waiting } = await restart(world);
+      assertEquals([problem?.reason, restarted, waiting], ["Exited", ["db"], []]);
+    }),
+);
+
 stackTest("no container is touched if one could not be created again", async (world) => {
   const before = world.engine.all;
   world.engine.secrets.delete("key");

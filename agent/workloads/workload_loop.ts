@@ -40,16 +40,17 @@ import { InterruptedRuns } from "./interrupted_runs.ts";
 import { KEPT_WORKLOADS_SCHEMA, type KeptRestarts, type KeptWorkloadsStore } from "./kept_workloads.ts";
 import { LateDns } from "./late_dns.ts";
 import type { MutationGate } from "./mutation_gate.ts";
+import { OutdatedContainers } from "./outdated_containers.ts";
 import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
 import { type ContainerPlan, isRemoved, planContainers } from "./plan_containers.ts";
 import type { SlotPlan } from "./plan_slots.ts";
 import { Prefetch } from "./prefetch.ts";
 import { PullReports } from "./pull_reports.ts";
-import { RepluggedHardware } from "./replugged_hardware.ts";
 import { RequestedRestarts } from "./requested_restarts.ts";
 import { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
 import { hasMissedWindow, missedView } from "./start_deadline.ts";
+import { presentIn } from "./start_order.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
 interface WorkloadLoopOptions {
@@ -95,7 +96,7 @@ export class WorkloadLoop {
   readonly #changes: DeploymentChanges;
   readonly #requested: RequestedRestarts;
   readonly #fullLayers: FullLayers;
-  readonly #hardware: RepluggedHardware;
+  readonly #outdated: OutdatedContainers;
   #saved = Promise.resolve(true);
   /** Brought up to date only when the loop ends: a crash loop must not wear the disk. */
   #keptRestarts: KeptRestarts[] = [];
@@ -129,7 +130,7 @@ export class WorkloadLoop {
     });
     this.#requested = new RequestedRestarts(options, this.#restarts, this.#changes);
     this.#fullLayers = new FullLayers(engine, this.#changes.attempts);
-    this.#hardware = new RepluggedHardware(clock);
+    this.#outdated = new OutdatedContainers(clock, this.#history);
   }
 
   /** Restarts containers in the next pass. Refuses if that does not begin within the time, or the signal aborts first. */
@@ -262,12 +263,12 @@ export class WorkloadLoop {
     if (isAllKnown) this.#volumes.follow(desired.entries);
     if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
     const due = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
-    // This comes before the status, so that a lack of space which the agent can mend holds no rollout.
+    // This comes before the status, so that a lack of space which the agent can fix holds no rollout.
     if (await this.#makeRoom(desired, due, slots)) return true;
     this.#show(desired, plan, trials);
     if (await this.#requested.tend(slots, this.#applyOptions(slots))) return true;
     if (await this.#restarts.tend(slots) || await this.#lateDns.tend(containers, this.#changes.records)) return true;
-    if (await this.#returnHardware(slots.filter(({ owner }) => !trials.has(owner.deploymentId)))) return true;
+    if (await this.#fixOutdated(slots.filter(({ owner }) => !trials.has(owner.deploymentId)))) return true;
     const changed = await this.#apply(desired, { ...plan, slots }, due, signal);
     if (changed === null) return held() !== desired;
     if (changed || slots.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) || due.some(awaitsContainer)) {
@@ -275,6 +276,7 @@ export class WorkloadLoop {
     }
     if (changed) return true;
     this.#show(desired, plan, new Map([...trials, ...this.#changes.trials]));
+    await this.#limitLogs(slots);
     await this.#secrets.prune(desired, this.#changes.records.values(), containers);
     // An image is only known to be unused when both the desired and the actual state are fully known.
     if (isAllKnown && trials.size + this.#changes.trials.size === 0) await this.#prune(containers);
@@ -311,13 +313,12 @@ export class WorkloadLoop {
     }
   }
 
-  /** Restarts the containers whose hardware has been plugged in again. @returns whether there are any */
-  async #returnHardware(slots: readonly SlotPlan[]): Promise<boolean> {
-    const how = { recreate: false, why: "whose hardware has been plugged in again" };
+  /** @returns whether there is a container to restart or recreate */
+  async #fixOutdated(slots: readonly SlotPlan[]): Promise<boolean> {
     const options = this.#applyOptions(slots);
-    const replugged = await this.#hardware.find(slots, options);
-    for (const slot of replugged) await this.#requested.restartSlot(slot, how, slots, options);
-    return replugged.length > 0;
+    const outdated = await this.#outdated.find(slots, options);
+    for (const [slot, remedy] of outdated) await this.#requested.restartSlot(slot, remedy, slots, options);
+    return outdated.size > 0;
   }
 
   /**
@@ -412,6 +413,16 @@ export class WorkloadLoop {
     this.wake();
   }
 
+  async #limitLogs(slots: readonly SlotPlan[]): Promise<void> {
+    const { engine, log } = this.#options;
+    // A job that a repair has removed is listed without an ID.
+    const ids = presentIn(slots).map(({ container }) => container.id).filter((id) => id !== "");
+    await engine.limitLogs(ids).catch((error) => {
+      if (!isFleetError(error)) throw error;
+      log.state("log-limit", "cannot hold a container's log to its limit", { error: errorText(error) }, "warn");
+    });
+  }
+
   async #prune(containers: readonly EngineContainer[]): Promise<void> {
     const { deviceId, engine, formerIds } = this.#options;
     try {
@@ -493,7 +504,7 @@ export class WorkloadLoop {
       failureOf: (slot) => this.#history.failureOf(slot),
       restartsOf: (slot) => this.#restarts.recentOf(slot),
       allRestartsOf: (slot) => this.#restarts.totalOf(slot),
-      tried: (slot) => this.#history.tried(slot),
+      tried: (slot) => this.#history.triesOf(slot) > 0,
       pulling: (slot) =>
         slot.wanted !== undefined && this.#puller.state(slot.key, slot.wanted.image)?.kind === "pulling",
       pullOf: ({ wanted }) => wanted && this.#pullReports.of(wanted.image),

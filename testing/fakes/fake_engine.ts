@@ -21,6 +21,8 @@ interface Made {
   readonly spec: ContainerSpec;
   container: EngineContainer;
   readonly volumes?: readonly AnonymousVolume[];
+  /** The engine's version when it was created, if that was noted. */
+  readonly version?: string;
   isDamaged?: boolean;
   /** The paths in the container whose hardware was unplugged during its run. */
   lostPaths?: readonly string[];
@@ -75,6 +77,8 @@ export class FakeEngine implements ContainerEngine {
   before: (call: number, what: string) => void | Promise<void> = () => {};
   /** Called after each change, before it is answered. */
   after: (call: number, what: string) => void | Promise<void> = () => {};
+  /** A new value stands for an upgrade of Podman. */
+  installedVersion = "4.3.1";
   away = false;
   /** The space left for images and containers, in bytes. */
   free = 1e9;
@@ -88,7 +92,7 @@ export class FakeEngine implements ContainerEngine {
   async version(signal?: AbortSignal): Promise<string> {
     signal?.throwIfAborted();
     await this.#call("version");
-    return "4.3.1";
+    return this.installedVersion;
   }
 
   async lacksMemoryController(): Promise<boolean> {
@@ -139,6 +143,13 @@ export class FakeEngine implements ContainerEngine {
     await this.#call(`look into ${this.#nameOf(id)}`);
     return paths.some((path) => this.#containers.get(id)?.lostPaths?.includes(path));
   }
+
+  async isFromOtherVersion({ id }: EngineContainer): Promise<boolean> {
+    return this.#containers.get(id)?.version !== this.installedVersion;
+  }
+
+  /** Its containers print nothing. */
+  async limitLogs(): Promise<void> {}
 
   async pull(image: string, signal: AbortSignal, options: PullOptions = {}): Promise<string> {
     signal.throwIfAborted();
@@ -212,7 +223,7 @@ export class FakeEngine implements ContainerEngine {
           { name: `anonymous-${this.#ids}-${index}`, target }
       );
       const volumes = mountedVolumes({ ...spec, inheritedVolumes }, declared);
-      this.#containers.set(id, { spec, container, volumes });
+      this.#containers.set(id, { spec, container, volumes, version: this.installedVersion });
       if (spec.network !== undefined) this.networking.ensure(spec.network);
       for (const { source, type } of spec.volumes) if (type === "named") this.volumes.set(source, "named");
       for (const { name } of volumes) this.volumes.set(name, "anonymous");

@@ -9,6 +9,8 @@ export class FakeNetworking implements Networking {
   /** By name. */
   readonly networks = new Map<string, ContainerNetwork>();
   deviceNameServers = ["192.0.2.53"];
+  /** The IDs of the containers whose `host-gateway` no longer leads to the device. */
+  readonly staleGateways = new Set<string>();
   /** The IDs of the containers that last started while the device had no name server. */
   readonly #late = new Set<string>();
   readonly #usedNames: () => (string | undefined)[];
@@ -36,6 +38,10 @@ export class FakeNetworking implements Networking {
 
   nameServers(): Promise<string[]> {
     return Promise.resolve(this.deviceNameServers);
+  }
+
+  hasStaleGateway(id: string): Promise<boolean> {
+    return Promise.resolve(this.staleGateways.has(id));
   }
 
   lacksNameServers(id: string): Promise<boolean> {

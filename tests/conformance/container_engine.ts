@@ -86,6 +86,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       const id = await engine.create(spec(world, "web.app"));
       const made = await only(world, "web.app");
       assertEquals([made.id, made.name, made.phase, made.startedAtS], [id, "web.app", "created", 0]);
+      assertEquals(await engine.isFromOtherVersion(made), false);
       await engine.start(id);
       await engine.start(id);
       const running = await only(world, "web.app");

@@ -1,0 +1,85 @@
+/**
+ * Edits Podman's files, such as those in a volume. The agent's sandbox cannot write there, and Podman has no request that
+ * deletes a file. So a short-lived container makes the edits. It runs the device's own shell on an empty root, because
+ * an image may have no shell.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { object } from "../../contracts/codec.ts";
+import { engineError } from "./engine_error.ts";
+import { anyString } from "./podman_answers.ts";
+import { containerPath, decoded, type PodmanApi } from "./podman_api.ts";
+
+/** The name of the container, and of the empty volume that is its root. */
+const EDITOR = "fleet-volume-editor";
+const PROGRAM_FOLDERS = ["/usr", "/bin", "/lib", "/lib64"];
+
+interface FileEdit {
+  readonly script: string;
+  readonly args?: readonly string[];
+  /** The script finds each as `/volumes/NAME`. */
+  readonly volumes?: readonly string[];
+  /** A file of the device, which the script finds as `/file`. */
+  readonly file?: string;
+}
+
+export class FileEditor {
+  readonly #api: PodmanApi;
+  readonly #machineRoot: string;
+  #lastEdit: Promise<unknown> = Promise.resolve();
+
+  constructor(api: PodmanApi, machineRoot: string) {
+    this.#api = api;
+    this.#machineRoot = machineRoot;
+  }
+
+  /**
+   * Editors run one at a time and use one container name, so each editor removes what a killed agent has left behind.
+   *
+   * @throws `E_ENGINE_*`, also if the script fails
+   */
+  run(what: string, edit: FileEdit): Promise<void> {
+    const running = this.#lastEdit.then(() => this.#run(what, edit));
+    this.#lastEdit = running.catch(() => {});
+    return running;
+  }
+
+  async #run(what: string, edit: FileEdit): Promise<void> {
+    const path = containerPath(EDITOR);
+    const post = (path: string, status: number, body?: unknown) =>
+      this.#api.expect({ what, method: "POST", path, body }, [status]);
+    const remove = async () => {
+      await this.#api.ask({ what, method: "DELETE", path, query: { force: "true", timeout: "0" } });
+      await this.#api.ask({ what, method: "DELETE", path: `/libpod/volumes/${EDITOR}` });
+    };
+    await remove();
+    try {
+      const root = await post("/libpod/volumes/create", 201, { Name: EDITOR });
+      const { Mountpoint } = decoded(what, object({ Mountpoint: anyString }), root);
+      await post("/libpod/containers/create", 201, this.#spec(Mountpoint, edit));
+      await post(`${path}/start`, 204);
+      const code = (await post(`${path}/wait`, 200)).body.trim();
+      if (code !== "0") throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: ${EDITOR} exited with code ${code}`);
+    } finally {
+      await remove();
+    }
+  }
+
+  #spec(rootfs: string, { args = [], file, script, volumes = [] }: FileEdit): Record<string, unknown> {
+    const mounts = PROGRAM_FOLDERS.filter((folder) => existsSync(this.#machineRoot + folder))
+      .map((source) => ({ type: "bind", source, destination: source, options: ["rbind", "ro"] }));
+    if (file !== undefined) mounts.push({ type: "bind", source: file, destination: "/file", options: ["rbind", "rw"] });
+    return {
+      name: EDITOR,
+      rootfs,
+      command: ["/bin/sh", "-c", script, "sh", ...args],
+      env: { PATH: "/usr/bin:/bin" },
+      httpproxy: false,
+      netns: { nsmode: "none" },
+      log_configuration: { driver: "none" },
+      mounts,
+      volumes: volumes.map((Name) => ({ Name, Dest: `/volumes/${Name}` })),
+    };
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * Finds the containers that a change of the device has left behind, and that a restart or a new container would fix:
+ *
+ * - Hardware was unplugged and is back. The kernel makes a new device node, and a container keeps the old, dead one.
+ * - Podman was upgraded, and cannot start what its earlier version has created.
+ * - Podman was upgraded, and the address that its earlier version gave `host-gateway` no longer leads to the device.
+ *
+ * @module
+ */
+import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { namesTakenPort } from "../podman/engine_error.ts";
+import type { EngineContainer } from "../podman/port.ts";
+import { rehearse } from "./apply_change.ts";
+import { type ApplyOptions, StepFailure } from "./apply_steps.ts";
+import { isAwaitedJob, type SlotPlan } from "./plan_slots.ts";
+import type { Remedy } from "./requested_restarts.ts";
+import type { SlotHistory } from "./slot_history.ts";
+import { presentIn } from "./start_order.ts";
+
+/** The shortest time between two checks, in ms. Podman starts a process for each device node. */
+const CHECK_INTERVAL_MS = 10_000;
+/** How many starts in a row must fail before the container itself is suspected. */
+const FAILED_STARTS_MIN = 3;
+
+/** The first pause between restarts for hardware that is lost again at once, in ms. It doubles each time. */
+const REPLUG_PAUSE_MIN_MS = 60_000;
+const REPLUG_PAUSE_MAX_MS = 6 * 60 * 60_000;
+
+const REPLUGGED: Remedy = { recreate: false, why: "whose hardware has been plugged in again" };
+const UNSTARTABLE: Remedy = {
+  recreate: true,
+  why: "that another version of Podman has created, and that do not start",
+};
+const GATEWAY_MOVED: Remedy = { recreate: true, why: `whose ${HOST_GATEWAY} is from an earlier version of Podman` };
+
+type History = Pick<SlotHistory, "failureOf" | "triesOf">;
+
+export class OutdatedContainers {
+  readonly #clock: Clock;
+  readonly #history: History;
+  #nextCheckMs = 0;
+  /** By container ID: the restarts for hardware that have not helped so far. Some programs reset theirs at each start. */
+  #replugs = new Map<string, { readonly count: number; readonly notBeforeMs: number }>();
+
+  constructor(clock: Clock, history: History) {
+    this.#clock = clock;
+    this.#history = history;
+  }
+
+  /** What Podman fails to tell is left for the next call. */
+  async find(slots: readonly SlotPlan[], options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
+    const found = new Map<SlotPlan, Remedy>();
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs < this.#nextCheckMs) return found;
+    this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
+    const present = new Set(presentIn(slots).map(({ container }) => container.id));
+    this.#replugs = new Map([...this.#replugs].filter(([id]) => present.has(id)));
+    for (const slot of slots) {
+      if (slot.state.kind !== "present" || slot.wanted === undefined) continue;
+      const { container } = slot.state;
+      options.onProgress();
+      try {
+        const remedy = container.phase === "running"
+          ? await this.#remedyWhileRunning(container, slot, slots, options)
+          : await this.#remedyWhileDown(container, slot, options);
+        if (remedy !== undefined && await hasAllItNeeds(container, slot, options)) found.set(slot, remedy);
+        if (found.get(slot) === REPLUGGED) this.#noteReplug(container.id);
+      } catch (error) {
+        if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
+      }
+    }
+    return found;
+  }
+
+  /** The new container is of today's version, so this happens once for each upgrade of Podman. */
+  async #remedyWhileDown(container: EngineContainer, slot: SlotPlan, { engine }: ApplyOptions) {
+    const failure = this.#history.failureOf(slot);
+    if (failure?.reason !== "StartFailed" || this.#history.triesOf(slot) < FAILED_STARTS_MIN) return undefined;
+    if (namesTakenPort(failure.error) || failure.missingBytes !== undefined) return undefined;
+    return await engine.isFromOtherVersion(container) ? UNSTARTABLE : undefined;
+  }
+
+  async #remedyWhileRunning(
+    container: EngineContainer,
+    slot: SlotPlan,
+    slots: readonly SlotPlan[],
+    { engine }: ApplyOptions,
+  ) {
+    // A job must not run twice, and one that flashes firmware replugs its hardware on purpose.
+    if (isJob(slot, slots)) return undefined;
+    const { devices = [], extraHosts = [] } = slot.wanted ?? {};
+    const gateway = extraHosts.find(({ address }) => address === HOST_GATEWAY);
+    if (gateway !== undefined && await engine.networking.hasStaleGateway(container.id, gateway.name)) {
+      return GATEWAY_MOVED;
+    }
+    const paths = devices.map(({ source, target = source }) => target);
+    if (paths.length === 0 || !await engine.hasLostHardware(container, paths)) {
+      this.#replugs.delete(container.id);
+      return undefined;
+    }
+    const { notBeforeMs = 0 } = this.#replugs.get(container.id) ?? {};
+    return notBeforeMs <= this.#clock.monotonicMs() ? REPLUGGED : undefined;
+  }
+
+  #noteReplug(id: string): void {
+    const { count = 0 } = this.#replugs.get(id) ?? {};
+    const pauseMs = Math.min(REPLUG_PAUSE_MAX_MS, REPLUG_PAUSE_MIN_MS * 2 ** count);
+    this.#replugs.set(id, { count: count + 1, notBeforeMs: this.#clock.monotonicMs() + pauseMs });
+  }
+}
+
+function isJob({ owner, wanted }: SlotPlan, slots: readonly SlotPlan[]): boolean {
+  const siblings = slots.filter((slot) => slot.owner.deploymentId === owner.deploymentId);
+  return wanted?.restartPolicy === "no" || isAwaitedJob(owner.container, siblings.flatMap((slot) => slot.wanted ?? []));
+}
+
+/**
+ * Without its hardware or one of its paths, a container that runs could not start again, and a new one would be no better
+ * than one that is down. The agent cannot look into `/dev`, but Podman refuses to create such a container.
+ *
+ * @throws {StepFailure} if something is missing
+ */
+async function hasAllItNeeds({ imageId }: EngineContainer, slot: SlotPlan, options: ApplyOptions): Promise<boolean> {
+  return (await options.gate.run(() => rehearse({ ...slot, imageId }, options))).admitted;
+}
