@@ -137,7 +137,7 @@ export function withFirmware(sources: string): string {
   return sources.replaceAll(/^(?:Components:|deb )(?!.*non-free-firmware).* main\b/gm, "$& non-free-firmware");
 }
 
-async function debianSources(suite: string): Promise<{ readonly text: string; readonly extension: string }> {
+export async function debianSources(suite: string): Promise<{ readonly text: string; readonly extension: string }> {
   const own = /^VERSION_CODENAME=(\w+)$/m.exec(await readIfThere("/etc/os-release"))?.[1] ?? "";
   const names = [...Deno.readDirSync(SOURCES_DIRECTORY)].map(({ name }) => name).filter((name) =>
     name.endsWith(".sources")

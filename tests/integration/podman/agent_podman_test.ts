@@ -115,8 +115,9 @@ podmanTest(
     await desired.write([]);
     await untilReported(fixture.operator, []);
     assertEquals((await list()).map(({ name }) => name), ["foreign"]);
-    // A named volume is data: it stays.
-    assertEquals((await podman.podman("volume", "ls", "--quiet")).stdout.trim(), "kept");
+    // The named volume stays for good, and the image's own waits for the deployment's return.
+    const left = (await podman.podman("volume", "ls", "--quiet")).stdout.trim().split("\n");
+    assertEquals([left.length, left.includes("kept")], [2, true]);
     assertEquals(await agent.stop(), 0);
   },
 );

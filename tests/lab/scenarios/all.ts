@@ -23,6 +23,7 @@ import { NOT_READY } from "./not_ready.ts";
 import { ONE_IMAGE } from "./one_image.ts";
 import { PODMAN } from "./podman.ts";
 import { PODMAN_ENGINE } from "./podman_engine.ts";
+import { PODMAN_UPGRADES } from "./podman_upgrades.ts";
 import { POWER_CUTS } from "./power_cuts.ts";
 import { PRODUCTION_GUIDE } from "./production.ts";
 import { BEHIND_A_PROXY } from "./proxy.ts";
@@ -70,6 +71,7 @@ export const SCENARIOS: readonly Scenario[] = [
   COMPOSE_STACK,
   ...REBOOTS,
   ...RECOVERY,
+  ...PODMAN_UPGRADES,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,
   ...UPDATER_PACKAGES,

@@ -1,0 +1,48 @@
+/**
+ * The packages that take a lab device from Debian 12 to 13. A device has no route to a mirror, so this machine's apt
+ * downloads them for it, once.
+ *
+ * @module
+ */
+import { runProgram } from "../../testing/run_program.ts";
+import { debianSources, imagePath } from "./lab_image.ts";
+import { makeRunFolder, removeRunFolder } from "./run_folder.ts";
+
+/** The path of a flat apt repository with all that the upgrade and these packages need. */
+export async function debian13Repository(packages: readonly string[]): Promise<string> {
+  const image = imagePath("debian-12");
+  const path = `${image}.to-debian-13`;
+  if (await Deno.stat(path).then(() => true, () => false)) return path;
+  const work = await makeRunFolder();
+  try {
+    const { extension, text } = await debianSources("trixie");
+    for (const folder of ["sources", "lists/partial", "debs/partial"]) {
+      await Deno.mkdir(`${work}/${folder}`, { recursive: true });
+    }
+    await Deno.writeTextFile(`${work}/sources/debian.${extension}`, text);
+    const options = [
+      "Dir::Etc::SourceList=/dev/null",
+      `Dir::Etc::SourceParts=${work}/sources`,
+      `Dir::State=${work}`,
+      `Dir::State::Lists=${work}/lists`,
+      `Dir::State::status=${image}/var/lib/dpkg/status`,
+      `Dir::Cache=${work}`,
+      `Dir::Cache::Archives=${work}/debs`,
+      "Debug::NoLocking=true",
+      "APT::Sandbox::User=root",
+    ].flatMap((option) => ["-o", option]);
+    await runProgram("apt-get", [...options, "-qq", "update"]);
+    const download = ["-qq", "--download-only", "--no-install-recommends", "full-upgrade", ...packages];
+    await runProgram("apt-get", [...options, ...download]);
+    await runProgram("sh", [
+      "-c",
+      'cd "$1" && rm -r partial && apt-ftparchive packages . >Packages',
+      "sh",
+      `${work}/debs`,
+    ]);
+    await Deno.rename(`${work}/debs`, path);
+  } finally {
+    await removeRunFolder(work);
+  }
+  return path;
+}
