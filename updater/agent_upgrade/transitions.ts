@@ -179,6 +179,11 @@ const RESTARTING: State = {
 /** Only a repair moves a quarantined device, and only READY from the chosen binary lifts the quarantine. */
 const ROLLBACK_FAILED: State = {
   RepairRequested: (now, { atMs, path }) => [{ ...now, previousPath: path, updatedAt: instantAt(atMs) }, STOP],
+  // The rollback went to a damaged file, so the updater repairs the device with the agent before that one.
+  AgentDamaged: (now, event) => [
+    { ...now, previousPath: event.path, finding: damage(event), updatedAt: instantAt(event.atMs) },
+    STOP,
+  ],
   ServiceStopped: (now) => [now, select(now.previousPath)],
   // The stop may still complete, which would leave the device without an agent.
   StopFailed: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
@@ -210,7 +215,7 @@ export function transition(record: UpdaterRecord, event: Timed<AgentEvent>): Age
   const isAtRest = now === null || stateOf(now) === AT_REST;
   if (event.kind === "AttemptAccepted") return isAtRest ? begin(record, event) : { record };
   if (event.kind === "AgentAbandoned") return isAtRest ? abandon(record, event, chosenByRoot(event)) : { record };
-  if (event.kind === "AgentDamaged") return isAtRest ? abandon(record, event, damage(event)) : { record };
+  if (event.kind === "AgentDamaged" && isAtRest) return abandon(record, event, damage(event));
   if (now === null) return { record };
   const [next, effect] = applyRow<Transaction, AgentEvent, Next>(stateOf(now), now, event) ?? [now];
   if (next === now) return { record, effect };

@@ -36,7 +36,9 @@ export async function replaceDamagedAgent(context: DamageContext, signal: AbortS
   const { record } = machine;
   const { transaction } = record;
   const commit = lastCommit(record);
-  if (transaction === null || commit === undefined || isActive(record) || isQuarantined(record)) return;
+  if (transaction === null || commit === undefined || isActive(record)) return;
+  // A quarantine is root's to end, unless the rollback has failed on the committed agent.
+  if (isQuarantined(record) && ![commit.path, commit.previous?.path].includes(transaction.previousPath)) return;
   if (await selectedPath(context) !== commit.path || !await isDamaged(fs, commit, signal)) return;
   const { previous } = commit;
   if (previous === undefined || await isDamaged(fs, previous, signal)) {

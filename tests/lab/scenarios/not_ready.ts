@@ -133,6 +133,18 @@ const damagedAgent: Scenario = {
     assertEquals((await publishedStatus(lab))?.reason, "AgentDamaged");
     await assertSound(lab, "1.0.0");
     await assertEnd(lab, await lab.release({ version: "2.0.0" }), { version: "2.0.0", phase: "complete" });
+
+    // The running agent keeps its intact file, so this damage shows only when a rollback starts it again.
+    await device.sh(`cd ${paths.binariesDirectory} && head -c 4096 fleet-agent-v2.0.0 >short && chmod 755 short
+      mv short fleet-agent-v2.0.0`);
+    await lab.behave({ "3.0.0": { exitCode: 1 } });
+    const { attemptId } = await lab.release({ version: "3.0.0" });
+    const isReported = async () => {
+      const status = await publishedStatus(lab);
+      return status?.attemptId === attemptId && status.phase === "failed" && status.reason === "AgentDamaged";
+    };
+    await waitUntil("the second report", isReported, 180_000);
+    await assertSound(lab, "1.0.0");
   },
 };
 

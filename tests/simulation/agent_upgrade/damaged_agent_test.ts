@@ -14,7 +14,7 @@ import {
   type Scenario,
   type SimulatedDevice,
 } from "../../../testing/updater/simulated_device.ts";
-import { agentBinary } from "../../../testing/updater/simulated_service.ts";
+import { type AgentBehaviour, agentBinary } from "../../../testing/updater/simulated_service.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 
 const GOOD: Scenario = { name: "good", candidate: "ready", ends: "complete" };
@@ -28,8 +28,13 @@ async function upgraded(): Promise<SimulatedDevice> {
 }
 
 /** Sends an attempt for a version whose file is already in place. */
-async function attemptNext(device: SimulatedDevice, targetVersion: string, probe: "passes" | "fails"): Promise<void> {
-  const bytes = agentBinary(targetVersion);
+async function attemptNext(
+  device: SimulatedDevice,
+  targetVersion: string,
+  probe: "passes" | "fails",
+  behaviour?: AgentBehaviour,
+): Promise<void> {
+  const bytes = agentBinary(targetVersion, behaviour);
   await replaceFile(device.disk, binaryPath(PATHS, targetVersion), bytes, { mode: 0o755 });
   const artifact = { ...sampleAttempt().artifact, sha256: sha256Hex(bytes) };
   const attempt = sampleAttempt({ attemptId: "4b9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f", targetVersion, artifact });
@@ -97,6 +102,15 @@ Deno.test("a damaged agent is replaced although a later attempt has failed", asy
   assertEquals(await afterCheck(device), "1.0.0 failed AgentDamaged");
   const { transaction } = await JournalStore.read(device.disk, PATHS);
   assertObjectMatch({ ...transaction?.attempt }, { deviceId: "device-1", targetVersion: "2.0.0" });
+});
+
+Deno.test("an agent whose damage first shows in a rollback is replaced, which ends the quarantine", async () => {
+  const device = await upgraded();
+  await damageAgent(device.disk, "2.0.0");
+  await attemptNext(device, "3.0.0", "passes", "exits-1");
+  assertEquals((await JournalStore.read(device.disk, PATHS)).transaction?.phase, "rollback-failed");
+  assertEquals(await afterCheck(device), "1.0.0 failed AgentDamaged");
+  assertEquals(device.process.running, { version: "1.0.0" });
 });
 
 Deno.test("a damaged agent stays if the previous one is damaged or gone", async () => {
