@@ -241,7 +241,12 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
     await note(terminal, `warning: no auth callout admits keys, so no device can join yet; start it, or ${RENEW}`);
   }
   if (groups.length === 0) await note(terminal, "warning: without --group, nothing will target its devices");
-  else for (const text of await groupWarnings(core, groups, runner)) await note(terminal, `warning: ${text}`);
+  const unused = await groupWarnings(core, groups, runner);
+  for (const text of unused) await note(terminal, `warning: ${text}`);
+  if (unused.length > 0) {
+    const revoke = shell`fleetctl token revoke ${id}`;
+    await note(terminal, `a token's groups cannot be edited; to correct one, run '${revoke}' and create another token`);
+  }
   if (servers.every((url) => /\/\/(?:localhost|127\.[\d.]+|\[::1\])(?:[:/]|$)/.test(url))) {
     await note(terminal, `warning: only this machine reaches ${servers[0]}; --device-server names another address`);
   } else await note(terminal, `devices will connect to ${servers.join(", ")}; --device-server names other addresses`);
@@ -252,6 +257,7 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
 
 /** None if the resources cannot be read, which a token does not need. */
 async function groupWarnings(core: BusCore, groups: readonly string[], runner: CommandRunner): Promise<string[]> {
+  if (groups.length === 0) return [];
   try {
     using fleet = await runner.fleetOn(core);
     return fleet.isStoreUnused ? [] : await unusedGroupWarnings(groups, fleet.store);
