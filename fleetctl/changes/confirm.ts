@@ -38,8 +38,10 @@ export function readFleet(
 
 interface ReviewOptions extends ChangeOptions {
   readonly neverRemoves?: true;
-  /** Completes "This would …". It is worth a question even if no device would change anything. */
+  /** What the command does to the resources themselves. Completes "This would …". */
   readonly directEffect?: string | undefined;
+  /** Whether the change is worth a question even if no device would change anything. */
+  readonly alwaysAsks?: boolean;
 }
 
 /**
@@ -57,7 +59,7 @@ export async function reviewChange<K extends ResourceKind>(
   context: CommandContext,
 ): Promise<FleetImpact | undefined> {
   const { terminal } = context;
-  const { directEffect, dryRun, kind, names, neverRemoves } = options;
+  const { alwaysAsks, directEffect, dryRun, kind, names, neverRemoves } = options;
   if (!dryRun && !willAsk(options, terminal)) {
     if (!neverRemoves) await noteRemovals(await countRemovals(options, change, context), terminal);
     return undefined;
@@ -67,7 +69,7 @@ export async function reviewChange<K extends ResourceKind>(
   const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
   const action = `${verb} ${partialList(shown, named.size)}`;
   const lines = startLines(effectiveStarts(impact), terminal.paint, named.size === 1 ? shown[0] : undefined);
-  if (dryRun || directEffect !== undefined || hasEffect(impact)) {
+  if (dryRun || alwaysAsks || hasEffect(impact)) {
     const effects = directEffect === undefined ? impactText(impact) : `${directEffect}, and ${impactText(impact)}`;
     const effect = dryRun ? `${effects} ${GROUPS_CAVEAT}` : effects;
     await reviewConsequence({ action, effect, details: lines }, options, terminal);

@@ -135,13 +135,13 @@ async function review(old: Device, fresh: Holder, plan: Handover, options: Optio
   const warn = (text: string) => note(terminal, `warning: ${text}`);
   const login = passwordFolder === undefined ? "key" : "password";
   const isOnline = !plan.isDone && revokedAt === undefined && await isHeard(old, context);
-  const endsLogin = passwordFolder !== undefined || replaced.some(({ record }) => record.state === "admitted");
-  if (isOnline && endsLogin) {
-    const why = `it is online, and this would lock out its ${login} for good`;
+  if (isOnline) {
+    const why = "it is online, and this would give its name and secrets to another machine";
     requireConfirmation(`replace ${qualifiedName("Device", name)}`, why, options, terminal);
+    await warn(`${name} is still listed as online; check its name`);
   }
-  if (isOnline) await warn(`${name} is still listed as online; check its name`);
-  if (replaced.length === 0 && passwordFolder === undefined) {
+  const canLockOut = replaced.length > 0 || passwordFolder !== undefined;
+  if (!canLockOut) {
     await warn(`${name} has no key; if it has a user at an issuer, deactivate that; if a password, ${WITH_FOLDER}`);
   }
   if (revokedAt !== undefined) {
@@ -156,8 +156,10 @@ async function review(old: Device, fresh: Holder, plan: Handover, options: Optio
   });
   const removals = await countRemovals({ kind: "Device", names: [fresh.id] }, asOld, context);
   const effects = [
-    `lock out the old ${login} of ${name} for good`,
-    ...isOnline ? ["disconnect the machine that is online under that name"] : [],
+    canLockOut
+      ? `lock out the old ${login} of ${name} for good`
+      : "let two machines use that name while the old login works",
+    ...isOnline && canLockOut ? ["disconnect the machine that is online under that name"] : [],
     ...spec.retired === undefined ? [] : ["reinstate the name"],
     ...removals === 0 ? [] : [removalText(removals)],
   ];

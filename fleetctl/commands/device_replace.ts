@@ -7,6 +7,7 @@ import type { Command } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
+import { joined } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { isPlacedOn } from "../../fleet/placement.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
@@ -38,7 +39,7 @@ and the old key is refused permanently. If the old device has a password, run th
 has the control plane's folder (--dir), so that it can delete the password.
 
 Without a terminal, the command needs --yes to change a label of a new device that runs deployments, or to
-lock out an old device that is online.
+take the name of an old device that is online.
 Exit code 10 means that the replacement is not finished; the output says what is left to do.`;
 
 export function addReplace(device: Command, runner: CommandRunner): void {
@@ -92,8 +93,8 @@ async function replaceCommand(
     device.metadata.name === from
       ? changed(device, retire)
       : { ...device, metadata: { ...device.metadata, labels }, spec };
-  const directEffect = relabeling && `retire ${from}, ${relabeling}`;
-  await reviewChange("Swap", { ...options, kind: "Device", names: [from, to], directEffect }, after, context);
+  const review = { directEffect: joined([`retire ${from}`, relabeling]), alwaysAsks: relabeling !== undefined };
+  await reviewChange("Swap", { ...options, ...review, kind: "Device", names: [from, to] }, after, context);
   if (dryRun) {
     for (const secret of kept) {
       await terminal.out(`${secretText(secret)} would be passed on, unless ${to} has its own\n`);

@@ -112,3 +112,13 @@ Deno.test("replace needs no --yes if the successor runs nothing, has never repor
   await fleet.device("d4", ["edge"], undefined, { site: "stock" });
   assertEquals((await runLine(fleet, "device replace d3 d4")).code, EXIT.ok);
 });
+
+Deno.test("replace says that it retires the old device, but a script needs no --yes for that", async () => {
+  const { fleet } = await openSites();
+  await fleet.device("d3", ["edge"], sampleDeviceStatus(), { site: "north", floor: "1" });
+  await fleet.deployment("web");
+  const terminal = Object.assign(new MemoryTerminal(), { answer: false });
+  await runLine(fleet, "device replace d1 d3", { terminal });
+  assertStringIncludes(terminal.questions.join(), "This would retire d1, and remove containers from 1 device");
+  assertEquals((await runLine(fleet, "device replace d1 d3")).code, EXIT.ok);
+});

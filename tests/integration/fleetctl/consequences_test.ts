@@ -78,7 +78,11 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   "device reinstate": { harmless: (shop) => shop.retiredDevice() },
   "device replace": [
     { args: "d1 d9", says: FROM_ONE },
-    { args: async (shop) => `d1 ${await shop.waitingDevice()} --keep-name`, says: /lock out the old key of d1/ },
+    {
+      args: async (shop) => `${await shop.deviceWithKey()} ${await shop.waitingDevice()} --keep-name`,
+      says: /lock out the old key of d1/,
+    },
+    { args: async (shop) => `d2 ${await shop.waitingDevice()} --keep-name`, says: /let two machines use that name/ },
   ],
   "device reboot": { harmless: "d1" },
   "device meter": { harmless: "d1" },
@@ -269,6 +273,11 @@ async function openShop(plane: Awaited<ReturnType<typeof startControlPlane>>) {
       await (await bus.bucket(BUCKETS.deviceInfo)).put(deviceId, bytesOf({ ...info, startedAt: at, updatedAt: at }));
       const reports = await bus.bucket(BUCKETS.deploymentStatus);
       await reports.put(`${deviceId}.${header.deploymentId}`, bytesOf(report));
+    },
+    async deviceWithKey() {
+      const joined = { fleetId: "0".repeat(32), tokenId: "0".repeat(8), since: new Date().toISOString() };
+      await KEYS.write(logins, "UOLD", { ...joined, deviceId: "d1", state: "admitted" });
+      return "d1";
     },
     async waitingDevice() {
       const joined = { fleetId: "0".repeat(32), tokenId: "0".repeat(8), since: new Date().toISOString() };

@@ -10,6 +10,7 @@ import { CALLOUT_HEARTBEAT_KEY, KEYS, REVOCATIONS } from "../../../fleet/logins/
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
+import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { asAdmin, fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startOperator } from "../../../testing/operator/start_operator.ts";
 import { JoiningDevice } from "../../../testing/servers/identity/joining_device.ts";
@@ -35,7 +36,7 @@ Deno.test("a reflashed device", async (t) => {
   const setSecret = (name: string) => succeeds(`${ctl} secret set ${name} --device pump-7 --from-file ${plane.caFile}`);
   const keepName = (id: string) => `${ctl} device replace pump-7 ${id} --keep-name`;
 
-  let current = await JoiningDevice.withToken(plane, "--group dock --uses 9 --require-approval");
+  let current = await JoiningDevice.withToken(plane, "--group dock --uses 10 --require-approval");
   const { file } = current;
   await succeeds(`${ctl} device approve ${await current.waitsAs()} --as pump-7 --group pumps --label site=harbour`);
   await current.join();
@@ -112,7 +113,7 @@ Deno.test("a reflashed device", async (t) => {
     await heartbeats.put("pump-7", bytesOf(JSON.stringify({ ...beat, at: new Date().toISOString() })));
     const successor = new JoiningDevice(plane, file);
     const id = await successor.waitsAs();
-    await fails(keepName(id), 2, "it is online, and this would lock out its key for good", "--yes");
+    await fails(keepName(id), 2, "it is online, and this would give its name and secrets to another machine", "--yes");
     await fails(`${keepName(id)} --dry-run`, 0, "disconnect the machine that is online");
     await (await current.logIn()).close();
     await succeeds(`${keepName(id)} --yes`);
@@ -123,6 +124,20 @@ Deno.test("a reflashed device", async (t) => {
     await succeeds(keepName(await next.waitsAs()));
     await assertHandedTo(next);
     await heartbeats.delete("pump-7");
+  });
+
+  await t.step("needs --yes to take the name of an online device that has no key", async () => {
+    const store = new EmbeddedStore(await admin.bucket(BUCKETS.resources));
+    const created = await store.create("Device", { name: "pump-8", labels: {}, spec: { groups: ["pumps"] } });
+    assert(created.ok);
+    await store.replaceStatus("Device", "pump-8", sampleDeviceStatus(), created.resource.metadata.resourceVersion);
+    const successor = new JoiningDevice(plane, file);
+    const id = await successor.waitsAs();
+    const replace = `${ctl} device replace pump-8 ${id} --keep-name`;
+    await fails(replace, 2, "it is online, and this would give its name and secrets to another machine");
+    assertEquals(await successor.waitsAs(), id);
+    await succeeds(`${replace} --yes`);
+    assertEquals(await eventually("its name", () => successor.join()), "pump-8");
   });
 
   await t.step("keeps its predecessor out through a revocation and its undoing, and through a restore", async () => {
