@@ -19,15 +19,15 @@ export function removalProblem({ devices, removeAt }: RetainedDevices, targets: 
 
 /** Why the edit looked like a typo. It speaks of the past, because devices may have begun to match since. */
 export function removalCause({ spec, status }: FleetDeployment): string {
-  if (!status?.targets) {
-    return "No device was in one of its allowedGroups and matched its targetSelector; check their spelling";
-  }
   const labels = Object.entries(spec.targetSelector.matchLabels ?? {})
-    .filter(([key, value]) => status.placement?.matchLabels?.[key] !== value)
+    .filter(([key, value]) => status?.placement?.matchLabels?.[key] !== value)
     .map(([key, value]) => `${key}=${value}`);
-  const added = [...addedGroups(spec, status.placement), ...labels];
+  const added = [...addedGroups(spec, status?.placement), ...labels];
   const names = added.length > 0 ? someNames(added) : "its allowedGroups and targetSelector";
-  return `The edit named a group or label that matched no device; check the spelling of ${names}`;
+  const cause = status?.targets
+    ? "The edit named a group or label that matched no device"
+    : "No device matched its groups and labels";
+  return `${cause}; check the spelling of ${names}`;
 }
 
 /** `Stalled` makes Helm and Flux fail, and roll the edit back if they are set to. */

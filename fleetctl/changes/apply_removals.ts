@@ -15,7 +15,7 @@ import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { type DeploymentImpact, fleetImpact } from "./impact.ts";
-import { groupsOf, misspelledGroups } from "./misspelled_groups.ts";
+import { groupsOf, misspelledGroups, misspelledLabels } from "./misspelled_groups.ts";
 import { byName, type FleetState, inWriteOrder, keyOf, ofKind, whyOutdated } from "./plan.ts";
 import { planAll, removalText } from "./preview.ts";
 import { type ChangeOptions, reviewConsequence, willAsk } from "./question.ts";
@@ -48,18 +48,36 @@ export async function reviewRemovals(
   const retargeted = byName(retargetedBy(applied, before));
   const narrowed = losses.filter(({ deployment }) => retargeted.has(deployment));
   for (const text of typoWarnings(narrowed, after)) await note(terminal, text);
+  const shown = delayed.filter(({ stored }) => losses.some(({ deployment }) => deployment === stored.metadata.name));
   if (isAsked) {
     const details = losses.map((loss) =>
       lossLine(loss, retargeted.size > 0 ? loss.targets : targetsLeft(loss, before))
     );
-    const consequence = { action: "Apply", effect: removalText(removals), details };
-    await reviewConsequence(consequence, options, terminal);
-  } else await noteRemovals(removals, terminal);
-  if (options.yes) return withConfirmations(inputs, delayed);
-  const shown = delayed.filter(({ stored }) => losses.some(({ deployment }) => deployment === stored.metadata.name));
-  if (isAsked) return withConfirmations(inputs, shown);
+    const when = shown.length > 0 ? " now, without the hour in which you could undo the edit" : "";
+    await reviewConsequence({ action: "Apply", effect: removalText(removals) + when, details }, options, terminal);
+    return withConfirmations(inputs, shown);
+  }
+  if (options.yes || shown.length === 0) {
+    await noteRemovals(removals, terminal);
+    return options.yes ? withConfirmations(inputs, delayed) : inputs;
+  }
+  const atOnce = removalsAtOnce(applied, shown, before, fleet.nowMs());
+  await noteRemovals(atOnce, terminal);
+  if (removals > atOnce) await note(terminal, `after a delay, this will ${removalText(removals - atOnce)}`);
   for (const { stored, warning } of shown) await note(terminal, `warning: ${keyOf(stored)}: ${warning}`);
   return inputs;
+}
+
+/** The number of devices that lose containers even while the delayed edits are not in force. */
+function removalsAtOnce(
+  inputs: readonly ManifestInput[],
+  delayed: readonly DelayedRemoval[],
+  before: FleetState,
+  nowMs: number,
+): number {
+  const waiting = delayed.filter(({ stored }) => !hasEarlierOperator(stored)).map(({ stored }) => keyOf(stored));
+  const inForce = inputs.filter(({ kind, name }) => !waiting.includes(qualifiedName(kind, name)));
+  return fleetImpact(before, planAll(inForce, before).after, [], nowMs).removals ?? 0;
 }
 
 /** A removal that waits for an hour unless it is confirmed. */
@@ -118,8 +136,10 @@ function waitText(stored: FleetDeployment, cause: string): string {
     return `${cause}, and an operator of an earlier release removes its containers at once`;
   }
   const undo = shell`fleetctl deployment undo ${stored.metadata.name}`;
-  return `${cause}, so the removal is delayed: without --yes, its containers stay for an hour, ` +
-    `in which '${undo}' keeps them`;
+  // Another edit does not move the deadline of a removal that waits already.
+  const removeAt = pendingRemoval(stored)?.removeAt;
+  const stay = removeAt === undefined ? "for an hour, in which" : `only until ${removeAt}, before which`;
+  return `${cause}, so the removal is delayed: without --yes, its containers stay ${stay} '${undo}' keeps them`;
 }
 
 /** The stored deployments that get other targets, or whose removal waits already. */
@@ -160,14 +180,16 @@ function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly
   });
 }
 
-/** A misspelled group is the usual cause of an unintended removal, so the warning comes before the question. */
+/** A misspelled group or label is the usual cause of an unintended removal, so the warning comes before the question. */
 function typoWarnings(losses: readonly DeploymentImpact[], after: FleetState): string[] {
-  const groups = groupsOf(ofKind(after, "Device"));
+  const devices = ofKind(after, "Device");
+  const groups = groupsOf(devices);
   return ofKind(after, "FleetDeployment")
     .filter(({ metadata }) => losses.some(({ deployment }) => deployment === metadata.name))
-    .flatMap((one) =>
-      misspelledGroups(one.spec.allowedGroups, groups).map((text) => `warning: ${keyOf(one)}: ${text}`)
-    );
+    .flatMap((one) => {
+      const typos = [...misspelledGroups(one.spec.allowedGroups, groups), ...misspelledLabels(one.spec, devices)];
+      return typos.map((text) => `warning: ${keyOf(one)}: ${text}`);
+    });
 }
 
 /** For an impact that covers only some devices. Undefined if no status has counted all targets. */

@@ -1,9 +1,11 @@
 /**
- * Finds the typo in a list of groups.
+ * Finds the typo in the groups and labels that select devices.
  *
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
+import type { PlacementRule } from "../../contracts/placement.ts";
+import { nearestName } from "../../lib/manifest/nearest_name.ts";
 import { suggestion } from "../arguments.ts";
 
 export function groupsOf(devices: readonly Device[]): string[] {
@@ -19,4 +21,21 @@ export function misspelledGroups(given: readonly string[], known: readonly strin
     const hint = known.includes(group) ? "" : suggestion(group, known);
     return hint === "" ? [] : [`no device is in group ${group}${hint}`];
   });
+}
+
+/** The same for a selector's labels, in which either the key or the value may be misspelled. */
+export function misspelledLabels({ targetSelector }: PlacementRule, devices: readonly Device[]): string[] {
+  return Object.entries(targetSelector.matchLabels ?? {}).flatMap(([key, value]) => {
+    if (devices.some(({ metadata }) => metadata.labels?.[key] === value)) return [];
+    const labels = devices.flatMap(({ metadata }) => Object.entries(metadata.labels ?? {}));
+    const knownKey = closest(key, labels.map(([one]) => one));
+    if (knownKey === undefined) return [];
+    const knownValue = closest(value, labels.filter(([one]) => one === knownKey).map(([, one]) => one));
+    if (knownValue === undefined) return [];
+    return [`no device has the label ${key}=${value}; did you mean ${knownKey}=${knownValue}?`];
+  });
+}
+
+function closest(name: string, known: readonly string[]): string | undefined {
+  return known.includes(name) ? name : nearestName(name, [...new Set(known)]);
 }

@@ -19,7 +19,7 @@ import { collect, outputOption, type OutputOptions } from "../arguments.ts";
 import { delayedRemovals, reviewRemovals } from "../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../changes/batch.ts";
 import { confirmTasks, readFleet, warnOfOldOperator } from "../changes/confirm.ts";
-import { groupsOf, misspelledGroups } from "../changes/misspelled_groups.ts";
+import { groupsOf, misspelledGroups, misspelledLabels } from "../changes/misspelled_groups.ts";
 import {
   type ApplyResult,
   type FleetState,
@@ -175,11 +175,13 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   });
   const wanted = inputs.map((input, index) => ({ ...input, ...mended[index]?.wanted }) as ManifestInput);
   const { after, impact, tasks, schedules, ...preview } = await predictApply(wanted, before, context);
-  const unset = await unsetSecretWarnings(wanted, ofKind(after, "Device"), context.fleet);
-  const groups = groupsOf(ofKind(after, "Device"));
+  const devices = ofKind(after, "Device");
+  const unset = await unsetSecretWarnings(wanted, devices, context.fleet);
+  const groups = groupsOf(devices);
   const typos = wanted.map(({ spec }) => {
     const placed = "template" in spec ? spec.template : spec;
-    return "allowedGroups" in placed ? misspelledGroups(placed.allowedGroups, groups) : [];
+    if (!("allowedGroups" in placed)) return [];
+    return [...misspelledGroups(placed.allowedGroups, groups), ...misspelledLabels(placed, devices)];
   });
   const delayed = delayedRemovals(wanted, before, context.fleet.nowMs());
   const results = preview.results.map((planned, index) => {

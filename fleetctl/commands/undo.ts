@@ -7,16 +7,18 @@ import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
 import type { AppliedPlacement } from "../../contracts/removal.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { fieldChanges } from "../../fleet/display/field_changes.ts";
-import { joined } from "../../fleet/display/format.ts";
+import { counted, joined } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { labelPairs } from "../../fleet/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { type Content, contentOf, contentText, isSameVersion, versionOf } from "../../fleet/history/content.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
 import { type Destination, destinationOf, readWayBack } from "../../fleet/history/way_back.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { explainChanges } from "../../fleet/history/changes.ts";
-import { isSamePlacement } from "../../fleet/placement.ts";
+import { isPlacedOn, isSamePlacement } from "../../fleet/placement.ts";
 import { ruleOf } from "../../fleet/removal.ts";
 import { wentWell } from "../../fleet/rollout/history.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -87,11 +89,12 @@ async function undoCommand(
   const seen = await fleet.store.get(kind, name);
   if (seen === null) return await notFound(kind, name, context);
   const placement = await placementToRestore(seen, context);
-  if (placement === undefined && hasNoTargets(seen)) {
+  const loss = placement === undefined ? await lostTargets(seen, context) : undefined;
+  if (loss !== undefined) {
     const limit = "undo restores targets only until their containers are removed";
-    await note(terminal, `warning: ${subject} targets no device, and ${limit}; apply the earlier manifest for that`);
+    await note(terminal, `warning: ${subject} ${loss}, and ${limit}; apply the earlier manifest for that`);
   }
-  const record = await choose(seen, to, placement, fleet);
+  const record = await choose(seen, { to, placement, hasLostTargets: loss !== undefined }, fleet);
   const content = record?.content ?? contentOf(seen.spec);
   const isResumed = record !== undefined && seen.spec.paused;
   const fields = { ...content, ...placement && ruleOf(placement), ...isResumed && { paused: false } };
@@ -106,7 +109,7 @@ async function undoCommand(
   const changes = fieldChanges(seen.spec, wanted, "spec").map((change) => changeLine(change, paint));
   const preview = [...changes, ...losses, ...starts];
   const destinations = [
-    placement && `the targets of generation ${placement.generation}`,
+    placement && `the targets of generation ${placement.generation} (${targetsText(placement)})`,
     record && `${printable(contentText(content))} of generation ${record.generation}`,
   ];
   const effect = `back to ${joined(destinations, " and ")}`;
@@ -156,8 +159,40 @@ async function placementToRestore(resource: StagedResource, context: CommandCont
   return predictRemoval(resource, devices, context.fleet.nowMs()).reason === undefined ? undefined : placement;
 }
 
-function hasNoTargets({ kind, metadata, status }: StagedResource): boolean {
-  return kind === "FleetDeployment" && status?.targets === 0 && status.observedGeneration === metadata.generation;
+function targetsText({ allowedGroups, matchLabels }: AppliedPlacement): string {
+  const labels = joined(labelPairs(matchLabels));
+  return `groups: ${allowedGroups.join(", ")}${labels === undefined ? "" : `; labels: ${labels}`}`;
+}
+
+/**
+ * Says which targets a deployment has lost since it got its workload. The user may then want to undo that edit rather
+ * than the workload.
+ */
+async function lostTargets(resource: StagedResource, context: CommandContext): Promise<string | undefined> {
+  if (resource.kind !== "FleetDeployment") return undefined;
+  const { metadata, status } = resource;
+  if (status?.targets === 0 && status.observedGeneration === metadata.generation) return "targets no device";
+  const { uid } = resourceIdentity(metadata);
+  const { found } = await context.fleet.deploymentChanges(metadata.name);
+  // The edit that brought the workload may have changed the targets too, so the spec before that edit counts.
+  const since = workloadGenerationOf(resource) - 1;
+  const earlier = found
+    .filter((change) => change.uid === uid && change.generation >= since)
+    .flatMap(({ generation, previous, spec }) => generation > since ? [previous, spec] : [spec])
+    .filter((spec) => spec !== undefined)
+    .filter((spec) => !isSamePlacement(spec, resource.spec));
+  if (earlier.length === 0) return undefined;
+  const lost = ofKind(await readFleet(["Device"], context), "Device")
+    .filter((device) => !isPlacedOn(resource, device) && earlier.some((spec) => isPlacedOn({ spec }, device)));
+  return lost.length === 0 ? undefined : `lost ${counted(lost.length, "device")} through an edit of its targets`;
+}
+
+interface Situation {
+  /** The generation that the user has named. */
+  readonly to: number | undefined;
+  /** The targets that the undo restores. */
+  readonly placement: AppliedPlacement | undefined;
+  readonly hasLostTargets: boolean;
 }
 
 /**
@@ -166,12 +201,13 @@ function hasNoTargets({ kind, metadata, status }: StagedResource): boolean {
  */
 async function choose(
   resource: StagedResource,
-  to: number | undefined,
-  placement: AppliedPlacement | undefined,
+  { hasLostTargets, placement, to }: Situation,
   fleet: FleetAccess,
 ): Promise<Choice | undefined> {
   if (to !== undefined) return await rolloutAt(to, resource, fleet);
-  if (placement === undefined || resource.kind !== "FleetDeployment") return await lastGood(resource, fleet);
+  if (placement === undefined || resource.kind !== "FleetDeployment") {
+    return await lastGood(resource, hasLostTargets, fleet);
+  }
   if (!hasNewerWorkload(resource)) return undefined;
   // A workload that came with the edit may have become stable on the targets that remain.
   const { stable } = await readWayBack(resource, fleet);
@@ -193,7 +229,7 @@ function historyCommand({ kind, metadata: { name } }: StagedResource): string {
 }
 
 /** @throws {FleetError} `E_STATE` if there is no rollback target */
-async function lastGood(resource: StagedResource, fleet: FleetAccess): Promise<Choice> {
+async function lastGood(resource: StagedResource, hasLostTargets: boolean, fleet: FleetAccess): Promise<Choice> {
   const { kind, metadata: { name }, spec } = resource;
   const { contentNoun, noun } = STAGED[kind];
   const { lastGood, problem } = await readWayBack(resource, fleet);
@@ -204,6 +240,8 @@ async function lastGood(resource: StagedResource, fleet: FleetAccess): Promise<C
     const advice = `choose one from ${historyCommand(resource)} with --to`;
     throw refusal(resource, `no stable ${contentNoun} is left to go back to; ${advice}`);
   }
+  // Whoever wants the lost targets back must not be told to delete the deployment.
+  if (hasLostTargets) throw refusal(resource, `no earlier ${contentNoun} is on record`);
   const deletion = kind === "AgentRelease"
     ? "hands its devices to the next release by priority"
     : "removes its containers";

@@ -59,6 +59,10 @@ async function pastsSoon(world: ContainerFleet) {
   return world.pasts;
 }
 
+function removalNotes(said: string): string[] {
+  return said.match(/(?<=fleetctl: ).*this will remove.*/g) ?? [];
+}
+
 async function startWait(world: ContainerFleet, edit: Partial<FleetDeploymentSpec> = TYPO): Promise<void> {
   await world.deploy(edit);
   await world.untilCondition("Stalled RemovalPending");
@@ -97,13 +101,14 @@ removalTest("an edit that no operator saw waits too, and its revert restarts not
 removalTest("a script is told and its removal waits, until it repeats the apply with --yes", async (world) => {
   assertStringIncludes(await apply(world, TYPO, "--dry-run"), "its containers stay for an hour");
   const said = await apply(world, TYPO);
-  for (const text of ["remove containers from 3 devices", "stay for an hour"]) assertStringIncludes(said, text);
+  assertEquals(removalNotes(said), ["after a delay, this will remove containers from 3 devices"]);
+  assertStringIncludes(said, "stay for an hour");
   assertEquals(await pastsSoon(world), KEPT);
   assertStringIncludes(await fleetctl(world, "delete deployment web --dry-run"), "remove containers from 3 devices");
   for (const unrelated of ["deployment pause web", "label device d0 a=b"]) {
     assertStringIncludes(await fleetctl(world, `${unrelated} --dry-run`), "change no containers");
   }
-  assertStringIncludes(await apply(world, TYPO, "--yes"), "remove containers from 3 devices");
+  assertEquals(removalNotes(await apply(world, TYPO, "--yes")), ["this will remove containers from 3 devices"]);
   assertEquals(await pastsSoon(world), REMOVED);
 });
 
@@ -115,6 +120,50 @@ removalTest("apply does not count on an earlier operator to keep any container",
   await world.store.replaceStatus("FleetDeployment", WEB, earlier, metadata.resourceVersion);
   assertStringIncludes(await apply(world, TYPO, "--dry-run"), "removes its containers at once");
   assertStringIncludes(await apply(world, EXPRESSIONS), "remove containers from 3 devices");
+  await world.deploy(REVERT);
+  assertEquals(removalNotes(await apply(world, TYPO)), ["this will remove containers from 3 devices"]);
+});
+
+removalTest("a script is told apart which removals wait and which do not", async (world) => {
+  const { apiVersion, kind, spec } = await world.deployment();
+  const items = [
+    { apiVersion, kind, metadata: { name: WEB }, spec: { ...spec, ...TYPO } },
+    { apiVersion, kind: "Device", metadata: { name: "d0" }, spec: { groups: ["other"] } },
+  ];
+  assertEquals(removalNotes(await fleetctl(world, "apply -f all.json", { apiVersion, kind: "List", items })), [
+    "this will remove containers from 1 device",
+    "after a delay, this will remove containers from 2 devices",
+  ]);
+  assertEquals(await pastsSoon(world), { "a": 2, "a -": 1 });
+});
+
+removalTest("a second typo is told the deadline of the first", async (world) => {
+  await startWait(world);
+  const { removeAt } = (await world.deployment()).status?.retained ?? {};
+  assertStringIncludes(await apply(world, { allowedGroups: ["egde"] }), `its containers stay only until ${removeAt},`);
+});
+
+removalTest("the question says that a yes gives up the hour, if there is one", async (world) => {
+  assertStringIncludes(await apply(world, TYPO, "", false), "from 3 devices now, without the hour in which");
+  assertStringIncludes(await apply(world, only("d0"), "", false), "from 2 devices.");
+});
+
+removalTest("apply and status name a misspelled label, and undo names the targets that it restores", async (world) => {
+  const labeled = (matchLabels: Record<string, string>) => ({ targetSelector: { matchLabels } });
+  const hints = (text: string) => text.match(/no device has the label .*/g);
+  for (const { id } of world.devices) await world.edit(id, { site: "harbour" });
+  assertEquals(hints(await apply(world, labeled({ site: "harbour" }), "--dry-run")), null);
+  await world.deploy(labeled({ site: "harbour" }));
+  await world.run(5);
+  assertEquals(hints(await apply(world, labeled({ site: "airport" }), "--dry-run")), null);
+  for (const [key, value, flags] of [["stie", "harbour", "--dry-run"], ["site", "harbor", ""]] as const) {
+    assertEquals(hints(await apply(world, labeled({ [key]: value }), flags)), [
+      `no device has the label ${key}=${value}; did you mean site=harbour?`,
+    ]);
+  }
+  await world.untilCondition("Stalled RemovalPending");
+  assertStringIncludes(await fleetctl(world, "status"), "check the spelling of site=harbor\n");
+  assertStringIncludes(await fleetctl(world, "deployment undo web"), "2 (groups: edge; labels: site=harbour)\n");
 });
 
 const CONFIRMATIONS: Readonly<Record<string, (world: ContainerFleet) => Promise<string>>> = {
@@ -408,6 +457,27 @@ for (const [how, remove] of Object.entries(PILOT_REMOVALS)) {
     assertEquals(await pastsSoon(world), ONLY_PILOT);
   });
 }
+
+pilotTest("undo says that it brings no lost device back, until the targets or the workload change", async (world) => {
+  const warning = "lost 2 devices through an edit of its targets, and undo restores targets only until";
+  const undo = () => fleetctl(world, "deployment undo web --dry-run");
+  await apply(world, ONE_TYPO, "--yes");
+  assertEquals(await pastsSoon(world), ONLY_PILOT);
+  assertStringIncludes(await undo(), warning);
+  assert(!(await undo()).includes("fleetctl delete"));
+  const edits: [Partial<FleetDeploymentSpec>, boolean][] = [
+    [BOTH, false],
+    [{ allowedGroups: ["pilot"], ...image("b") }, true],
+    [{ soakSeconds: 1 }, true],
+    [image("c"), false],
+  ];
+  for (const [edit, warns] of edits) {
+    await world.deploy(edit);
+    // The operator records an edit that no client has recorded.
+    await world.run(120);
+    assertEquals((await undo()).includes(warning), warns, JSON.stringify(edit));
+  }
+});
 
 pilotTest("a group for later devices delays neither its own edit nor the next", async (world) => {
   assertEquals(
