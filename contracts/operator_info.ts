@@ -18,3 +18,6 @@ export type OperatorInfo = Decoded<typeof operatorInfo>;
 
 /** The capability of an operator that keeps to a deployment's `spec.window`. */
 export const CHANGE_WINDOW_V1 = "ChangeWindowV1";
+
+/** The capability of an operator that delays a removal after an edit that adds a group without devices. */
+export const EMPTY_GROUP_DELAY_V1 = "EmptyGroupDelayV1";

@@ -6,7 +6,12 @@
 import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
-import { CHANGE_WINDOW_V1, OPERATOR_INFO_KEY, type OperatorInfo } from "../contracts/operator_info.ts";
+import {
+  CHANGE_WINDOW_V1,
+  EMPTY_GROUP_DELAY_V1,
+  OPERATOR_INFO_KEY,
+  type OperatorInfo,
+} from "../contracts/operator_info.ts";
 import { REBOOT_V1 } from "../contracts/reboot.ts";
 import { openStore } from "../fleet/access/open_store.ts";
 import type { ResourceStore } from "../fleet/resource_store.ts";
@@ -221,7 +226,8 @@ async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSign
 /** Tells `fleetctl` what is running. A mere restart writes nothing, so the entry's time is that of the upgrade. */
 async function recordVersion(bus: Bus): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
-  const info: OperatorInfo = { version: BUILD_VERSION, form: BUILD_FORM, capabilities: [REBOOT_V1, CHANGE_WINDOW_V1] };
+  const capabilities = [REBOOT_V1, CHANGE_WINDOW_V1, EMPTY_GROUP_DELAY_V1];
+  const info: OperatorInfo = { version: BUILD_VERSION, form: BUILD_FORM, capabilities };
   const text = JSON.stringify(info);
   const stored = await bucket.get(OPERATOR_INFO_KEY);
   if (new TextDecoder().decode(stored?.value) === text) return;

@@ -5,9 +5,12 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { EMPTY_GROUP_DELAY_V1 } from "../../contracts/operator_info.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { counted } from "../../fleet/display/format.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { hasOperatorCapability } from "../../fleet/old_operator.ts";
 import { grantedGroups, isPlacedOn, isSamePlacement } from "../../fleet/placement.ts";
 import { addedGroups, isAccepted, pendingRemoval, removalId } from "../../fleet/removal.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -38,7 +41,7 @@ export async function reviewRemovals(
   const before = await readPlacement((deployments) => concernedDevices(placing, deployments), context);
   if (before.length === 0) return inputs;
   const applied = untilConflict(placing, before);
-  const delayed = [...delayedRemovals(applied, before, fleet.nowMs()).values()];
+  const delayed = [...(await delayedRemovals(applied, before, fleet)).values()];
   const itemized = ofKind(before, "FleetDeployment").map(({ kind, metadata: { name } }) => ({ kind, name }));
   const after = planAll(withConfirmations(applied, delayed), before).after;
   const { deployments, removals = 0 } = fleetImpact(before, after, itemized, fleet.nowMs());
@@ -87,11 +90,11 @@ interface DelayedRemoval {
 }
 
 /** The removals that the operator would delay after these documents, by the deployment's name. */
-export function delayedRemovals(
+export async function delayedRemovals(
   inputs: readonly ManifestInput[],
   before: FleetState,
-  nowMs: number,
-): Map<string, DelayedRemoval> {
+  fleet: Pick<FleetAccess, "nowMs" | "operatorInfo">,
+): Promise<Map<string, DelayedRemoval>> {
   const delayed = new Map<string, DelayedRemoval>();
   const retargeted = retargetedBy(inputs, before);
   if (retargeted.length === 0) return delayed;
@@ -100,8 +103,13 @@ export function delayedRemovals(
   const edited = byName(ofKind(after, "FleetDeployment"));
   for (const stored of retargeted) {
     const deployment = edited.get(stored.metadata.name) ?? stored;
-    const cause = whyDelayed({ stored, deployment, formerDevices, devices }, nowMs);
-    if (cause !== undefined) delayed.set(stored.metadata.name, { stored, warning: waitText(stored, cause) });
+    const edit = { stored, deployment, formerDevices, devices };
+    const cause = whyDelayed(edit, fleet.nowMs());
+    if (cause === undefined) continue;
+    const warning = await isOperatorTooOld(edit, fleet)
+      ? `${cause}, and an operator of an earlier release removes its containers at once`
+      : waitText(stored, cause);
+    delayed.set(stored.metadata.name, { stored, warning });
   }
   return delayed;
 }
@@ -131,10 +139,18 @@ function whyDelayed({ deployment, devices, formerDevices, stored }: Edit, nowMs:
   return `it loses targets, and no device is in ${empty.join(" or ")}`;
 }
 
+/** Some earlier operators delay no removal. Others start a delay only if an edit leaves no target. */
+async function isOperatorTooOld(
+  { deployment, devices, stored }: Edit,
+  fleet: Pick<FleetAccess, "operatorInfo">,
+): Promise<boolean> {
+  if (hasEarlierOperator(stored)) return true;
+  if (isSamePlacement(stored.spec, deployment.spec)) return false;
+  if (!devices.some((device) => isPlacedOn(deployment, device))) return false;
+  return await hasOperatorCapability(fleet, EMPTY_GROUP_DELAY_V1) === false;
+}
+
 function waitText(stored: FleetDeployment, cause: string): string {
-  if (hasEarlierOperator(stored)) {
-    return `${cause}, and an operator of an earlier release removes its containers at once`;
-  }
   const undo = shell`fleetctl deployment undo ${stored.metadata.name}`;
   // Another edit does not move the deadline of a removal that waits already.
   const removeAt = pendingRemoval(stored)?.removeAt;

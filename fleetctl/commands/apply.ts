@@ -183,7 +183,7 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
     if (!("allowedGroups" in placed)) return [];
     return [...misspelledGroups(placed.allowedGroups, groups), ...misspelledLabels(placed, devices)];
   });
-  const delayed = delayedRemovals(wanted, before, context.fleet.nowMs());
+  const delayed = await delayedRemovals(wanted, before, context.fleet);
   const results = preview.results.map((planned, index) => {
     const result = mended[index]?.result ?? planned;
     const removal = result.kind === "FleetDeployment" ? delayed.get(result.name) : undefined;

@@ -38,7 +38,11 @@ testWithRelease("today's device reboots and stays unpatched, and earlier program
   await fails(`${command} old-updater`, 1, `its updater ${version} is too old`);
 
   const info = await (await mixed.fleet.bus.bucket(BUCKETS.resources)).get(OPERATOR_INFO_KEY);
-  assertEquals(JSON.parse(new TextDecoder().decode(info?.value)).capabilities, ["RebootV1", "ChangeWindowV1"]);
+  assertEquals(JSON.parse(new TextDecoder().decode(info?.value)).capabilities, [
+    "RebootV1",
+    "ChangeWindowV1",
+    "EmptyGroupDelayV1",
+  ]);
 
   const task = (await mixed.run("device", "reboot", "today")).split(" ")[0] ?? "";
   await mixed.run("wait", task, "--for", "condition=Complete", "--timeout", "2m");

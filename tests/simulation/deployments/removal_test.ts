@@ -2,6 +2,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
+import { EMPTY_GROUP_DELAY_V1, OPERATOR_INFO_KEY } from "../../../contracts/operator_info.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
 import type { StatusReport } from "../../../fleet/status/report.ts";
@@ -417,6 +418,17 @@ pilotTest("a misspelt group waits for the hour, and every report says so", async
   await world.clock.advance(REMOVAL_DELAY_MS);
   await world.untilCondition("Ready AllReady");
   assertEquals(await pastsSoon(world), ONLY_PILOT);
+});
+
+pilotTest("apply promises the hour only as far as the recorded operator grants it", async (world) => {
+  const record = (capabilities: string[]) =>
+    world.bucket(BUCKETS.resources).put(OPERATOR_INFO_KEY, bytesOf({ version: "0.2.0", form: "script", capabilities }));
+  await record([EMPTY_GROUP_DELAY_V1]);
+  assertStringIncludes(await apply(world, ONE_TYPO, "--dry-run"), "the removal is delayed");
+  await record([]);
+  assertStringIncludes(await apply(world, TYPO, "--dry-run"), "the removal is delayed");
+  const warning = "no device is in Edge, and an operator of an earlier release removes its containers at once";
+  for (const flags of ["--dry-run", ""]) assertStringIncludes(await apply(world, ONE_TYPO, flags), warning);
 });
 
 pilotTest(
