@@ -12,6 +12,11 @@ export function grantedGroups({ spec }: Pick<Device, "spec">): readonly string[]
   return spec.retired === undefined ? spec.groups : [];
 }
 
+/** Whether it has no groups, and nobody has edited its spec. That is how the operator creates a Device. */
+export function isAsRegistered({ metadata, spec }: Device): boolean {
+  return metadata.generation === 1 && spec.groups.length === 0 && spec.retired === undefined;
+}
+
 /** A hold does not affect placement: the device stays a target, and gets the change later. */
 export function placementSubject(device: Device): PlacementSubject {
   return { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };

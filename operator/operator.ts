@@ -13,6 +13,7 @@ import { type Clock, systemClock } from "../lib/deadline.ts";
 import { Informer, type RunnableInformer } from "../lib/informer.ts";
 import { DeploymentCache } from "./cache/deployment_cache.ts";
 import { FleetCache } from "./cache/fleet_cache.ts";
+import { requireGroupsNotLost } from "./cache/lost_groups.ts";
 import { HeartbeatCompactor } from "./cleanup/heartbeat_compactor.ts";
 import { Sweeper } from "./cleanup/sweeper.ts";
 import { sendHeartbeats } from "./control_plane/alarms.ts";
@@ -118,6 +119,7 @@ export class Operator {
       onPlacement,
       onPresence,
       isLost,
+      requireGroupsNotLost: (device) => requireGroupsNotLost(context.groups, deployments, device),
       workloadChangedAtMs: (id) => deployments.changedAtMs(id),
       otherFacts: (id) => ({
         entryAtMs: deployments.unansweredAtMs(id),

@@ -13,7 +13,7 @@ import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/fleet_access.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
-import { placementSubject } from "../../fleet/placement.ts";
+import { isAsRegistered, placementSubject } from "../../fleet/placement.ts";
 import { isAccepted, recordedPlacement, retains } from "../../fleet/removal.ts";
 import { comingVersion, obstacle, type Outlook, outlookIn } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
@@ -26,6 +26,8 @@ export interface Takeover {
   readonly after: FleetState;
   /** Deployments that the store has seen deleted. If a deployment is merely missing, its containers stay. */
   readonly deleted: ReadonlySet<string>;
+  /** Set after a restore, which has also brought back old reports, and has emptied the desired state. */
+  readonly restoredAt?: string | undefined;
   readonly reports: ReadonlyMap<string, DeviceReport>;
   readonly nowMs: number;
 }
@@ -41,13 +43,15 @@ export interface DeviceEffects {
   readonly device: Device;
   /** It reports, but has no resource. The operator gives it one without groups. */
   readonly isUnlisted: boolean;
+  /** A restore has lost its groups, so it keeps its containers until it has groups again. */
+  readonly awaitsGroups: boolean;
   /** The effects wait for the end of its hold. */
   readonly isOnHold: boolean;
   readonly effects: readonly Effect[];
 }
 
 /** The devices of the fleet afterwards, with the status that the operator is about to give them. */
-export function takeoverEffects({ after, before, deleted, nowMs, reports }: Takeover): DeviceEffects[] {
+export function takeoverEffects({ after, before, deleted, nowMs, reports, restoredAt }: Takeover): DeviceEffects[] {
   // Holds are ignored, because they only delay an effect.
   const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
   const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
@@ -72,11 +76,13 @@ export function takeoverEffects({ after, before, deleted, nowMs, reports }: Take
       const verdict = { placement: recordedPlacement(deployment), reason: "notAccepted" } as const;
       if (retains(verdict, placementSubject(device))) running.delete(name);
     }
+    const awaitsGroups = restoredAt !== undefined && running.size > 0 && isAsRegistered(device);
+    if (awaitsGroups) running.clear();
     const containers = [...containerEffects(running, will, known)]
       .filter(([, name]) => obstacle({ device, will }, name) === undefined)
       .map(([verb, name]) => ({ verb, object: `the containers of deployment/${name}` }));
     const effects = [...agentEffect(device, was, will), ...containers];
-    return { device, isUnlisted: !listed.has(id), isOnHold: isOnHold(device, nowMs), effects };
+    return { device, isUnlisted: !listed.has(id), awaitsGroups, isOnHold: isOnHold(device, nowMs), effects };
   });
 }
 

@@ -25,10 +25,7 @@ import { readRolloutSources } from "./rollout_targets.ts";
 import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.ts";
 import { earlyFailure, previewRun } from "./task_preview.ts";
 
-export interface Handover extends Pick<Takeover, "before" | "after" | "deleted"> {
-  /** Set after a restore, which has also brought back old reports. */
-  readonly restoredAt?: string | undefined;
-}
+export type Handover = Pick<Takeover, "before" | "after" | "deleted" | "restoredAt">;
 
 /**
  * Writes the preview to standard error. Without a terminal it never stops the command, so that scripts keep working.
@@ -103,6 +100,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
     if (some.length > 0) lines.push(`${text}: ${named(some.map(idOf))}`);
   };
   remark(affected.filter(({ isUnlisted }) => isUnlisted), "not among the resources, and so in no group");
+  remark(devices.filter(({ awaitsGroups }) => awaitsGroups), "in no group, so their containers run unmanaged");
   remark(affected.filter(({ isOnHold }) => isOnHold), "on hold, and changed only when the hold ends");
   if (restoredAt === undefined) {
     const { found: heard } = await fleet.heartbeatTimes(affected.map(idOf));

@@ -162,11 +162,10 @@ Deno.test("the preview of a resume shows what has happened since the backup, and
   }
   assertEquals(await resuming(fleet, ["unwanted"]), [
     "remove the containers of deployment/unwanted on 1 device (d1)",
-    "remove the containers of deployment/web on 1 device (enrolled)",
     "replace the containers of deployment/web on 1 device (d1)",
     "start task/open: upgrade and reboot 1 device (d1)",
     "start the run of schedule/due that was due at 2026-06-01T11:30:00.000Z: upgrade and reboot 1 device (d1)",
-    "not among the resources, and so in no group: 1 device (enrolled)",
+    "in no group, so their containers run unmanaged: 1 device (enrolled)",
     "silent since the restore, so their state may differ from what the backup shows: 1 device (silent)",
   ]);
 });

@@ -111,7 +111,7 @@ async function restoreCommand(
   2. Read what it would write, and correct the resources that have changed since the backup.
   3. Run 'fleetctl nats resume', which shows its effect on devices first.
 Everything since ${createdAt} is forgotten. Before you resume, repeat:
-  - Devices enrolled since: give them their groups and labels, or they lose their containers.
+  - Devices enrolled since: give them their groups and labels, or nobody manages their containers.
   - Devices that joined since: they wait for 'fleetctl device approve', and keep their ids.
   - Revocations of devices that 'fleetctl device revoke' does not list: those can log in again.
   - Revocations of join tokens. Then run 'fleetctl token confirm', or joins need approval.

@@ -56,7 +56,8 @@ export class FleetCache {
   readonly deletions: Deletions;
   /**
    * The devices whose resource went missing although nobody deleted it, and whether each had groups. A device that had
-   * groups counts as lost until it has groups again, because its agent's next report registers it without groups.
+   * groups counts as lost until it has groups again or is retired, because its agent's next report registers it without
+   * groups.
    */
   readonly lost = new Map<string, boolean>();
   readonly counts = new ReleaseCounts();
@@ -114,7 +115,8 @@ export class FleetCache {
       return { change, releases: [] };
     }
     this.deletions.delete(record.id);
-    if (device.spec.groups.length > 0 || this.lost.get(record.id) === false) this.lost.delete(record.id);
+    const isDecided = device.spec.groups.length > 0 || device.spec.retired !== undefined;
+    if (isDecided || this.lost.get(record.id) === false) this.lost.delete(record.id);
     // A person has confirmed the device, so earlier heartbeats no longer count against it.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
     this.fleetCounts.replace(record.device, device);

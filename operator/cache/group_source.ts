@@ -43,6 +43,8 @@ export interface GroupSource extends GroupAnswers {
    * @throws {FleetError} as {@link GroupAnswers.groupsOf}
    */
   read(deviceIds?: readonly string[]): Promise<GroupAnswers>;
+  /** Whether the cache has neither the device's groups nor their deletion. `groupsOf` then answers with no groups. */
+  isMissing(deviceId: string): boolean;
   /** Keeps the cache current until the signal aborts. Until it has synced, `groupsOf` waits or fails. */
   run(signal: AbortSignal): Promise<void>;
   /** Reports devices whose groups may have changed outside their resource. @returns a function that unsubscribes */
@@ -56,6 +58,7 @@ export const deviceSpecGroups: GroupSource = {
   read() {
     return Promise.resolve(this);
   },
+  isMissing: () => false,
   run: () => Promise.resolve(),
   // The device informer already reports these changes.
   onChange: () => () => {},
@@ -82,6 +85,7 @@ export class BucketGroupSource implements GroupSource {
   readonly #options: BucketGroupSourceOptions;
   readonly #clock: Clock;
   readonly #bucket: Bus["bucket"];
+  /** A delete marker is held as an empty list. */
   readonly #held = new Map<string, Held>();
   readonly #informer: Informer<BusEntry>;
   readonly #malformed: MalformedLog;
@@ -108,7 +112,10 @@ export class BucketGroupSource implements GroupSource {
         const id = this.#malformed.decodeKey(BUCKETS.deviceGroups, entry.key, deviceIdFormat);
         if (id !== undefined) this.#put(id, this.#read(entry));
       },
-      onDelete: (key) => this.#put(key, undefined),
+      onDelete: (key, how) => {
+        const id = this.#malformed.decodeKey(BUCKETS.deviceGroups, key, deviceIdFormat);
+        if (id !== undefined) this.#put(id, how === "deleted" ? [] : undefined);
+      },
       onCurrent: () => {
         this.#waiting.abort();
         this.#notify();
@@ -143,6 +150,10 @@ export class BucketGroupSource implements GroupSource {
       for (const entry of entries) if (entry !== null) held.set(entry.key, this.#read(entry));
     }
     return { groupsOf: (device) => Promise.resolve().then(() => groupsIn(held, device)) };
+  }
+
+  isMissing(deviceId: string): boolean {
+    return !this.#held.has(deviceKey(deviceId));
   }
 
   onChange(listener: (deviceId: string) => void): () => void {

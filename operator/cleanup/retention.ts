@@ -70,8 +70,14 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.settings },
     { bucket: BUCKETS.deviceInfo },
     { bucket: BUCKETS.deviceHeartbeat },
-    // The group source's filter, so that the newest entry that it has seen is the one that stays.
-    { bucket: BUCKETS.deviceGroups, filter: "*", keepsNewest: true },
+    {
+      bucket: BUCKETS.deviceGroups,
+      // The group source's filter, so that the newest entry that it has seen is the one that stays.
+      filter: "*",
+      keepsNewest: true,
+      // Without its marker, a deleted key looks lost, and the device keeps its containers.
+      neededMarkers: () => (id) => deployments.hasWorkloads(id),
+    },
   ];
 }
 

@@ -107,6 +107,14 @@ Deno.test("a deletion stays, in a full bucket and in the caches, while anything 
   assertEquals([world.keys(BUCKETS.resources), cached()], [[...needed, "newest"], ["web", "d1"]]);
 });
 
+Deno.test("the deletion of a device's groups stays while the device has deployments", async () => {
+  const world = await open();
+  world.deployments.putEntry("d1", "a", ENTRY);
+  world.delete(BUCKETS.deviceGroups, ["d1", "d2", "newest"]);
+  await world.checkAfter(SWEEP_INTERVAL_MS);
+  assertEquals(world.keys(BUCKETS.deviceGroups), ["d1", "newest"]);
+});
+
 Deno.test("a withdrawn attempt stays marked while its device is known", async () => {
   const world = await open();
   world.fleet.dropDevice("d1", "malformed");

@@ -43,6 +43,7 @@ import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { type DeploymentCache, type KnownDeployment } from "../cache/deployment_cache.ts";
 import type { HeldEntry } from "../cache/deployment_documents.ts";
 import { isEssentialEntry } from "../cache/essential_entries.ts";
+import { awaitsGroups, requireGroupsNotLost } from "../cache/lost_groups.ts";
 import { deviceMatchesStore } from "../cache/stored_device.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
@@ -88,9 +89,10 @@ export class DesiredStateReconciler {
 
   /** See {@link Reconcile}. */
   async reconcile(id: string): Promise<number | null> {
-    const { fleet, time } = this.#context;
+    const { fleet, groups, time } = this.#context;
     const device = fleet.device(id)?.device ?? null;
-    const subject = await this.#subject(id, device);
+    const names = device === null ? [] : await groups.groupsOf(device);
+    const subject = this.#subject(id, device, names);
     if (subject === undefined) return null;
     const reliance = new Map<KnownDeployment, Reliance>();
     let recheckMs: number | null = null;
@@ -133,10 +135,10 @@ export class DesiredStateReconciler {
    * A resource that is missing without a deletion may have been lost with the store. One that was deleted while its
    * device is alive will be recreated, without groups.
    */
-  async #subject(id: string, device: Device | null): Promise<PlacementSubject | null | undefined> {
+  #subject(id: string, device: Device | null, names: readonly string[]): PlacementSubject | null | undefined {
     const { fleet, groups } = this.#context;
     if (device !== null) {
-      const names = await groups.groupsOf(device);
+      requireGroupsNotLost(groups, this.#cache, device);
       fleet.putGroups(id, names);
       return { groups: names, labels: device.metadata.labels ?? {} };
     }
@@ -266,7 +268,7 @@ export class DesiredStateReconciler {
     const { bucket, clock, time } = this.#context;
     const { id } = basis;
     const held = this.#cache.held(id);
-    if (held.generation === null && !this.#isFirstGenerationDue(id, held, [...plan.withheld, ...unfit])) return;
+    if (held.generation === null && !this.#isFirstGenerationDue(basis, held, [...plan.withheld, ...unfit])) return;
     const next = nextGeneration(held, hasChanged, time.nowMs());
     if (next === null) return;
     const revision = held.generation?.revision ?? null;
@@ -279,14 +281,18 @@ export class DesiredStateReconciler {
     if (stored(written)) this.#cache.putGeneration(id, { revision: written.revision, value: next });
   }
 
-  #isFirstGenerationDue(id: string, held: HeldDesired, withheld: DesiredPlan["withheld"]): boolean {
-    const { log } = this.#context;
+  #isFirstGenerationDue({ device, id }: PlanBasis, held: HeldDesired, withheld: DesiredPlan["withheld"]): boolean {
+    const { fleet, groups, log } = this.#context;
     const first = firstGeneration(held, this.#cache.reports(id), this.#cache, withheld);
     if (first === "wait" && withheld.length === 0) {
       const fields = { device: id, reports: this.#cache.reports(id).size };
       log.state(`uncounted ${id}`, "a device runs unknown deployments, so it will remove nothing", fields, "warn");
     }
-    return first === "due";
+    if (first !== "due") return false;
+    // The device runs deployments, so it had groups before its resource and its desired state were lost.
+    const isLost = device !== null && held.entries.size === 0 && awaitsGroups(groups, fleet, device);
+    if (isLost) fleet.lost.set(id, true);
+    return !isLost;
   }
 
   /** Cleans up after a deleted device. Its generation stays, so that it runs nothing if it comes back. */

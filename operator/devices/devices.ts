@@ -60,6 +60,8 @@ export interface DevicesContext extends OperatorContext {
   readonly workloadChangedAtMs?: (id: string) => number;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
+  /** Throws if a device has no groups only because their source has lost them. */
+  readonly requireGroupsNotLost?: (device: Device) => void;
   /** Knows who is about to get a resource from a join, and who is revoked. */
   readonly joins?: Pick<Joins, "isJoining" | "joinOf" | "retirementOf"> | undefined;
 }
@@ -272,9 +274,10 @@ export class Devices implements DeviceAccess {
   }
 
   async #groups(device: Device): Promise<Groups> {
-    const { fleet, groups } = this.#context;
+    const { fleet, groups, requireGroupsNotLost } = this.#context;
     try {
       const names = await groups.groupsOf(device);
+      requireGroupsNotLost?.(device);
       fleet.putGroups(device.metadata.name, names);
       return { names };
     } catch (error) {

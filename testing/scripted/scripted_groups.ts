@@ -18,6 +18,7 @@ export function scriptedGroups(
   return {
     groupsOf,
     read: () => Promise.resolve({ groupsOf: read }),
+    isMissing: () => false,
     run: () => Promise.resolve(),
     onChange: () => () => {},
   };

@@ -226,6 +226,19 @@ function testLoss(test: RegisterTest): void {
     });
   });
 
+  test("a deleted key differs from a missing one, also if it was deleted before the start", async (world) => {
+    for (const id of ["d1", "d2"]) await world.setGroups("bucket", id, ["edge"]);
+    await world.delete("d1");
+    const d2 = await world.device("d2");
+    const source = new BucketGroupSource({ bus: world.bus, log: world.log });
+    await followed(source, async () => {
+      assertEquals(await source.groupsOf(d2), ["edge"]);
+      await world.delete("d2");
+      await waitUntil("the deletion", async () => (await source.groupsOf(d2)).length === 0);
+      assertEquals(["d1", "d2", "d3"].filter((id) => source.isMissing(id)), ["d3"]);
+    });
+  });
+
   test("a lost bucket is an error, and a recreated one is read afresh", async (world) => {
     await world.setGroups("bucket", "d1", ["edge"]);
     await world.setGroups("bucket", "d2", ["edge"]);
@@ -239,7 +252,7 @@ function testLoss(test: RegisterTest): void {
       await world.bus.ensureBuckets(BUCKET_SPECS, 10, 1);
       await world.setGroups("bucket", "d1", ["lab"]);
       await waitUntil("the groups", async () => (await source.groupsOf(d1).catch(() => [])).join() === "lab");
-      assertEquals(await source.groupsOf(d2), []);
+      assertEquals([await source.groupsOf(d2), source.isMissing("d2")], [[], true]);
       assert(told.includes("d1") && told.includes("d2"), told.join());
     });
   });

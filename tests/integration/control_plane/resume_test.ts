@@ -42,7 +42,7 @@ Deno.test("resume previews and asks first, and no tick from before the restore r
   await eventuallyByCommand("the devices' reports", async () => {
     const { err } = await fleetctl(`${nats} resume --dry-run`);
     assertStringIncludes(err, "downgrade the agent from 9.0.0 to 1.1.0 (release/stable) on 1 device (d1)");
-    assertStringIncludes(err, "remove the containers of deployment/web on 1 device (late)");
+    assertStringIncludes(err, "in no group, so their containers run unmanaged: 1 device (late)");
     return true;
   });
   const declined = await runLine(await MemoryFleet.open(), `${nats} resume`, {
@@ -55,7 +55,8 @@ Deno.test("resume previews and asks first, and no tick from before the restore r
 
   await world.operator();
   await waitUntil("the downgrade", () => device.executed.length > 0);
-  await waitUntil("an empty desired state", async () => (await world.told("late")).count === 0);
+  await waitUntil("the loss to be noticed", () => world.operators[0]?.state.fleet.lost.has("late"));
+  assertEquals(await world.told("late"), { entries: [], count: null });
   const schedule = await world.until("TaskSchedule", "nightly", ({ status }) => status?.lastTick !== undefined);
   assertStringIncludes(schedule.status?.lastSkipped?.message ?? "", "before NATS was restored");
   assertEquals(await world.store.list("TaskRun"), []);

@@ -30,6 +30,10 @@ class ScriptedGroups implements GroupSource {
     return Promise.resolve(this);
   }
 
+  isMissing(): boolean {
+    return false;
+  }
+
   run(): Promise<void> {
     return Promise.resolve();
   }

@@ -9,7 +9,7 @@ import { EmbeddedStore, type EmbeddedStoreOptions } from "../../../fleet/stores/
 import { pause } from "../../../lib/async.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
+import { BucketGroupSource, deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { Operator } from "../../../operator/operator.ts";
 import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
 import type { FakeClock } from "../../../testing/fakes/fake_clock.ts";
@@ -35,10 +35,11 @@ interface Setting {
   readonly storeOptions?: EmbeddedStoreOptions;
   /** Makes the operator take its store for a Kubernetes namespace. */
   readonly namespace?: string | undefined;
+  readonly groupSource?: "bucket" | undefined;
 }
 
 export async function startOperator(
-  { broker, clock, fleetSize, namespace, storeOptions, ...timings }: Setting,
+  { broker, clock, fleetSize, groupSource, namespace, storeOptions, ...timings }: Setting,
   { diesAt = Infinity, lagMs, latencyMs, stall }: OperatorFaults,
 ) {
   const stopping = new AbortController();
@@ -69,7 +70,7 @@ export async function startOperator(
     bus,
     buckets: { specs: BUCKET_SPECS, fleetSize, replicas: 1 },
     store: Object.assign(new EmbeddedStore(await bus.bucket(BUCKETS.resources), storeOptions), { namespace }),
-    groups: deviceSpecGroups,
+    groups: groupSource === "bucket" ? new BucketGroupSource({ bus, clock, log: silentLogger }) : deviceSpecGroups,
     foreignWriteSettleMs: 2_000,
     log: silentLogger,
     clock,

@@ -170,11 +170,11 @@ export class SimulatedFleet implements AsyncDisposable {
     assert((await this.store.replace("Device", { name, labels, spec: { groups } }, version)).ok);
   }
 
-  async operator(options: OperatorFaults & { staleAfterMs?: number; namespace?: string } = {}) {
+  async operator(options: OperatorFaults & { staleAfterMs?: number; namespace?: string; groupSource?: "bucket" } = {}) {
     const { broker, clock } = this;
-    const { namespace, staleAfterMs = BOUNDS.staleAfterMs, ...faults } = options;
+    const { groupSource, namespace, staleAfterMs = BOUNDS.staleAfterMs, ...faults } = options;
     const bounds = { ...BOUNDS, staleAfterMs };
-    const setting = { broker, clock, bounds, namespace, fleetSize: 100, statusWriteIntervalMs: 500 };
+    const setting = { broker, clock, bounds, groupSource, namespace, fleetSize: 100, statusWriteIntervalMs: 500 };
     const operator = await startOperator(setting, faults);
     this.#stack.defer(operator.stop);
     return operator;

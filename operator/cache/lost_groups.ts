@@ -1,0 +1,39 @@
+/**
+ * Tells a device whose groups were lost from one that was taken out of its groups. Only the second may lose containers.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { isAsRegistered } from "../../fleet/placement.ts";
+import type { DeploymentCache } from "./deployment_cache.ts";
+import type { FleetCache } from "./fleet_cache.ts";
+import { deviceSpecGroups, type GroupSource } from "./group_source.ts";
+
+/**
+ * A device that has deployments has had groups, and deleting them leaves a marker.
+ *
+ * @throws {FleetError} if the bucket of groups has neither a document nor a marker for such a device
+ */
+export function requireGroupsNotLost(groups: GroupSource, cache: DeploymentCache, { metadata, spec }: Device): void {
+  const id = metadata.name;
+  if (spec.retired !== undefined || !groups.isMissing(id)) return;
+  const { entries, generation } = cache.held(id);
+  const hasLostEntries = generation === null && cache.reports(id).size > 0;
+  if (entries.size === 0 && !hasLostEntries) return;
+  const problem = "it is missing, although nobody deleted it; write it again, or delete it";
+  throw new FleetError(`Cannot read ${BUCKETS.deviceGroups}/${id}: ${problem}`, {
+    code: "E_GROUPS_LOST",
+    failureClass: "environment",
+  });
+}
+
+/** Whether a Device lacks groups only because the operator has created it, for the first time or after a loss. */
+export function awaitsGroups(groups: GroupSource, fleet: Pick<FleetCache, "lost">, device: Device): boolean {
+  if (groups !== deviceSpecGroups) return false;
+  const { metadata, spec } = device;
+  if (spec.groups.length > 0 || spec.retired !== undefined) return false;
+  // Another edit, such as a hold, does not end a loss that the operator has noticed.
+  return isAsRegistered(device) || fleet.lost.has(metadata.name);
+}
