@@ -135,11 +135,12 @@ async function review(old: Device, fresh: Holder, plan: Handover, options: Optio
   const warn = (text: string) => note(terminal, `warning: ${text}`);
   const login = passwordFolder === undefined ? "key" : "password";
   const isOnline = !plan.isDone && revokedAt === undefined && await isHeard(old, context);
-  if (isOnline) {
-    const why = "it is online, and this would give its name and secrets to another machine";
+  const endsLogin = passwordFolder !== undefined || replaced.some(({ record }) => record.state === "admitted");
+  if (isOnline && endsLogin) {
+    const why = `it is online, and this would lock out its ${login} for good`;
     requireConfirmation(`replace ${qualifiedName("Device", name)}`, why, options, terminal);
-    await warn(`${name} is still listed as online; check its name`);
   }
+  if (isOnline) await warn(`${name} is still listed as online; check its name`);
   const canLockOut = replaced.length > 0 || passwordFolder !== undefined;
   if (!canLockOut) {
     await warn(`${name} has no key; if it has a user at an issuer, deactivate that; if a password, ${WITH_FOLDER}`);

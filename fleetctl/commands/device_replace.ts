@@ -39,7 +39,7 @@ and the old key is refused permanently. If the old device has a password, run th
 has the control plane's folder (--dir), so that it can delete the password.
 
 Without a terminal, the command needs --yes to change a label of a new device that runs deployments, or to
-take the name of an old device that is online.
+lock out an old device that is online.
 Exit code 10 means that the replacement is not finished; the output says what is left to do.`;
 
 export function addReplace(device: Command, runner: CommandRunner): void {

@@ -113,7 +113,7 @@ Deno.test("a reflashed device", async (t) => {
     await heartbeats.put("pump-7", bytesOf(JSON.stringify({ ...beat, at: new Date().toISOString() })));
     const successor = new JoiningDevice(plane, file);
     const id = await successor.waitsAs();
-    await fails(keepName(id), 2, "it is online, and this would give its name and secrets to another machine", "--yes");
+    await fails(keepName(id), 2, "it is online, and this would lock out its key for good", "--yes");
     await fails(`${keepName(id)} --dry-run`, 0, "disconnect the machine that is online");
     await (await current.logIn()).close();
     await succeeds(`${keepName(id)} --yes`);
@@ -126,7 +126,7 @@ Deno.test("a reflashed device", async (t) => {
     await heartbeats.delete("pump-7");
   });
 
-  await t.step("needs --yes to take the name of an online device that has no key", async () => {
+  await t.step("only warns when it takes the name of an online device that it cannot lock out", async () => {
     const store = new EmbeddedStore(await admin.bucket(BUCKETS.resources));
     const created = await store.create("Device", { name: "pump-8", labels: {}, spec: { groups: ["pumps"] } });
     assert(created.ok);
@@ -134,9 +134,7 @@ Deno.test("a reflashed device", async (t) => {
     const successor = new JoiningDevice(plane, file);
     const id = await successor.waitsAs();
     const replace = `${ctl} device replace pump-8 ${id} --keep-name`;
-    await fails(replace, 2, "it is online, and this would give its name and secrets to another machine");
-    assertEquals(await successor.waitsAs(), id);
-    await succeeds(`${replace} --yes`);
+    await fails(replace, 0, "pump-8 is still listed as online", "pump-8 has no key");
     assertEquals(await eventually("its name", () => successor.join()), "pump-8");
   });
 
