@@ -48,6 +48,7 @@ CONTAINER_UNITS="stop-containers.sh:$LIBRARY/stop-containers.sh
 $CONTAINERS_STOP:$UNITS/$CONTAINERS_STOP
 user-manager.conf:$UNITS/user@.service.d/harmony-fleet.conf
 fleet-containers-start.service:/etc/systemd/user/fleet-containers-start.service
+fleet-containers-cleanup.service:/etc/systemd/user/fleet-containers-cleanup.service
 podman-restart.conf:/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf
 podman-service.conf:/etc/systemd/user/podman.service.d/harmony-fleet.conf"
 # A release lists this file if its compiled programs are laid out for pages larger than 4 KiB.

@@ -1,11 +1,12 @@
 /**
- * The files with which a device starts containers at boot and stops them at shutdown.
+ * The files with which a device cleans up after Podman and starts containers at boot, and stops them at shutdown.
  *
  * @module
  */
 
 /** In `deploy/containers/`, and in `containers/` of a release. `install.sh` and `takeover.sh` know where each one goes. */
 export const CONTAINER_UNIT_FILES = [
+  "fleet-containers-cleanup.service",
   "fleet-containers-start.service",
   "fleet-containers-stop.service",
   "podman-restart.conf",

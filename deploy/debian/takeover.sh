@@ -137,6 +137,7 @@ stage() {
   cp "$PACKAGE/$CONTAINERS_STOP" "$(staged "$UNITS/$CONTAINERS_STOP")"
   cp "$PACKAGE/user-manager.conf" "$(staged "$UNITS/user@.service.d/harmony-fleet.conf")"
   cp "$PACKAGE/fleet-containers-start.service" "$(staged "$USER_UNITS/fleet-containers-start.service")"
+  cp "$PACKAGE/fleet-containers-cleanup.service" "$(staged "$USER_UNITS/fleet-containers-cleanup.service")"
   cp "$PACKAGE/podman-restart.conf" "$(staged "$USER_UNITS/podman-restart.service.d/harmony-fleet.conf")"
   cp "$PACKAGE/podman-service.conf" "$(staged "$USER_UNITS/podman.service.d/harmony-fleet.conf")"
   # shellcheck disable=SC2086 # a list of words

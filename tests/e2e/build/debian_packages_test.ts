@@ -29,6 +29,7 @@ Deno.test(`--deb makes reproducible packages that own nothing in service${skippe
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/SHA256SUMS",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/VERSION",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-agent.service",
+      "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-containers-cleanup.service",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-containers-start.service",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-containers-stop.service",
       "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-updater.service",

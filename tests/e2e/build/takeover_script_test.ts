@@ -48,6 +48,7 @@ Deno.test(`a sound package takes over${skipped}`, { ignore }, () => {
     "1.1.0",
     "etc/systemd/system/fleet-containers-stop.service",
     "etc/systemd/system/user@.service.d/harmony-fleet.conf",
+    "etc/systemd/user/fleet-containers-cleanup.service",
     "etc/systemd/user/fleet-containers-start.service",
     "etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
     "etc/systemd/user/podman.service.d/harmony-fleet.conf",

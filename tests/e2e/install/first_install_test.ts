@@ -264,6 +264,7 @@ Deno.test("install.sh adds the units for containers to a device without them, an
     assertEquals(await units(), [
       "/etc/systemd/system/fleet-containers-stop.service",
       "/etc/systemd/system/user@.service.d/harmony-fleet.conf",
+      "/etc/systemd/user/fleet-containers-cleanup.service",
       "/etc/systemd/user/fleet-containers-start.service",
       "/etc/systemd/user/podman-restart.service.d/harmony-fleet.conf",
       "/etc/systemd/user/podman.service.d/harmony-fleet.conf",
