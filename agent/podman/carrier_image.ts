@@ -7,8 +7,9 @@
  */
 import { Buffer } from "node:buffer";
 import { sha256Hex } from "../../contracts/digest.ts";
-import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
+import { OCI_MANIFEST_TYPE, type OciDescriptor } from "../../contracts/oci_artifact.ts";
 import type { ImageManifest } from "../../lib/oci/image_manifest.ts";
+import type { StoredLayer } from "./podman_storage.ts";
 
 export interface Carrier {
   /** The ID that Podman will give it. */
@@ -37,6 +38,16 @@ export function carrierOf(
   return { id, config, manifest: { mediaType, config: descriptor, layers } };
 }
 
+/** A carrier of layers that Podman has already. Podman finds them by their diff IDs, and asks for none. */
+export function carrierOfStored(stored: readonly StoredLayer[]): Carrier {
+  const mediaType = "application/vnd.oci.image.layer.v1.tar";
+  const layers = stored.map(({ diffId, sizeBytes }) => ({ mediaType, digest: diffId, size: sizeBytes }));
+  const config = { mediaType: "application/vnd.oci.image.config.v1+json", digest: "", size: 0 };
+  const diffIds = stored.map(({ diffId }) => diffId);
+  const architecture = Deno.build.arch === "aarch64" ? "arm64" : "amd64";
+  return carrierOf("an unwanted image", { mediaType: OCI_MANIFEST_TYPE, config, layers }, diffIds, architecture);
+}
+
 /** The files of the layers that have been downloaded. */
 export interface LayerFiles {
   /** By digest. */
@@ -44,6 +55,8 @@ export interface LayerFiles {
   /** Whether to delete each file as Podman reads it, because the disk has no room for both copies. */
   readonly areGivenAway: boolean;
 }
+
+export const NO_FILES: LayerFiles = { paths: new Map(), areGivenAway: false };
 
 /** Serves one carrier, for one pull. */
 export class CarrierRegistry implements AsyncDisposable {

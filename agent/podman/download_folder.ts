@@ -2,14 +2,15 @@
  * The folder in which unfinished pulls keep what has arrived.
  *
  * A blob is the file `SHA256.BYTES`. Its name says how many of its bytes have surely reached the disk, so a power failure
- * costs only what follows them. A pull is the file `ID.json`, which names the blobs that it needs.
+ * costs only what follows them. A pull is the file `ID.json`, which names the blobs that it needs and what it
+ * may have left in Podman's storage.
  *
  * Failures are {@link FleetError}s with the codes `E_FS_*`.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes, type Decoded, flag, list, object } from "../../contracts/codec.ts";
+import { decodeBytes, type Decoded, flag, integer, list, nullable, object, optional } from "../../contracts/codec.ts";
 import { OCI_LAYERS_MAX, OCI_MANIFEST_MAX_BYTES } from "../../contracts/limits.ts";
 import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
 import { writeAll } from "../../lib/byte_io.ts";
@@ -32,8 +33,16 @@ const pullRecord = object({
   digests: list(anyString, OCI_LAYERS_MAX + 1),
   /** Whether Podman holds all its layers, in its carrier. */
   isUnpacked: flag,
+  /** More digests by which Podman may know its layers, or the beginnings of such digests. */
+  layers: optional(list(anyString, OCI_LAYERS_MAX)),
+  /** How many of its requests to Podman the agent has not seen end. */
+  openRequests: optional(integer(0)),
+  /** Only where Podman pulls the real image: the ID that the reference had before. */
+  formerId: optional(nullable(anyString)),
+  /** When nothing wanted it any more, in ms since the epoch. */
+  discardedAtMs: optional(integer(0)),
 });
-/** An unfinished pull. Its ID is that of its carrier image. */
+/** An unfinished pull. If it has a carrier image, its ID is the carrier's. */
 export type PullRecord = Decoded<typeof pullRecord> & { readonly id: string };
 
 function hexOf(digest: string): string {
@@ -86,13 +95,25 @@ export class DownloadFolder {
     await replaceFile(osFileSystem, `${this.path}/${id}.json`, Buffer.from(JSON.stringify(record)), { mode: 0o600 });
   }
 
-  /** Removes everything except these records, and the blobs of the records that are not unpacked yet. */
-  async keepOnly(records: readonly PullRecord[]): Promise<void> {
-    const digests = records.flatMap(({ digests, isUnpacked }) => isUnpacked ? [] : digests);
+  remove(id: string): Promise<void> {
+    return this.#delete(`${id}.json`);
+  }
+
+  #delete(name: string): Promise<void> {
+    return this.#using(() =>
+      Deno.remove(`${this.path}/${name}`, { recursive: true }).catch((error) => {
+        if (!(error instanceof Deno.errors.NotFound)) throw error;
+      })
+    );
+  }
+
+  /** Removes everything except `records`, and the blobs of the `wanted` records that are not unpacked yet. */
+  async keepOnly(records: readonly PullRecord[], wanted: readonly PullRecord[]): Promise<void> {
+    const digests = wanted.flatMap(({ digests, isUnpacked }) => isUnpacked ? [] : digests);
     const kept = new Set([...records.map(({ id }) => id), ...digests.map(hexOf)]);
     for (const name of await this.#names()) {
       const [stem = ""] = name.split(".");
-      if (!kept.has(stem)) await this.#using(() => Deno.remove(`${this.path}/${name}`, { recursive: true }));
+      if (!kept.has(stem)) await this.#delete(name);
     }
   }
 

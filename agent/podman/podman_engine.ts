@@ -57,6 +57,7 @@ import type {
   ContainerEngine,
   ContainerSpec,
   EngineContainer,
+  OnPulled,
   PullOptions,
 } from "./port.ts";
 import { freeBytesAt } from "./pull_space.ts";
@@ -163,7 +164,9 @@ export class PodmanEngine implements ContainerEngine {
       machineRoot: this.#machineRoot,
       isIntact: async (id, signal) => await this.imageId(id, signal) !== null,
       sync: (image, signal) => this.#syncImage(image, signal),
-      removeImage: (id) => this.removeImage(id),
+      locate: () => this.#locateStorage(),
+      lookUp: (image) => this.#lookUp(image),
+      removeImage: (id) => this.#removeImage(id),
     });
   }
 
@@ -345,12 +348,26 @@ export class PodmanEngine implements ContainerEngine {
     await this.#syncImage(image, signal);
     // The pull has succeeded even if this cleanup fails. Leftover downloads are removed once the image is no longer
     // wanted.
-    await this.#resuming?.discard((record) => record.image === image).catch(() => {});
+    await this.#resuming?.discard((record) => record.image === image, options.onPulled).catch(() => {});
     return id;
   }
 
-  async discardDownloads(isWanted: (image: string) => boolean): Promise<void> {
-    await this.#resuming?.discard(({ image }) => !isWanted(image));
+  async discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void> {
+    await this.#resuming?.discard(({ image }) => !isWanted(image), onPulled);
+  }
+
+  async discardLayers(image: string): Promise<void> {
+    await this.#resuming?.leftovers.discardLayers(image);
+  }
+
+  /** Null also for an image that is too damaged for Podman to describe. */
+  async #lookUp(image: string): Promise<string | null> {
+    try {
+      return (await this.#image(image))?.Id ?? null;
+    } catch (error) {
+      if (!isOtherRefusal(error)) throw error;
+      return null;
+    }
   }
 
   async #syncImage(image: string, signal: AbortSignal): Promise<void> {
@@ -381,7 +398,12 @@ export class PodmanEngine implements ContainerEngine {
     return storage === undefined ? null : await freeBytesAt(storage.root);
   }
 
-  async removeImage(id: string): Promise<boolean> {
+  removeImage(id: string): Promise<boolean> {
+    const remove = () => this.#removeImage(id);
+    return this.#resuming?.leftovers.whileRemoving(id, remove) ?? remove();
+  }
+
+  async #removeImage(id: string): Promise<boolean> {
     const what = `remove the image ${id.slice(0, 12)}`;
     // Without noprune Podman also removes dangling parent images, which may be someone else's.
     const query = { images: id, force: "false", noprune: "true" };

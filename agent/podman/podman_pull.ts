@@ -26,7 +26,14 @@ export const PODMAN_METADATA_IDLE_MAX_MS = 3 * 60_000;
  */
 export const PODMAN_LAYERS_IDLE_MAX_MS = 30 * 60_000;
 
-export interface PodmanPull {
+export interface PullWatcher {
+  /** Called with the digest of each blob that Podman names, or with the beginning of that digest. */
+  readonly onLayer?: (digest: string) => void;
+  /** Called once Podman has ended the pull, however it went. Podman may go on with a pull that was aborted. */
+  readonly onEnd?: () => void;
+}
+
+export interface PodmanPull extends PullWatcher {
   readonly image: string;
   readonly login?: RegistryLogin | undefined;
   readonly signal: AbortSignal;
@@ -65,9 +72,12 @@ export async function pullImage(api: PodmanApi, pull: PodmanPull, options: PullI
     if (said.stream !== undefined) {
       isAtLayers = said.stream.startsWith("Copying blob");
       onStep?.(isAtLayers);
+      const digest = /^Copying blob (sha256:[0-9a-f]+)/.exec(said.stream)?.[1];
+      if (digest !== undefined) pull.onLayer?.(digest);
     }
     if (said.error !== undefined || said.id !== undefined) end = said;
   }, PODMAN_PULL_LINE_MAX_BYTES);
+  pull.onEnd?.();
   if (end.error !== undefined) throw pullFailure(image, end.error, isAtLayers);
   if (end.id === undefined) throw pullFailure(image, "Podman's response ended without a result");
   if (status !== 200) throw engineError("E_ENGINE_PULL", `Cannot pull ${image}: Podman returned ${status}`);
@@ -103,7 +113,7 @@ function silentRegistry(image: string): Error {
 /** Lets Podman download an image, for as long as bytes arrive. Only its imitation of Docker's API reports them. */
 export async function downloadWithPodman(
   api: PodmanApi,
-  { image, login, signal }: PodmanPull,
+  { image, login, onEnd, onLayer, signal }: PodmanPull,
   clock: Clock,
   onProgress: PullOptions["onProgress"],
 ): Promise<void> {
@@ -126,6 +136,7 @@ export async function downloadWithPodman(
     const { error, id = "", receivedBytes = 0, status } = pullLine(line);
     idle.renew();
     failure ??= error;
+    if (id !== "") onLayer?.(`sha256:${id}`);
     hasBegun ||= status === "Pulling fs layer";
     if (hasBegun) idle.raiseTo(PODMAN_LAYERS_IDLE_MAX_MS, stalled);
     if (receivedBytes <= (layers.get(id) ?? 0)) return;
@@ -133,5 +144,6 @@ export async function downloadWithPodman(
     onProgress?.({ receivedBytes: [...layers.values()].reduce((sum, bytes) => sum + bytes) });
   };
   await api.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES);
+  onEnd?.();
   if (failure !== undefined) throw pullFailure(image, failure, hasBegun);
 }

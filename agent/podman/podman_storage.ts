@@ -1,6 +1,6 @@
 /**
- * Podman's files on the disk, for the two things that its API does not offer: syncing them, and telling whether a power
- * failure has cut them short.
+ * Podman's files on the disk, for what its API does not offer: syncing them, telling whether a power failure has cut them
+ * short, and finding the layers that belong to no image.
  *
  * Podman syncs its lists of layers and images, but not the files that it unpacks.
  *
@@ -96,14 +96,78 @@ function hasEmptyLink(root: string, layer: string): boolean {
   return sizeOf(`${root}/overlay/${layer}/link`) === 0;
 }
 
-/** One field of each entry of a list of Podman's, by ID. */
-async function links(path: string, field: "parent" | "layer"): Promise<Map<string, string | undefined>> {
+export interface StoredLayer {
+  /** The digest of its archive; empty while Podman unpacks it. */
+  readonly diffId: string;
+  /** The digest of the blob that it came from, which may be compressed. */
+  readonly blobDigest: string;
+  /** The size of its archive. */
+  readonly sizeBytes: number;
+}
+
+/** A layer that no image, container or other layer uses. */
+interface StrayStack {
+  readonly top: StoredLayer;
+  /** From the bottom, up to and including `top`. The lower ones may be in use. */
+  readonly layers: readonly StoredLayer[];
+}
+
+export async function strayStacks({ driver, root }: StorageLocation): Promise<StrayStack[]> {
+  const layers = await entries(`${root}/${driver}-layers/layers.json`);
+  const images = await entries(`${root}/${driver}-images/images.json`);
+  const containers = await entries(`${root}/${driver}-containers/containers.json`);
+  const users = [...layers.values(), ...images.values(), ...containers.values()];
+  const used = new Set(users.flatMap((user) => [user.parent, user.layer, ...user["mapped-layers"] ?? []]));
+  const unused = [...layers.values()].filter(({ id }) => !used.has(id));
+  return unused.map((top) => ({ top: storedLayer(top), layers: stackBelow(layers, top.id) }));
+}
+
+/** From the bottom. Empty if Podman does not have the image. */
+export async function layersOfImage({ driver, root }: StorageLocation, imageId: string): Promise<StoredLayer[]> {
+  const top = (await links(`${root}/${driver}-images/images.json`, "layer")).get(imageId);
+  return top === undefined ? [] : stackBelow(await entries(`${root}/${driver}-layers/layers.json`), top);
+}
+
+function stackBelow(layers: ReadonlyMap<string, Entry>, top: string): StoredLayer[] {
+  const stack: StoredLayer[] = [];
+  for (let layer = layers.get(top); layer !== undefined; layer = layers.get(layer.parent ?? "")) {
+    stack.unshift(storedLayer(layer));
+  }
+  return stack;
+}
+
+function storedLayer(entry: Entry): StoredLayer {
+  return {
+    diffId: entry["diff-digest"] ?? "",
+    blobDigest: entry["compressed-diff-digest"] ?? "",
+    sizeBytes: entry["diff-size"] ?? 0,
+  };
+}
+
+/** An entry of Podman's list of layers, images or containers. */
+interface Entry {
+  readonly "id": string;
+  readonly "parent"?: string;
+  readonly "layer"?: string;
+  /** Copies of an image's top layer, for containers with other user IDs. */
+  readonly "mapped-layers"?: readonly string[];
+  readonly "diff-digest"?: string;
+  readonly "compressed-diff-digest"?: string;
+  readonly "diff-size"?: number;
+}
+
+/** A list of Podman's, by ID. */
+async function entries(path: string): Promise<Map<string, Entry>> {
   try {
-    const entries = JSON.parse(await Deno.readTextFile(path)) as { id: string; parent?: string; layer?: string }[];
-    return new Map(entries.map((entry) => [entry.id, entry[field]]));
+    return new Map((JSON.parse(await Deno.readTextFile(path)) as Entry[]).map((entry) => [entry.id, entry]));
   } catch {
     return new Map();
   }
+}
+
+/** One field of each entry of a list of Podman's, by ID. */
+async function links(path: string, field: "parent" | "layer"): Promise<Map<string, string | undefined>> {
+  return new Map([...await entries(path)].map(([id, entry]) => [id, entry[field]]));
 }
 
 /** @param index Podman's record of the layer's archive: a line of JSON for each header and each file */

@@ -109,6 +109,12 @@ export interface Networking {
 
 export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["pull"]>;
 
+/**
+ * Told of each image that a pull has added, even if the pull was aborted or has failed afterwards, and perhaps more than
+ * once. The engine forgets the image when this resolves.
+ */
+export type OnPulled = (id: string, image: string) => Promise<void>;
+
 export interface PullOptions {
   /** Used instead of the device's own login to the image's registry. */
   readonly login?: RegistryLogin | undefined;
@@ -118,6 +124,7 @@ export interface PullOptions {
   readonly isWanted?: (image: string) => boolean;
   /** Removes images that nothing needs. Called when space is tight. */
   readonly makeRoom?: () => Promise<unknown>;
+  readonly onPulled?: OnPulled;
 }
 
 export interface ContainerEngine {
@@ -154,8 +161,13 @@ export interface ContainerEngine {
    * image with them is removed. Only one pull may run at a time.
    */
   pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string>;
-  /** Removes what unfinished pulls have left of the images that are not wanted. No pull may be running. */
-  discardDownloads(isWanted: (image: string) => boolean): Promise<void>;
+  /**
+   * Removes what unfinished pulls have left of the images that are not wanted. The engine may go on with an aborted pull,
+   * so call this regularly. No pull may be running.
+   */
+  discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void>;
+  /** Removes the layers that a failed pull has unpacked, and keeps its downloads. No pull may be running. */
+  discardLayers(image: string): Promise<void>;
   /** The space left for images, in bytes; null if unknown. */
   freeBytes(): Promise<number | null>;
   /** Removes only this image, unless it is in use or has several names and is intact. @returns whether it is gone */

@@ -14,16 +14,16 @@ import { isRetryable } from "../../lib/http/fetch_error.ts";
 import type { FetchBounds } from "../../lib/http/fetch_run.ts";
 import type { Logger } from "../../lib/log.ts";
 import { imageConfig } from "../../lib/oci/image_manifest.ts";
-import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles } from "./carrier_image.ts";
+import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles, NO_FILES } from "./carrier_image.ts";
 import { DownloadFolder, type PullRecord } from "./download_folder.ts";
 import { DiskFullError, engineError, ignoreRefusal, pullFailure } from "./engine_error.ts";
 import { downloadBlob, type DownloadContext, findImage, type FoundImage } from "./image_download.ts";
 import { imageSources, isOwnRegistry, registryRule } from "./image_sources.ts";
 import { pullSettings } from "./podman_answers.ts";
-import type { PodmanApi } from "./podman_api.ts";
-import { confirmPull, downloadWithPodman, pullImage } from "./podman_pull.ts";
+import { confirmPull, downloadWithPodman, type PodmanPull, pullImage } from "./podman_pull.ts";
 import { isRejectedByPolicy, type PodmanUserFiles, registryTls, userLogin } from "./podman_user_files.ts";
-import type { PullOptions } from "./port.ts";
+import type { OnPulled, PullOptions } from "./port.ts";
+import { type LeftoverStorage, PullLeftovers } from "./pull_leftovers.ts";
 import {
   canHold,
   type DiskSpace,
@@ -56,16 +56,12 @@ export interface DownloadSettings {
 }
 
 /** What a pull needs of the engine. */
-export interface LayerStorage {
-  readonly api: PodmanApi;
-  /** How long Podman may take to unpack an image, in ms. */
-  readonly unpackTimeoutMs: number;
+export interface LayerStorage extends LeftoverStorage {
   /** Where this process sees the root of Podman's machine. */
   readonly machineRoot: string;
   /** Whether Podman has an image, and no power failure has damaged it. */
   isIntact(id: string, signal: AbortSignal): Promise<boolean>;
   sync(image: string, signal: AbortSignal): Promise<void>;
-  removeImage(id: string): Promise<boolean>;
 }
 
 type Pull = DownloadContext & PullOptions & { readonly podman: Decoded<typeof pullSettings> };
@@ -74,6 +70,7 @@ type Pull = DownloadContext & PullOptions & { readonly podman: Decoded<typeof pu
 class LeftToPodman extends Error {}
 
 export class ResumingPull {
+  readonly leftovers: PullLeftovers;
   readonly #settings: DownloadSettings;
   readonly #storage: LayerStorage;
   readonly #folder: DownloadFolder;
@@ -84,11 +81,18 @@ export class ResumingPull {
     this.#settings = settings;
     this.#storage = storage;
     this.#folder = new DownloadFolder(settings.folder, settings.clock);
+    this.leftovers = new PullLeftovers(this.#folder, storage, settings);
   }
 
   /** @returns the image's ID */
   async pull(image: string, signal: AbortSignal, options: PullOptions): Promise<string> {
+    const { isWanted = () => true, onPulled } = options;
     try {
+      return await this.#pull(image, signal, options);
+    } catch (error) {
+      // Unwanted pulls were kept for the layers that they may share with this one, but now they are in the way.
+      const isInTheWay = (other: PullRecord) => other.image !== image && !isWanted(other.image);
+      if (!(error instanceof DiskFullError) || !await this.discard(isInTheWay, onPulled)) throw error;
       return await this.#pull(image, signal, options);
     } finally {
       if (!signal.aborted) this.#settings.onPullEnded?.();
@@ -96,7 +100,8 @@ export class ResumingPull {
   }
 
   async #pull(image: string, signal: AbortSignal, options: PullOptions): Promise<string> {
-    const confirm = () => confirmPull(this.#storage.api, { image, signal, login: options.login }, this.#settings.clock);
+    const confirm = () =>
+      this.#askPodman(image, signal, options, (pull) => confirmPull(this.#storage.api, pull, this.#settings.clock));
     await this.#fetchLayers(image, signal, options);
     let id = await confirm();
     if (id !== undefined) return id;
@@ -125,7 +130,13 @@ export class ResumingPull {
   async #leaveToPodman(image: string, signal: AbortSignal, options: PullOptions, why: string): Promise<void> {
     const { clock, log } = this.#settings;
     log.state("pull", "leaving a pull to Podman, which cannot resume it", { image, why }, "warn");
-    await downloadWithPodman(this.#storage.api, { image, signal, login: options.login }, clock, options.onProgress);
+    const download = (pull: PodmanPull) => downloadWithPodman(this.#storage.api, pull, clock, options.onProgress);
+    await this.#askPodman(image, signal, options, download);
+  }
+
+  #askPodman<T>(image: string, signal: AbortSignal, options: PullOptions, request: (pull: PodmanPull) => Promise<T>) {
+    const { login, onPulled } = options;
+    return this.leftovers.whilePulling(image, onPulled, (watcher) => request({ ...watcher, image, signal, login }));
   }
 
   /** Undefined if Podman does not say: the request also probes the host, and can fail for unrelated reasons. */
@@ -140,37 +151,36 @@ export class ResumingPull {
     }
   }
 
-  /** Removes the downloads and the carriers of the pulls that match. */
-  async discard(matches: (record: PullRecord) => boolean): Promise<void> {
-    const kept: PullRecord[] = [];
-    for (const record of await this.#folder.records()) {
-      if (!matches(record) || !await this.#storage.removeImage(record.id)) kept.push(record);
-      else this.#outages.delete(record.image);
-    }
-    await this.#folder.keepOnly(kept);
+  /** Removes what the pulls that match have left. @returns whether any has matched */
+  async discard(matches: (record: PullRecord) => boolean, onPulled: OnPulled | undefined): Promise<boolean> {
+    const discarded = await this.leftovers.discard(matches, onPulled);
+    for (const { image } of discarded) this.#outages.delete(image);
+    return discarded.length > 0;
   }
 
   async #resume(pull: Pull): Promise<void> {
-    const { image, isWanted = () => true, signal } = pull;
+    const { image, isWanted = () => true, onPulled, signal } = pull;
     const found = await this.#find(pull);
-    const carrier = await this.#carrierOf(pull, found);
+    const diffIds = await this.#diffIdsOf(pull, found);
+    const carrier = carrierOf(image, found.manifest, diffIds, pull.podman.host.arch);
     // An earlier try already unpacked the carrier, and Podman's own pull then failed, perhaps on a signature. The
     // carrier is not offered again, because each offer would add to its history.
-    const wasUnpacked = (await this.#folder.records()).some(({ id, isUnpacked }) => id === carrier.id && isUnpacked);
-    if (wasUnpacked && await this.#storage.isIntact(carrier.id, signal)) return;
+    const earlier = (await this.#folder.records()).find(({ id }) => id === carrier.id);
+    const { discardedAtMs, isUnpacked, openRequests = 0 } = earlier ?? {};
+    if (isUnpacked && discardedAtMs === undefined && await this.#storage.isIntact(carrier.id, signal)) return;
     const digests = [found.manifest.config, ...found.manifest.layers].map(({ digest }) => digest);
-    const record = { id: carrier.id, image, digests, isUnpacked: false };
+    const record = { id: carrier.id, image, digests, isUnpacked: false, layers: diffIds, openRequests };
     // The record is saved first, so that the blobs that this pull shares with a superseded pull are not discarded.
     await this.#folder.save(record);
     const isSuperseded = (other: PullRecord) =>
       other.id !== record.id && (other.image === image || !isWanted(other.image));
     // A superseded pull that is already unpacked stays for now, because its carrier may hold layers that this pull
     // needs.
-    await this.discard((other) => isSuperseded(other) && !other.isUnpacked);
-    await this.#fill(pull, found, carrier);
+    await this.discard((other) => isSuperseded(other) && !other.isUnpacked, onPulled);
+    await this.#fill(pull, found, carrier, record);
     await this.#storage.sync(image, signal);
     await this.#folder.save({ ...record, isUnpacked: true });
-    await this.discard(isSuperseded);
+    await this.discard(isSuperseded, onPulled);
   }
 
   async #find(pull: Pull): Promise<FoundImage> {
@@ -204,7 +214,10 @@ export class ResumingPull {
    * Podman gets a try if the agent has never reached the registry, and otherwise once per {@link OUTAGE_DOUBT_MS}.
    */
   async #isOutage(image: string): Promise<boolean> {
-    if (!(await this.#folder.records()).some((record) => record.image === image)) return false;
+    const begun = (await this.#folder.records()).filter((one) =>
+      one.image === image && one.discardedAtMs === undefined
+    );
+    if (!begun.some(({ digests }) => digests.length > 0)) return false;
     const nowMs = this.#settings.clock.monotonicMs();
     const sinceMs = this.#outages.get(image) ?? nowMs;
     const isDoubtful = nowMs - sinceMs >= OUTAGE_DOUBT_MS;
@@ -225,26 +238,30 @@ export class ResumingPull {
     }
   }
 
-  async #carrierOf(pull: Pull, found: FoundImage): Promise<Carrier> {
+  async #diffIdsOf(pull: Pull, found: FoundImage): Promise<string[]> {
     const { config } = found.manifest;
     if (config.size > IMAGE_CONFIG_MAX_BYTES) throw new LeftToPodman("its configuration is too large");
     await this.#folder.create();
     const path = await this.#downloadBlob(pull, found, config);
     const bytes = await osFileSystem.readFile(path, IMAGE_CONFIG_MAX_BYTES);
     const { rootfs } = decodeBytes(imageConfig, bytes ?? new Uint8Array(), IMAGE_CONFIG_MAX_BYTES);
-    return carrierOf(pull.image, found.manifest, rootfs.diff_ids, pull.podman.host.arch);
+    return rootfs.diff_ids;
   }
 
   /** Gets the carrier into Podman. The first offer has no layers, so Podman's requests show which layers it lacks. */
-  async #fill(pull: Pull, found: FoundImage, carrier: Carrier): Promise<void> {
-    let files: LayerFiles = { paths: new Map(), areGivenAway: false };
+  async #fill(pull: Pull, found: FoundImage, carrier: Carrier, record: PullRecord): Promise<void> {
+    const { image, signal } = pull;
+    let files = NO_FILES;
     const needed = new Map<string, OciDescriptor>();
     for (let mayRepair = true;;) {
-      const lacking = await this.#offer(pull, carrier, files);
+      const lacking = await this.leftovers.whileOffering(
+        record,
+        (watcher) => this.#offer({ ...watcher, image, signal }, carrier, files),
+      );
       if (lacking.length === 0) {
         // A power failure during an earlier offer leaves truncated files. Removing the carrier also removes those
         // layers.
-        if (!mayRepair || await this.#storage.isIntact(carrier.id, pull.signal)) return;
+        if (!mayRepair || await this.#storage.isIntact(carrier.id, signal)) return;
         mayRepair = false;
         await this.#storage.removeImage(carrier.id);
         continue;
@@ -257,11 +274,12 @@ export class ResumingPull {
   }
 
   /** Has Podman pull the carrier. @returns the layers that it needs besides `files`; none once it has the carrier */
-  async #offer({ image, signal }: Pull, carrier: Carrier, files: LayerFiles): Promise<OciDescriptor[]> {
+  async #offer(pull: PodmanPull, carrier: Carrier, files: LayerFiles): Promise<OciDescriptor[]> {
+    const { image, signal } = pull;
     const { api, unpackTimeoutMs } = this.#storage;
     await using registry = new CarrierRegistry(carrier, files);
     try {
-      await pullImage(api, { image, signal }, { timeoutMs: unpackTimeoutMs, from: registry.reference });
+      await pullImage(api, pull, { timeoutMs: unpackTimeoutMs, from: registry.reference });
     } catch (error) {
       if (!isFleetError(error, "E_ENGINE_PULL")) throw error;
       if (registry.lacking.length > 0) return registry.lacking;

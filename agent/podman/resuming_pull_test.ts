@@ -39,8 +39,13 @@ function pullWith(...answers: Answer[]) {
   };
   const ended: string[] = [];
   const onPullEnded = () => void ended.push(...asked);
-  const settings = { folder: "", userFiles: podmanUserFiles("", undefined, 0), clock, log: silentLogger, onPullEnded };
-  const pull = new ResumingPull(settings, { api: { get, lines } } as unknown as LayerStorage);
+  // A folder that cannot be created, which must not keep Podman from pulling.
+  const folder = "/dev/null/downloads";
+  const settings = { folder, userFiles: podmanUserFiles("", undefined, 0), clock, log: silentLogger, onPullEnded };
+  const pull = new ResumingPull(
+    settings,
+    { api: { get, lines }, lookUp: () => Promise.resolve(null) } as unknown as LayerStorage,
+  );
   const pulled = clock.advanceUntil(pull.pull("r.example/app:1", new AbortController().signal, {}), DAY_MS);
   return { asked, clock, ended, pulled };
 }

@@ -27,7 +27,7 @@ const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
 
 type ImageEngine = Pick<
   ContainerEngine,
-  "discardDownloads" | "freeBytes" | "imageId" | "imagesSharingDamage" | "pull" | "removeImage"
+  "discardDownloads" | "discardLayers" | "freeBytes" | "imageId" | "imagesSharingDamage" | "pull" | "removeImage"
 >;
 
 type LoginFor = (image: string) => Promise<RegistryLogin | undefined>;
@@ -58,23 +58,33 @@ export class FetchedImages {
   readonly #clock: Clock;
   readonly #loginFor: LoginFor;
   readonly #reports: PullReports;
+  readonly #save: () => Promise<unknown>;
   /** By image reference. */
   readonly #setbacks = new Map<string, Setback>();
   /** The images whose pull has begun and has not succeeded. */
   readonly #unfinished = new Set<string>();
-  /** Whether the engine may hold downloads that nothing wants. */
-  #mustDiscard = true;
   #reserved: Reserved = { wanted: new Map(), isAllKnown: false, kept: { needed: new Set(), spare: new Set() } };
   /** Most recently used last. */
   #images: readonly FetchedImage[] = [];
 
-  /** @param keep How many unused images to keep */
-  constructor(engine: ImageEngine, keep: number, clock: Clock, loginFor: LoginFor, reports: PullReports) {
+  /**
+   * @param keep How many unused images to keep
+   * @param save Writes {@link images} to the disk
+   */
+  constructor(
+    engine: ImageEngine,
+    keep: number,
+    clock: Clock,
+    loginFor: LoginFor,
+    reports: PullReports,
+    save: () => Promise<unknown>,
+  ) {
     this.#engine = engine;
     this.#keep = keep;
     this.#clock = clock;
     this.#loginFor = loginFor;
     this.#reports = reports;
+    this.#save = save;
   }
 
   /** Restores the list that the previous agent process saved. */
@@ -88,7 +98,6 @@ export class FetchedImages {
 
   /** Notes what must not be removed. A deployment that has changed, as by `retry`, may pull again at once. */
   reserve(reserved: Reserved): void {
-    this.#mustDiscard ||= [...this.#reserved.wanted.keys()].some((image) => !reserved.wanted.has(image));
     this.#reserved = reserved;
     for (const [image, { generation }] of this.#setbacks) {
       if (reserved.wanted.get(image) !== generation) this.#setbacks.delete(image);
@@ -107,15 +116,21 @@ export class FetchedImages {
   }
 
   /**
-   * Removes the partial downloads of images that are no longer wanted. It leaves them to an unfinished pull, which may
+   * Removes what pulls have left of images that are no longer wanted. It leaves that to an unfinished pull, which may
    * share their layers. No pull may be running.
    *
    * @throws `E_ENGINE_*`, `E_FS_*`
    */
   async discardDownloads(): Promise<void> {
-    if (!this.#mustDiscard || this.#unfinished.size > 0) return;
-    await this.#engine.discardDownloads((image) => this.#isWanted(image));
-    this.#mustDiscard = false;
+    const isKept = (image: string) => this.#unfinished.size > 0 || this.#isWanted(image);
+    await this.#engine.discardDownloads(isKept, (id, image) => this.#adopt(id, image));
+  }
+
+  /** Saves at once, because an image that the agent forgets is never removed. */
+  async #adopt(id: string, image: string): Promise<void> {
+    if (this.#images.some((one) => one.id === id)) return;
+    this.#track(id, image);
+    await this.#save();
   }
 
   /**
@@ -156,6 +171,7 @@ export class FetchedImages {
       onProgress: (progress) => this.#reports.progressed(image, progress),
       isWanted: (other) => this.#isWanted(other),
       makeRoom: () => this.#removeUnneeded(false),
+      onPulled: (id, pulled) => this.#adopt(id, pulled),
     };
     while (true) {
       try {
@@ -176,8 +192,16 @@ export class FetchedImages {
     const lastMs = this.#setbacks.get(image)?.waitMs ?? 0;
     const waitMs = Math.min(DOWNLOAD_RETRY_MAX_MS, Math.max(minMs, factor * lastMs));
     const untilMs = this.#clock.monotonicMs() + waitMs;
-    const freeBytes = isFull ? await this.#engine.freeBytes() : null;
+    const freeBytes = isFull ? await this.#giveSpaceBack(image) : null;
     this.#setbacks.set(image, { error, generation: this.#reserved.wanted.get(image), freeBytes, waitMs, untilMs });
+  }
+
+  /** The containers need the space more than a pull that has to wait for hours. @returns the free bytes */
+  async #giveSpaceBack(image: string): Promise<number | null> {
+    await this.#engine.discardLayers(image).catch((error) => {
+      if (!isFleetError(error)) throw error;
+    });
+    return await this.#engine.freeBytes();
   }
 
   async #mustWait({ error, freeBytes, untilMs }: Setback): Promise<boolean> {

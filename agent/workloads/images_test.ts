@@ -148,6 +148,37 @@ Deno.test("downloads that cannot be removed do not keep the unused images", asyn
   });
 });
 
+Deno.test("an image that the engine finishes after its pull was given up is pruned like any other", async () => {
+  await WorkloadWorld.use(async (world) => {
+    const { engine } = world;
+    world.begin();
+    await deploy(world, 1);
+    const late = versionOf(9);
+    engine.images.add(late);
+    engine.discardDownloads = async (_, onPulled) => {
+      const id = await engine.imageId(late);
+      if (id !== null) await onPulled?.(id, late);
+    };
+    await world.clock.advance(WORKLOAD_RESYNC_MS);
+    for (const version of [2, 3, 4]) await deploy(world, version);
+    assertEquals(versionsOn(world), "2,3,4");
+  });
+});
+
+Deno.test("an image that does not fit gives its layers back, and that space does not end its wait", async () => {
+  await WorkloadWorld.use(async (world) => {
+    const { engine } = world;
+    world.begin();
+    await deploy(world, 1);
+    limitDisk(world, 1);
+    const freeBytes = engine.free;
+    engine.discardLayers = () => Promise.resolve(void (engine.free += 100e6));
+    world.desire([entryOf(1, [containerOf("app", { image: versionOf(2) })], 2)]);
+    await world.clock.advance(30 * 60_000);
+    assertEquals([pullsOf(world, versionOf(2)), engine.free], [1, freeBytes + 100e6]);
+  });
+});
+
 Deno.test("an image that does not fit is downloaded again only hours apart, on a retry, or when space is freed", async () => {
   await WorkloadWorld.use(async (world) => {
     world.begin();

@@ -118,7 +118,8 @@ export class WorkloadLoop {
     const secrets = this.#secrets = new DeliveredSecrets(options);
     const { clock, engine, unusedImages } = options;
     this.#pullReports = new PullReports(clock, () => this.wake());
-    this.#images = new FetchedImages(engine, unusedImages, clock, (of) => secrets.loginFor(of), this.#pullReports);
+    const loginFor = (image: string) => secrets.loginFor(image);
+    this.#images = new FetchedImages(engine, unusedImages, clock, loginFor, this.#pullReports, () => this.#save());
     this.#puller = new ImagePuller(this.#images, () => this.wake());
     this.#prefetch = new Prefetch(engine, this.#puller, clock);
     this.#volumes = new AnonymousVolumes(engine, clock);

@@ -10,6 +10,7 @@ import type {
   ContainerEngine,
   ContainerSpec,
   EngineContainer,
+  OnPulled,
   PullOptions,
   SecretStore,
 } from "../../agent/podman/port.ts";
@@ -171,9 +172,12 @@ export class FakeEngine implements ContainerEngine {
     return imageIdOf(image);
   }
 
-  async discardDownloads(isWanted: (image: string) => boolean): Promise<void> {
+  async discardDownloads(isWanted: (image: string) => boolean, _onPulled?: OnPulled): Promise<void> {
     for (const image of this.downloads) if (!isWanted(image)) this.downloads.delete(image);
   }
+
+  /** Its pulls unpack nothing until they succeed. */
+  async discardLayers(_image: string): Promise<void> {}
 
   freeBytes(): Promise<number> {
     return Promise.resolve(this.free);

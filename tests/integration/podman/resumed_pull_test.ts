@@ -331,6 +331,8 @@ Deno.test({
       await world.setPolicy({ default: ACCEPT });
       await t.step(name, () => run(world));
       await world.engine.discardDownloads(() => false);
+      // The records of aborted pulls stay for a while.
+      for (const path of world.downloads()) await Deno.remove(path);
       await podman.reset();
     }
   },

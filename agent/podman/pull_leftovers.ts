@@ -1,0 +1,223 @@
+/**
+ * Keeps a record of what each pull may leave in Podman's storage, and removes that once nothing wants it
+ * (docs/design/downloads.md#what-a-pull-leaves-behind).
+ *
+ * @module
+ */
+import { sha256Hex } from "../../contracts/digest.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { OCI_LAYERS_MAX } from "../../contracts/limits.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { carrierOfStored, CarrierRegistry, NO_FILES } from "./carrier_image.ts";
+import type { DownloadFolder, PullRecord } from "./download_folder.ts";
+import type { PodmanApi } from "./podman_api.ts";
+import { PODMAN_REQUEST_TIMEOUT_MS } from "./podman_http.ts";
+import { pullImage, type PullWatcher } from "./podman_pull.ts";
+import { layersOfImage, type StorageLocation, type StoredLayer, strayStacks } from "./podman_storage.ts";
+import type { OnPulled } from "./port.ts";
+
+/** What the cleanup needs of the engine. */
+export interface LeftoverStorage {
+  readonly api: PodmanApi;
+  /** How long Podman may take to unpack an image, in ms. */
+  readonly unpackTimeoutMs: number;
+  locate(): Promise<StorageLocation | undefined>;
+  /** The ID of the image that a reference names, even of a damaged one. */
+  lookUp(image: string): Promise<string | null>;
+  removeImage(id: string): Promise<boolean>;
+}
+
+/** Podman's progress gives the first 12 digits of a digest. Anything shorter could match someone else's layer. */
+const LAYER_DIGEST = /^sha256:[0-9a-f]{12,64}$/;
+
+/** Whether a pull has asked for a layer. */
+function isLayerOf({ digests, layers = [] }: PullRecord, { blobDigest, diffId }: StoredLayer): boolean {
+  const asked = [...digests, ...layers].filter((digest) => LAYER_DIGEST.test(digest));
+  return asked.some((digest) => diffId.startsWith(digest) || blobDigest.startsWith(digest));
+}
+
+function blankRecord(id: string, image: string): PullRecord {
+  return { id, image, digests: [], isUnpacked: false };
+}
+
+export class PullLeftovers {
+  readonly #folder: DownloadFolder;
+  readonly #storage: LeftoverStorage;
+  readonly #clock: Clock;
+  readonly #log: Logger;
+
+  constructor(folder: DownloadFolder, storage: LeftoverStorage, { clock, log }: { clock: Clock; log: Logger }) {
+    this.#folder = folder;
+    this.#storage = storage;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  /** A pull or a removal must go ahead even if the folder is full or read-only. */
+  async #trySave(record: PullRecord): Promise<void> {
+    try {
+      await this.#folder.create();
+      await this.#folder.save(record);
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+    }
+  }
+
+  /** Runs a request by which Podman pulls the carrier of a saved record. */
+  async whileOffering<T>(record: PullRecord, request: (watcher: PullWatcher) => Promise<T>): Promise<T> {
+    const { openRequests = 0 } = record;
+    await this.#trySave({ ...record, openRequests: openRequests + 1 });
+    let hasEnded = false;
+    try {
+      return await request({ onEnd: () => hasEnded = true });
+    } finally {
+      if (hasEnded) await this.#trySave(record);
+    }
+  }
+
+  /** Runs a request by which Podman pulls the real image. Podman may name layers that the agent has not seen. */
+  async whilePulling<T>(
+    image: string,
+    onPulled: OnPulled | undefined,
+    request: (watcher: PullWatcher) => Promise<T>,
+  ): Promise<T> {
+    let record = await this.#openOwnPull(image);
+    let saved = Promise.resolve();
+    let hasEnded = false;
+    const onLayer = (digest: string) => {
+      const { layers = [] } = record;
+      if (layers.includes(digest)) return;
+      const extended = record = { ...record, layers: [...layers, digest].slice(-OCI_LAYERS_MAX) };
+      // Podman names many layers at once, and only the latest list needs saving.
+      saved = saved.then(() => extended === record ? this.#trySave(extended) : undefined);
+    };
+    try {
+      return await request({ onLayer, onEnd: () => hasEnded = true });
+    } finally {
+      await saved;
+      if (hasEnded) {
+        await this.#reportImage(record, onPulled);
+        await this.#trySave({ ...record, openRequests: (record.openRequests ?? 1) - 1 });
+      }
+    }
+  }
+
+  async #openOwnPull(image: string): Promise<PullRecord> {
+    const id = sha256Hex(`pull ${image}`);
+    const earlier = (await this.#folder.records().catch(() => [])).filter((record) => record.image === image);
+    const { formerId = null, openRequests = 0 } = earlier.find((record) => record.id === id) ?? {};
+    const known = new Set(earlier.flatMap(({ digests, layers = [] }) => [...digests, ...layers]));
+    const record = {
+      ...blankRecord(id, image),
+      layers: [...known].slice(-OCI_LAYERS_MAX),
+      openRequests: openRequests + 1,
+      // An image that has appeared during an open request is ours.
+      formerId: openRequests > 0 ? formerId : await this.#storage.lookUp(image),
+    };
+    await this.#trySave(record);
+    return record;
+  }
+
+  async #reportImage({ formerId, image, openRequests }: PullRecord, onPulled?: OnPulled): Promise<void> {
+    if (formerId === undefined || !openRequests) return;
+    const id = await this.#storage.lookUp(image);
+    if (id !== null && id !== formerId) await onPulled?.(id, image);
+  }
+
+  /** Podman removes an image before its layers, so a power failure in between leaves layers that no image has. */
+  async whileRemoving(imageId: string, remove: () => Promise<boolean>): Promise<boolean> {
+    const storage = await this.#storage.locate();
+    const layers = storage === undefined ? [] : await layersOfImage(storage, imageId);
+    if (layers.length === 0) return await remove();
+    const id = sha256Hex(`remove ${imageId}`);
+    const diffIds = layers.map(({ diffId }) => diffId);
+    await this.#trySave({ ...blankRecord(id, ""), layers: diffIds, discardedAtMs: this.#clock.nowMs() });
+    const isGone = await remove();
+    await this.#folder.remove(id).catch(() => {});
+    return isGone;
+  }
+
+  /**
+   * Removes the downloads, carriers and layers of the pulls that match, and whatever Podman has added since to those that
+   * were discarded earlier.
+   *
+   * @returns the pulls that match
+   */
+  async discard(matches: (record: PullRecord) => boolean, onPulled?: OnPulled): Promise<PullRecord[]> {
+    const records = await this.#folder.records();
+    const kept = records.filter((record) => record.discardedAtMs === undefined && !matches(record));
+    const ended = records.filter((record) => !kept.includes(record));
+    const matching = ended.filter(({ discardedAtMs }) => discardedAtMs === undefined);
+    // The files go first, because Podman needs a little space even to remove something.
+    await this.#folder.keepOnly(records, kept);
+    if (ended.length === 0) return [];
+    // Podman answers only after it has finished the layer that it is unpacking.
+    for (const { id } of matching) await this.#removeCarrier(id);
+    let isClean = await this.#removeStrayLayers(ended, kept);
+    for (const record of ended) {
+      await this.#reportImage(record, onPulled);
+      if (await this.#mayHaveImage(record.id) && !await this.#removeCarrier(record.id)) isClean = false;
+    }
+    for (const record of ended) await this.#retire(record, isClean);
+    return matching;
+  }
+
+  /** Removes the layers that a failed pull has unpacked, and keeps its downloads. */
+  async discardLayers(image: string): Promise<void> {
+    const records = await this.#folder.records();
+    const others = records.filter((record) => record.image !== image && record.discardedAtMs === undefined);
+    await this.#removeStrayLayers(records.filter((record) => record.image === image), others);
+  }
+
+  /** Podman may go on with a request that the agent has given up, so its record stays for as long as that can take. */
+  async #retire(record: PullRecord, isClean: boolean): Promise<void> {
+    const nowMs = this.#clock.nowMs();
+    const { discardedAtMs = nowMs, id, openRequests } = record;
+    const isOver = Math.abs(nowMs - discardedAtMs) >= this.#storage.unpackTimeoutMs;
+    if (isOver || (isClean && !openRequests)) await this.#folder.remove(id);
+    else if (record.discardedAtMs === undefined) await this.#folder.save({ ...record, discardedAtMs });
+  }
+
+  async #mayHaveImage(id: string): Promise<boolean> {
+    const storage = await this.#storage.locate();
+    return storage === undefined || (await layersOfImage(storage, id)).length > 0;
+  }
+
+  /** Each offer that was given up leaves the carrier another name, and Podman keeps an image that has several. */
+  async #removeCarrier(id: string): Promise<boolean> {
+    if (await this.#storage.removeImage(id)) return true;
+    await this.#storage.api.ask({ what: "remove a carrier", method: "POST", path: `/libpod/images/${id}/untag` });
+    return await this.#storage.removeImage(id);
+  }
+
+  /** @returns whether all are gone that belong to `ended`, except those that `kept` can use */
+  async #removeStrayLayers(ended: readonly PullRecord[], kept: readonly PullRecord[]): Promise<boolean> {
+    const storage = await this.#storage.locate();
+    if (storage === undefined) return false;
+    let isClean = true;
+    for (const { layers, top } of await strayStacks(storage)) {
+      const hasAsked = (record: PullRecord) => isLayerOf(record, top);
+      if (ended.some(hasAsked) && !kept.some(hasAsked) && !await this.#removeStack(layers)) isClean = false;
+    }
+    return isClean;
+  }
+
+  /** Podman removes layers only with an image, and then only those that nothing else uses. So they get a carrier. */
+  async #removeStack(layers: readonly StoredLayer[]): Promise<boolean> {
+    const carrier = carrierOfStored(layers);
+    await this.#trySave({ ...blankRecord(carrier.id, ""), openRequests: 1, discardedAtMs: this.#clock.nowMs() });
+    await using registry = new CarrierRegistry(carrier, NO_FILES);
+    const pull = { image: "the layers of an unfinished pull", signal: new AbortController().signal };
+    try {
+      await pullImage(this.#storage.api, pull, { timeoutMs: PODMAN_REQUEST_TIMEOUT_MS, from: registry.reference });
+    } catch (error) {
+      if (!isFleetError(error, "E_ENGINE_PULL")) throw error;
+      this.#log.state("layers", "cannot remove unused layers", { error: errorText(error) }, "warn");
+      return false;
+    }
+    if (!await this.#removeCarrier(carrier.id)) return false;
+    await this.#folder.remove(carrier.id);
+    return true;
+  }
+}
