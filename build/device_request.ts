@@ -6,9 +6,12 @@
 import { parseArgs } from "node:util";
 import { freshSeed } from "../testing/seeded_random.ts";
 import type { LabSystem } from "../tests/lab/lab_image.ts";
-import { type CutRequest, DEFAULT_CUTS } from "../tests/lab/power_cuts/cut_request.ts";
+import { type CutRequest, DEFAULT_CUTS, DEFAULT_ROUNDS } from "../tests/lab/power_cuts/cut_request.ts";
 
 const CUTS_MAX = 100_000;
+/** The first measurement comes after a fifth of the rounds, and a device needs two to have its usual agents and images. */
+const ROUNDS_MIN = 10;
+const ROUNDS_MAX = 10_000;
 const SEED_MAX = 2 ** 32 - 1;
 
 /** What a command line asks for. */
@@ -50,6 +53,7 @@ function read(
     options: {
       system: { type: "string", multiple: true, default: [...defaultSystems] },
       cuts: { type: "string", default: `${DEFAULT_CUTS}` },
+      rounds: { type: "string", default: `${DEFAULT_ROUNDS}` },
       seed: { type: "string", default: `${freshSeed()}` },
       images: { type: "boolean", default: false },
       list: { type: "boolean", default: false },
@@ -75,6 +79,7 @@ function read(
     imagesOnly: values.images,
     listOnly: values.list,
     cuts: integer("--cuts", values.cuts, 1, CUTS_MAX),
+    rounds: integer("--rounds", values.rounds, ROUNDS_MIN, ROUNDS_MAX),
     seed: integer("--seed", values.seed, 0, SEED_MAX),
   };
 }

@@ -26,6 +26,7 @@ Deno.test("parseDeviceArgs() explains invalid arguments", () => {
   const problem = (...args: string[]) => parseDeviceArgs(args, TERMS);
   assertEquals(problem("nothing"), 'unknown scenario "nothing"; ./dev lab --list names them');
   assertEquals(problem("--system", "x"), 'unknown system "x"; there are: debian-12, debian-13');
+  assertEquals(problem("--rounds", "9"), '--rounds: "9" is not an integer from 10 to 10000');
   assertEquals(problem("--cuts", "0"), '--cuts: "0" is not an integer from 1 to 100000');
   assertEquals(problem("--cuts", "ten"), '--cuts: "ten" is not an integer from 1 to 100000');
   assertEquals(problem("--cuts", "100001"), '--cuts: "100001" is not an integer from 1 to 100000');

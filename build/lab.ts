@@ -6,11 +6,13 @@
  */
 import { CURRENT_SYSTEMS, ensureImage, LAB_SYSTEMS } from "../tests/lab/lab_image.ts";
 import { LAB_VARIABLE, machineProblem } from "../tests/lab/lab_machine.ts";
+import { DEFAULT_ROUNDS } from "../tests/lab/power_cuts/cut_request.ts";
 import { SCENARIOS } from "../tests/lab/scenarios/all.ts";
 import { CUT_OPTIONS_USAGE, type DeviceRequest } from "./device_request.ts";
 import { type DeviceCommand, runDeviceCommand, runDeviceTests } from "./device_tests.ts";
 
-const USAGE = `usage: ./dev lab [--system SYSTEM]... [--cuts N] [--seed S] [--images] [--list] [SCENARIO...]
+const USAGE =
+  `usage: ./dev lab [--system SYSTEM]... [--cuts N] [--rounds N] [--seed S] [--images] [--list] [SCENARIO...]
 
 Boots devices with systemd as containers, installs the units, and runs scenarios on them. Needs root, systemd-nspawn and
 mmdebstrap; without them it says so and runs nothing.
@@ -18,6 +20,7 @@ mmdebstrap; without them it says so and runs nothing.
   SCENARIO         only these; default: all of them
   --system SYSTEM  only this one: ${LAB_SYSTEMS.join(", ")}; default: ${CURRENT_SYSTEMS.join(" and ")}
 ${CUT_OPTIONS_USAGE}
+  --rounds N       how many releases and image changes disk-use makes; default: ${DEFAULT_ROUNDS}
   --images         only make the images
   --list           name the scenarios and run none
 `;

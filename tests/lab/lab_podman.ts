@@ -5,6 +5,7 @@
  * @module
  */
 import { ImageRegistry } from "../../testing/servers/podman/image_registry.ts";
+import type { RealRegistry } from "../../testing/servers/podman/real_registry.ts";
 import type { Device } from "./device.ts";
 import type { LabFleet } from "./lab_fleet.ts";
 import { CONTAINER_STORAGE } from "./lab_image.ts";
@@ -84,6 +85,16 @@ export async function startRegistry({ device, kind }: LabFleet): Promise<ImageRe
   await device.sh("systemctl --user -M fleet-agent@ stop podman.socket podman.service");
   await device.sh("systemctl --user -M fleet-agent@ start podman.socket");
   return registry;
+}
+
+const USER_FILES = "/var/lib/harmony-fleet/home/.config/containers";
+
+/** The CA is the system's, and the login is that of Podman's user. */
+export async function trustRegistry(device: Device, { authFile, caCert, host }: RealRegistry): Promise<void> {
+  await device.sh(`mkdir -p /etc/containers/certs.d/${host} ${USER_FILES}`);
+  await device.write(`/etc/containers/certs.d/${host}/ca.crt`, caCert);
+  await device.write(`${USER_FILES}/auth.json`, authFile, "0600");
+  await device.sh(`chown -R fleet-agent: ${USER_FILES}; sync -f ${USER_FILES}`);
 }
 
 /** The networks of the agent's user. */

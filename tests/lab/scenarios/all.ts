@@ -10,6 +10,7 @@ import { CANARIES } from "./canaries.ts";
 import { CANDIDATES } from "./candidates.ts";
 import { CLOCKS } from "./clock.ts";
 import { COMPOSE_STACK } from "./compose_stack.ts";
+import { DISK_USE } from "./disk_use.ts";
 import { EVERYDAY_JOBS } from "./everyday_jobs.ts";
 import { FAULTS } from "./faults.ts";
 import { FIGURES } from "./figures.ts";
@@ -66,6 +67,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOAD_CHANGES,
   ...WORKLOAD_STORAGE,
   RESUMED_PULLS,
+  DISK_USE,
   ...GRANTS,
   ...STACKS,
   COMPOSE_STACK,

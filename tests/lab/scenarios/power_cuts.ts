@@ -56,8 +56,8 @@ const setupCuts: Scenario = {
   name: "setup-cuts",
   title: "the next install.sh finishes after a power cut during one, for a twentieth of the cuts",
   async run(lab, note) {
-    const { cuts, seed } = cutRequest();
-    await installCuts(lab, { cuts: Math.ceil(cuts / 20), seed }, note);
+    const request = cutRequest();
+    await installCuts(lab, { ...request, cuts: Math.ceil(request.cuts / 20) }, note);
   },
 };
 

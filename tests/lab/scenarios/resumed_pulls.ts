@@ -10,21 +10,12 @@ import { containerOf, entryDocument } from "../../../testing/samples/workload_sa
 import { noiseLayer, RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
-import { appLayer, askPodman } from "../lab_podman.ts";
+import { appLayer, askPodman, trustRegistry } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
 const MIB = 1_024 * 1_024;
 const WAIT_MS = 180_000;
-const USER_FILES = "/var/lib/harmony-fleet/home/.config/containers";
-
-/** The CA is the system's, and the login is that of Podman's user. */
-async function trust({ device }: LabFleet, { authFile, caCert, host }: RealRegistry): Promise<void> {
-  await device.sh(`mkdir -p /etc/containers/certs.d/${host} ${USER_FILES}`);
-  await device.write(`/etc/containers/certs.d/${host}/ca.crt`, caCert);
-  await device.write(`${USER_FILES}/auth.json`, authFile, "0600");
-  await device.sh(`chown -R fleet-agent: ${USER_FILES}; sync -f ${USER_FILES}`);
-}
 
 async function deploy({ fleet }: LabFleet, generation: number, image: string): Promise<void> {
   const app = containerOf("app", { image, command: ["/bin/sleep", "3600"], stopTimeoutSeconds: 0 });
@@ -43,7 +34,7 @@ export const RESUMED_PULLS: Scenario = {
   async run(lab, note) {
     const { device, fleet, kind } = lab;
     await using registry = await RealRegistry.start(`${fleet.directory}/registry`, kind.hostAddress);
-    await trust(lab, registry);
+    await trustRegistry(device, registry);
     const base = await appLayer(device, "base");
     const noise = (mib: number) => noiseLayer(fleet.directory, mib * MIB);
     const first = await registry.push("app:1", [base], { format: "docker" });
