@@ -33,7 +33,7 @@ const pullRecord = object({
   digests: list(anyString, OCI_LAYERS_MAX + 1),
   /** Whether Podman holds all its layers, in its carrier. */
   isUnpacked: flag,
-  /** More digests by which Podman may know its layers, or the beginnings of such digests. */
+  /** More digests by which Podman may know its layers and its configuration, or the beginnings of such digests. */
   layers: optional(list(anyString, OCI_LAYERS_MAX)),
   /** How many of its requests to Podman the agent has not seen end. */
   openRequests: optional(integer(0)),

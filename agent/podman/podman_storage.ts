@@ -97,6 +97,7 @@ function hasEmptyLink(root: string, layer: string): boolean {
 }
 
 export interface StoredLayer {
+  readonly id: string;
   /** The digest of its archive; empty while Podman unpacks it. */
   readonly diffId: string;
   /** The digest of the blob that it came from, which may be compressed. */
@@ -105,11 +106,12 @@ export interface StoredLayer {
   readonly sizeBytes: number;
 }
 
-/** A layer that no image, container or other layer uses. */
+/** A layer that no image, container or other layer uses, and all below it. */
 interface StrayStack {
-  readonly top: StoredLayer;
-  /** From the bottom, up to and including `top`. The lower ones may be in use. */
+  /** From the bottom. */
   readonly layers: readonly StoredLayer[];
+  /** The upper ones, which nothing but this stack uses. */
+  readonly unshared: readonly StoredLayer[];
 }
 
 export async function strayStacks({ driver, root }: StorageLocation): Promise<StrayStack[]> {
@@ -117,9 +119,18 @@ export async function strayStacks({ driver, root }: StorageLocation): Promise<St
   const images = await entries(`${root}/${driver}-images/images.json`);
   const containers = await entries(`${root}/${driver}-containers/containers.json`);
   const users = [...layers.values(), ...images.values(), ...containers.values()];
-  const used = new Set(users.flatMap((user) => [user.parent, user.layer, ...user["mapped-layers"] ?? []]));
-  const unused = [...layers.values()].filter(({ id }) => !used.has(id));
-  return unused.map((top) => ({ top: storedLayer(top), layers: stackBelow(layers, top.id) }));
+  const uses = users.flatMap((user) => [user.parent, user.layer, ...user["mapped-layers"] ?? []]);
+  const isShared = ({ id }: StoredLayer) => uses.indexOf(id) !== uses.lastIndexOf(id);
+  return [...layers.keys()].filter((id) => !uses.includes(id)).map((top) => {
+    const stack = stackBelow(layers, top);
+    return { layers: stack, unshared: stack.slice(stack.findLastIndex(isShared) + 1) };
+  });
+}
+
+/** The IDs of the images that have never had a name. A pull creates its image first, and names it last. */
+export async function unnamedImages({ driver, root }: StorageLocation): Promise<string[]> {
+  const images = [...(await entries(`${root}/${driver}-images/images.json`)).values()];
+  return images.filter((image) => !image.names?.length && !image["names-history"]?.length).map(({ id }) => id);
 }
 
 /** From the bottom. Empty if Podman does not have the image. */
@@ -138,6 +149,7 @@ function stackBelow(layers: ReadonlyMap<string, Entry>, top: string): StoredLaye
 
 function storedLayer(entry: Entry): StoredLayer {
   return {
+    id: entry.id,
     diffId: entry["diff-digest"] ?? "",
     blobDigest: entry["compressed-diff-digest"] ?? "",
     sizeBytes: entry["diff-size"] ?? 0,
@@ -149,6 +161,8 @@ interface Entry {
   readonly "id": string;
   readonly "parent"?: string;
   readonly "layer"?: string;
+  readonly "names"?: readonly string[];
+  readonly "names-history"?: readonly string[];
   /** Copies of an image's top layer, for containers with other user IDs. */
   readonly "mapped-layers"?: readonly string[];
   readonly "diff-digest"?: string;

@@ -14,7 +14,7 @@ import type { DownloadFolder, PullRecord } from "./download_folder.ts";
 import type { PodmanApi } from "./podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "./podman_http.ts";
 import { pullImage, type PullWatcher } from "./podman_pull.ts";
-import { layersOfImage, type StorageLocation, type StoredLayer, strayStacks } from "./podman_storage.ts";
+import { layersOfImage, type StorageLocation, type StoredLayer, strayStacks, unnamedImages } from "./podman_storage.ts";
 import type { OnPulled } from "./port.ts";
 
 /** What the cleanup needs of the engine. */
@@ -29,12 +29,17 @@ export interface LeftoverStorage {
 }
 
 /** Podman's progress gives the first 12 digits of a digest. Anything shorter could match someone else's layer. */
-const LAYER_DIGEST = /^sha256:[0-9a-f]{12,64}$/;
+const DIGEST_PREFIX = /^sha256:[0-9a-f]{12,64}$/;
 
-/** Whether a pull has asked for a layer. */
-function isLayerOf({ digests, layers = [] }: PullRecord, { blobDigest, diffId }: StoredLayer): boolean {
-  const asked = [...digests, ...layers].filter((digest) => LAYER_DIGEST.test(digest));
-  return asked.some((digest) => diffId.startsWith(digest) || blobDigest.startsWith(digest));
+function hasAskedFor({ digests, layers = [] }: PullRecord, digest: string): boolean {
+  return [...digests, ...layers].some((asked) => digest.startsWith(asked) && DIGEST_PREFIX.test(asked));
+}
+
+/** Whether these pulls account for every one of the layers. Unrelated images can share some, such as an empty one. */
+function areLayersOf(records: readonly PullRecord[], layers: readonly StoredLayer[]): boolean {
+  return layers.every(({ blobDigest, diffId }) =>
+    records.some((record) => hasAskedFor(record, diffId) || hasAskedFor(record, blobDigest))
+  );
 }
 
 function blankRecord(id: string, image: string): PullRecord {
@@ -119,9 +124,13 @@ export class PullLeftovers {
     return record;
   }
 
-  async #reportImage({ formerId, image, openRequests }: PullRecord, onPulled?: OnPulled): Promise<void> {
+  async #reportImage(record: PullRecord, onPulled?: OnPulled): Promise<void> {
+    const { formerId, image, openRequests } = record;
     if (formerId === undefined || !openRequests) return;
-    const id = await this.#storage.lookUp(image);
+    const storage = await this.#storage.locate();
+    const unnamed = storage === undefined ? [] : await unnamedImages(storage);
+    // An image's ID is the digest of its configuration.
+    const id = unnamed.find((id) => hasAskedFor(record, `sha256:${id}`)) ?? await this.#storage.lookUp(image);
     if (id !== null && id !== formerId) await onPulled?.(id, image);
   }
 
@@ -196,9 +205,9 @@ export class PullLeftovers {
     const storage = await this.#storage.locate();
     if (storage === undefined) return false;
     let isClean = true;
-    for (const { layers, top } of await strayStacks(storage)) {
-      const hasAsked = (record: PullRecord) => isLayerOf(record, top);
-      if (ended.some(hasAsked) && !kept.some(hasAsked) && !await this.#removeStack(layers)) isClean = false;
+    for (const { layers, unshared } of await strayStacks(storage)) {
+      if (!areLayersOf(ended, unshared) || areLayersOf(kept, unshared)) continue;
+      if (!await this.#removeStack(layers)) isClean = false;
     }
     return isClean;
   }

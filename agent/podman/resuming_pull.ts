@@ -214,10 +214,8 @@ export class ResumingPull {
    * Podman gets a try if the agent has never reached the registry, and otherwise once per {@link OUTAGE_DOUBT_MS}.
    */
   async #isOutage(image: string): Promise<boolean> {
-    const begun = (await this.#folder.records()).filter((one) =>
-      one.image === image && one.discardedAtMs === undefined
-    );
-    if (!begun.some(({ digests }) => digests.length > 0)) return false;
+    const records = (await this.#folder.records()).filter(({ discardedAtMs }) => discardedAtMs === undefined);
+    if (!records.some((record) => record.image === image && record.digests.length > 0)) return false;
     const nowMs = this.#settings.clock.monotonicMs();
     const sinceMs = this.#outages.get(image) ?? nowMs;
     const isDoubtful = nowMs - sinceMs >= OUTAGE_DOUBT_MS;

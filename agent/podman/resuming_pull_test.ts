@@ -42,9 +42,10 @@ function pullWith(...answers: Answer[]) {
   // A folder that cannot be created, which must not keep Podman from pulling.
   const folder = "/dev/null/downloads";
   const settings = { folder, userFiles: podmanUserFiles("", undefined, 0), clock, log: silentLogger, onPullEnded };
+  const storage = { api: { get, lines }, locate: () => Promise.resolve(), lookUp: () => Promise.resolve(null) };
   const pull = new ResumingPull(
     settings,
-    { api: { get, lines }, lookUp: () => Promise.resolve(null) } as unknown as LayerStorage,
+    storage as unknown as LayerStorage,
   );
   const pulled = clock.advanceUntil(pull.pull("r.example/app:1", new AbortController().signal, {}), DAY_MS);
   return { asked, clock, ended, pulled };

@@ -15,6 +15,11 @@ const missing = await podmanMissing();
 /** Podman fails to unpack this, as it fails on a full disk: after it has kept the layers below. */
 const NO_ARCHIVE = bytesOf("not an archive".repeat(100));
 
+interface StoredImage {
+  readonly id: string;
+  readonly layer: string;
+}
+
 class World {
   readonly clock = new SkippingClock();
   /** What the engine has reported as its own. */
@@ -55,6 +60,13 @@ class World {
     return Array.from(Deno.readDirSync(this.podman.downloads.folder), ({ name }) => name);
   }
 
+  /** Puts Podman's list of images in the state in which a crash can leave it. */
+  async editImages(edit: (images: StoredImage[]) => StoredImage[]): Promise<void> {
+    const path = `${this.podman.directory}/root/vfs-images/images.json`;
+    await Deno.writeTextFile(path, JSON.stringify(edit(JSON.parse(await Deno.readTextFile(path)))));
+    await this.podman.restart();
+  }
+
   /** The agent then leaves every download to Podman, and never sees a manifest. */
   refuseAgent(): void {
     this.podman.registry.intercept = ({ headers }) =>
@@ -88,6 +100,15 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await world.discard();
     assertEquals([world.has(base, own, foreign), world.downloads()], [[true, false, true], []]);
     assertEquals((await podman.podman("images", "--all", "--quiet")).stdout.trim().split("\n").length, 2);
+  },
+
+  async "someone else's failed pull stays although it ends in a layer that ours has too"(world) {
+    const { podman, podman: { registry } } = world;
+    const [foreign, own, common] = [await world.noise(), await world.noise(), await world.noise()];
+    await podman.podman("pull", registry.add("theirs", [foreign, common, NO_ARCHIVE]));
+    await world.failToPull(registry.add("ours", [own, common, NO_ARCHIVE]));
+    await world.discard();
+    assertEquals(world.has(foreign, own, common), [true, false, true]);
   },
 
   async "the layers go also if Podman has downloaded them by itself"(world) {
@@ -173,6 +194,18 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     assertEquals([...world.pulled], [late]);
   },
 
+  async "an image that a crash has left without a name and a manifest is reported, and can be removed"(world) {
+    const { podman } = world;
+    const layer = await world.noise();
+    const image = podman.registry.add("unnamed", layer);
+    await world.abortPodmansPull(image);
+    const id = (await podman.podman("pull", "--quiet", image)).stdout.trim();
+    await world.editImages((images) => images.map((one) => one.id === id ? { id, layer: one.layer } : one));
+    await Deno.remove(`${podman.directory}/root/vfs-images/${id}`, { recursive: true });
+    await world.discard();
+    assertEquals([[...world.pulled], await world.engine.removeImage(id), world.has(layer)], [[image], true, [false]]);
+  },
+
   async "the layers of an image go even if a crash ends its removal after the first step"(world) {
     const { podman } = world;
     const layer = await world.noise();
@@ -181,10 +214,7 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await engine.freeBytes();
     await podman.kill();
     await assertRejects(() => engine.removeImage(id), FleetError);
-    const path = `${podman.directory}/root/vfs-images/images.json`;
-    const images = JSON.parse(await Deno.readTextFile(path)) as { id: string }[];
-    await Deno.writeTextFile(path, JSON.stringify(images.filter((image) => image.id !== id)));
-    await podman.restart();
+    await world.editImages((images) => images.filter((image) => image.id !== id));
     assertEquals(world.has(layer), [true]);
     await world.discard();
     assertEquals([world.has(layer), world.downloads()], [[false], []]);
