@@ -80,6 +80,24 @@ export function upgradeFailure(reason: FailureReason, error: string, failedComma
   return defined({ reason, failureClass: UPDATER_FAILURES[reason], error, failedCommand });
 }
 
+/**
+ * The end of a run that has upgraded from the other sources. Earlier updaters refuse a ledger with a reason that they do
+ * not know, so this is stored as a failed refresh, and {@link reasonOfRun} tells the two apart.
+ */
+export function skippedSourcesFailure(skippedSources: string): UpgradeFailure {
+  return upgradeFailure("IndexRefreshFailed", `upgraded without ${skippedSources}`);
+}
+
+/** The reason to report. A run that has skipped sources is past its refresh, so that step cannot have failed. */
+export function reasonOfRun(
+  { finding, reason, skippedSources }: Pick<LedgerRun, "reason" | "skippedSources"> & {
+    readonly finding?: UpgradeFailure | undefined;
+  },
+): SystemUpgradeReason | undefined {
+  if (finding === undefined) return reason;
+  return finding.reason === "IndexRefreshFailed" && skippedSources !== undefined ? "SourcesSkipped" : finding.reason;
+}
+
 export interface LedgerRun {
   readonly attempt: SystemUpgradeAttempt;
   /** SHA-256 over the canonical JSON of the attempt as received. */
@@ -95,6 +113,8 @@ export interface LedgerRun {
   readonly touched: boolean;
   /** Whether the upgrade may remove packages: only when the checked simulation did. */
   readonly mayRemove: boolean;
+  /** The apt sources that the run goes on without, each with its problem. */
+  readonly skippedSources?: string | undefined;
   readonly summary: SystemUpgradeSummary;
   /** Why the run succeeded. */
   readonly reason?: SystemUpgradeReason;
@@ -154,6 +174,7 @@ const run = object({
   transitions: list(systemUpgradeTransition, TRANSITIONS_MAX),
   touched: flag,
   mayRemove: flag,
+  skippedSources: optional(detail),
   summary: systemUpgradeSummary,
   reason: optional(oneOf(SYSTEM_UPGRADE_REASONS)),
   finding: optional(failure),
@@ -228,7 +249,7 @@ export function statusOfRun(run: LedgerRun): SystemUpgradeStatus {
     transitions: run.transitions.slice(),
     summary: run.summary,
     journalUnit: run.touched ? upgradeUnit(attempt.attemptId) : undefined,
-    reason: failure?.reason ?? run.reason,
+    reason: reasonOfRun(run),
     detail: run.detail,
     failureClass: failure?.failureClass,
     error: failure?.error,

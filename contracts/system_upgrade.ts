@@ -137,12 +137,19 @@ export const SYSTEM_UPGRADE_REASONS = [
   "AuditFailed",
   "RebootRefused",
   "Interrupted",
+  // Every step went well, but without some of the sources.
+  "SourcesSkipped",
   // The updater itself.
   "LedgerLost",
   "Internal",
 ] as const;
 /** One of {@link SYSTEM_UPGRADE_REASONS}. */
 export type SystemUpgradeReason = (typeof SYSTEM_UPGRADE_REASONS)[number];
+
+/** Whether an upgrade has done all that it could, but counts as failed because it had to skip an apt source. */
+export function isPartialUpgrade({ phase, reason }: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
+  return phase === "failed" && reason === "SourcesSkipped";
+}
 
 /** Decodes an apt package name: `name`, or `name:arch` for a foreign architecture. */
 export const packageName: Decoder<string> = text({
@@ -302,6 +309,6 @@ export type SystemUpgradeStatus = {
   readonly failedCommand?: CommandReport;
   /** The systemd unit whose journal has the details. */
   readonly journalUnit?: string;
-  /** Added by the agent after a success, which does not count without it. */
+  /** Added by the agent after a success, which does not count without it, and after `SourcesSkipped`. */
   readonly firstHeartbeat?: FirstHeartbeat;
 };

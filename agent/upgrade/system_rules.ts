@@ -22,6 +22,7 @@ import { type TaskAttempt, taskAttempt } from "../../contracts/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
   type FirstHeartbeat,
+  isPartialUpgrade,
   isTerminalSystemPhase,
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeReason,
@@ -240,7 +241,12 @@ function isSameAttempt(one: SystemUpgradeStatus, other: SystemUpgradeStatus): bo
   return one.attemptId === other.attemptId && one.attemptDigest === other.attemptDigest;
 }
 
-/** The status to publish, or null if NATS is up to date. */
+/** Whether the other devices of a run may start once a heartbeat has confirmed this status. */
+export function needsHeartbeat(status: SystemUpgradeStatus): boolean {
+  return status.phase === "succeeded" || isPartialUpgrade(status);
+}
+
+/** The status to publish, or null if there is nothing to publish now. */
 export function mirroredSystemStatus(
   { status, published, heartbeat, nowMs }: SystemMirrorFacts,
 ): SystemUpgradeStatus | null {
@@ -250,7 +256,9 @@ export function mirroredSystemStatus(
     if (ageMs > SYSTEM_STATUS_MAX_AGE_S * 1_000) return null;
   }
   const kept = published !== null && isSameAttempt(published, status) ? published.firstHeartbeat : undefined;
-  const first = status.phase === "succeeded" ? kept ?? heartbeat ?? undefined : undefined;
+  const first = needsHeartbeat(status) ? kept ?? heartbeat ?? undefined : undefined;
+  // The operator takes the first failure that it sees as final, so this one must come with its heartbeat.
+  if (first === undefined && isPartialUpgrade(status)) return null;
   const wanted = first === undefined ? status : { ...status, firstHeartbeat: first };
   return published !== null && canonicalJson(published) === canonicalJson(wanted) ? null : wanted;
 }

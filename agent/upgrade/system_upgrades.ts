@@ -43,6 +43,7 @@ import {
   decideSystemIntent,
   judgeSystemAnswer,
   mirroredSystemStatus,
+  needsHeartbeat,
   readSystemIntent,
   rejectedSystemStatus,
   type SystemAnswer,
@@ -150,17 +151,18 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     }
     const run = await this.#run(status.runId);
     const published = await run.status.read();
-    const heartbeat = status.phase === "succeeded" ? this.#firstHeartbeat(run, published ?? status) : null;
+    const isUnconfirmed = this.#awaitsHeartbeat(status) && published?.firstHeartbeat === undefined;
+    const heartbeat = isUnconfirmed ? this.#heartbeatAfterSuccess(run) : null;
     const wanted = mirroredSystemStatus({ status, published, heartbeat, nowMs: clock.nowMs() });
     if (wanted !== null && !await this.#write(wanted)) return false;
-    return isTerminalSystemPhase(status.phase) && !this.#awaitsHeartbeat(wanted ?? published);
+    return isUnconfirmed ? heartbeat !== null : isTerminalSystemPhase(status.phase);
   }
 
   /**
    * Only a READY agent confirms a success. If the upgrade broke a canary's Podman, the other devices must not start.
    */
   #awaitsHeartbeat(status: SystemUpgradeStatus | null): boolean {
-    return status?.phase === "succeeded" && status.firstHeartbeat === undefined && this.isReady;
+    return status !== null && needsHeartbeat(status) && status.firstHeartbeat === undefined && this.isReady;
   }
 
   /** The heartbeat that a success still lacks. Requests one until the broker has acknowledged it. */

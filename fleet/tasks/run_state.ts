@@ -27,6 +27,13 @@ export interface WaveCounts {
   readonly released: number;
   readonly succeeded: number;
   readonly failed: number;
+  /** Those of the failed devices that have done what they could, and are back online. */
+  readonly partial: number;
+}
+
+/** The canaries that let the other devices start. */
+function passed({ succeeded, partial }: WaveCounts): number {
+  return succeeded + partial;
 }
 
 export interface RunFacts {
@@ -47,14 +54,14 @@ type RunDecision =
 
 export function decideRun({ canaries, expiresAtMs, nowMs, others }: RunFacts): RunDecision {
   // The first canary that fails stops the run, whatever else is under way.
-  if (canaries.failed > 0) return { kind: "fail", reason: "CanaryFailed" };
-  const failed = others.failed;
+  if (canaries.failed > canaries.partial) return { kind: "fail", reason: "CanaryFailed" };
+  const failed = canaries.failed + others.failed;
   const ended = canaries.succeeded + others.succeeded + failed;
   // This precedes the deadline check: results that arrived in time count even if they are read later.
   if (ended === canaries.targets + others.targets) {
     return failed === 0 ? { kind: "complete" } : { kind: "fail", reason: "DevicesFailed" };
   }
-  const canariesDone = canaries.succeeded === canaries.targets;
+  const canariesDone = passed(canaries) === canaries.targets;
   if (nowMs >= expiresAtMs) return { kind: "fail", reason: canariesDone ? "DeadlineExceeded" : "CanaryTimedOut" };
   if (canaries.released < canaries.targets) return { kind: "release", wave: "canaries" };
   if (!canariesDone) return { kind: "wait", untilMs: expiresAtMs };
@@ -167,7 +174,7 @@ function isReason(reason: TaskRunReason | RunStep): reason is TaskRunReason {
 
 export function runningReason(canaries: WaveCounts, others: WaveCounts): TaskRunReason | RunStep {
   if (canaries.released < canaries.targets) return "Releasing";
-  if (canaries.succeeded < canaries.targets) return "CanariesReleased";
+  if (passed(canaries) < canaries.targets) return "CanariesReleased";
   if (others.released < others.targets) return "Releasing";
   return "AllReleased";
 }

@@ -22,7 +22,9 @@ function* waves(most: number): Generator<WaveCounts> {
   for (let targets = 0; targets <= most; targets++) {
     for (let released = 0; released <= targets; released++) {
       for (let succeeded = 0; succeeded <= released; succeeded++) {
-        for (let failed = 0; succeeded + failed <= released; failed++) yield { targets, released, succeeded, failed };
+        for (let failed = 0; succeeded + failed <= released; failed++) {
+          for (let partial = 0; partial <= failed; partial++) yield { targets, released, succeeded, failed, partial };
+        }
       }
     }
   }
@@ -46,15 +48,18 @@ pure("decideRun() keeps the run's invariants in every state", () => {
     const decision = decideRun(facts);
     const { canaries, nowMs, others } = facts;
     const what = JSON.stringify({ facts, decision });
-    const allDone = canaries.succeeded === canaries.targets;
+    const allDone = canaries.succeeded + canaries.partial === canaries.targets;
     if (decision.kind === "release") {
       assert(nowMs < DEADLINE_MS, `nothing is released at the deadline: ${what}`);
-      assertEquals(canaries.failed, 0, what);
+      assertEquals(canaries.failed, canaries.partial, what);
       assert(facts[decision.wave].released < facts[decision.wave].targets, what);
       if (decision.wave === "others") assert(allDone, `others before every canary succeeded: ${what}`);
     }
     if (decision.kind === "complete") {
-      assert(allDone && others.succeeded === others.targets, `complete without every success: ${what}`);
+      assert(
+        canaries.succeeded === canaries.targets && others.succeeded === others.targets,
+        `complete without every success: ${what}`,
+      );
     }
     if (decision.kind === "wait") {
       assert(decision.untilMs === DEADLINE_MS && nowMs < DEADLINE_MS, `waits for ever: ${what}`);
@@ -65,9 +70,13 @@ pure("decideRun() keeps the run's invariants in every state", () => {
         `waits with a wave to release: ${what}`,
       );
     }
-    if (canaries.failed > 0) assertEquals(decision, { kind: "fail", reason: "CanaryFailed" }, what);
+    if (canaries.failed > canaries.partial) assertEquals(decision, { kind: "fail", reason: "CanaryFailed" }, what);
     if (decision.kind === "fail" && decision.reason === "DevicesFailed") {
-      assertEquals(canaries.succeeded + others.succeeded + others.failed, canaries.targets + others.targets, what);
+      assertEquals(
+        canaries.succeeded + canaries.partial + others.succeeded + others.failed,
+        canaries.targets + others.targets,
+        what,
+      );
     }
     if (nowMs >= DEADLINE_MS) assert(decision.kind === "complete" || decision.kind === "fail", what);
   }
@@ -79,6 +88,7 @@ const wave = (targets: number, released = 0, succeeded = 0, failed = 0): WaveCou
   released,
   succeeded,
   failed,
+  partial: 0,
 });
 const none = wave(0);
 

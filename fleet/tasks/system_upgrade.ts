@@ -9,6 +9,7 @@ import { SYSTEM_INTENT_MAX_AGE_S } from "../../contracts/limits.ts";
 import { isReboot } from "../../contracts/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
+  isPartialUpgrade,
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeAttempt,
   type SystemUpgradeStatus,
@@ -47,7 +48,10 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
       durationMs: Date.parse(status.completedAt ?? status.updatedAt) - Date.parse(status.startedAt),
     };
     if (status.phase === "failed") {
-      return { kind: "failed", ...ended, reason: status.reason, error: failureLine(status) };
+      const failure = { kind: "failed", ...ended, reason: status.reason, error: failureLine(status) } as const;
+      // An older agent adds no heartbeat to a failure, so nothing shows that its device still works.
+      const isPartial = isPartialUpgrade(status) && status.firstHeartbeat !== undefined;
+      return isPartial ? { ...failure, isPartial } : failure;
     }
     // If the agent is downgraded after a reboot task, it mistakes the reboot's success for an upgrade's, and adds a
     // heartbeat to it.

@@ -33,7 +33,13 @@ export type TaskResult =
   /** The device is working on the attempt, so its intent must stay. */
   | { readonly kind: "accepted"; readonly isRebooting?: boolean }
   | Ended & { readonly kind: "succeeded" }
-  | Ended & { readonly kind: "failed"; readonly reason?: string | undefined; readonly error: string };
+  | Ended & {
+    readonly kind: "failed";
+    readonly reason?: string | undefined;
+    readonly error: string;
+    /** The device has done what it could and is back online, so as a canary it does not stop the run. */
+    readonly isPartial?: true;
+  };
 
 /** How previews, descriptions and advice speak of a workload. */
 interface WorkloadWords {

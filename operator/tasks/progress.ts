@@ -95,12 +95,13 @@ export class RunResults {
   }
 }
 
-const TARGET_STATES = ["waiting", "released", "late", "succeeded", "failed"] as const;
+const TARGET_STATES = ["waiting", "released", "late", "succeeded", "failed", "failed"] as const;
 const WAITING = 0;
 const RELEASED = 1;
 const LATE = 2;
 const SUCCEEDED = 3;
 const FAILED = 4;
+const PARTIAL = 5;
 
 type Counts = Record<keyof WaveCounts, number>;
 
@@ -127,7 +128,7 @@ export class RunProgress {
     for (const id of plan.canaries) this.#index.set(id, this.#index.size);
     for (const id of plan.others) this.#index.set(id, this.#index.size);
     this.#states = new Uint8Array(this.#index.size);
-    const counts = (targets: number): Counts => ({ targets, released: 0, succeeded: 0, failed: 0 });
+    const counts = (targets: number): Counts => ({ targets, released: 0, succeeded: 0, failed: 0, partial: 0 });
     this.#counts = { canaries: counts(plan.canaries.length), others: counts(plan.others.length) };
     this.#cursor = { canaries: 0, others: 0 };
   }
@@ -180,9 +181,11 @@ export class RunProgress {
     if (isFirst) this.#cursor[wave] = ids.length;
   }
 
-  /** Canaries that have not succeeded, in order. */
+  /** Canaries that the other devices still wait for, in order. */
   get missingCanaries(): string[] {
-    return this.#plan.canaries.filter((_, index) => this.#states[index] !== SUCCEEDED);
+    return this.#plan.canaries.filter((_, index) =>
+      this.#states[index] !== SUCCEEDED && this.#states[index] !== PARTIAL
+    );
   }
 
   /** Released devices that have reported no result, in order. */
@@ -219,7 +222,8 @@ export class RunProgress {
     const counts = this.#counts[index < this.#plan.canaries.length ? "canaries" : "others"];
     if (from === WAITING) counts.released++;
     if (to === SUCCEEDED) counts.succeeded++;
-    if (to === FAILED) counts.failed++;
+    if (to === FAILED || to === PARTIAL) counts.failed++;
+    if (to === PARTIAL) counts.partial++;
     return true;
   }
 }
@@ -227,5 +231,6 @@ export class RunProgress {
 function stateAfter(result: ValidResult): number {
   if (result.kind === "accepted") return RELEASED;
   if (result.isLate) return LATE;
-  return result.kind === "succeeded" ? SUCCEEDED : FAILED;
+  if (result.kind === "succeeded") return SUCCEEDED;
+  return result.isPartial ? PARTIAL : FAILED;
 }

@@ -11,15 +11,15 @@ const late: TaskResult = { kind: "succeeded", isLate: true };
 
 pure("RunProgress only moves devices forward, and counts them in their wave", () => {
   const progress = made();
-  assertEquals(progress.counts.canaries, { targets: 2, released: 0, succeeded: 0, failed: 0 });
+  assertEquals(progress.counts.canaries, { targets: 2, released: 0, succeeded: 0, failed: 0, partial: 0 });
   progress.release("c1");
   progress.release("c1");
   progress.take("c1", ok, 1);
   progress.take("c1", failed("afterwards"), 2);
   progress.take("c1", { kind: "accepted" }, 3);
-  assertEquals(progress.counts.canaries, { targets: 2, released: 1, succeeded: 1, failed: 0 });
+  assertEquals(progress.counts.canaries, { targets: 2, released: 1, succeeded: 1, failed: 0, partial: 0 });
   progress.take("d1", failed("x"), 4);
-  assertEquals(progress.counts.others, { targets: 3, released: 1, succeeded: 0, failed: 1 });
+  assertEquals(progress.counts.others, { targets: 3, released: 1, succeeded: 0, failed: 1, partial: 0 });
   assertEquals([progress.stateOf("c1"), progress.stateOf("c2"), progress.stateOf("d1")], [
     "succeeded",
     "waiting",
@@ -44,7 +44,7 @@ pure("RunProgress treats a late result as final, but counts it only as released"
   const progress = made();
   progress.take("d1", late, 1);
   progress.take("d1", ok, 2);
-  assertEquals(progress.counts.others, { targets: 3, released: 1, succeeded: 0, failed: 0 });
+  assertEquals(progress.counts.others, { targets: 3, released: 1, succeeded: 0, failed: 0, partial: 0 });
   assertEquals([progress.stateOf("d1"), progress.hasEnded("d1")], ["late", true]);
 });
 

@@ -343,7 +343,7 @@ function failureText(reason: TaskRunReason, progress: RunProgress): string | und
 function storedCounts({ status }: TaskRun): Record<Wave, WaveCounts> {
   const { canaries = 0, failed = 0, released = 0, succeeded = 0, targets = 0 } = status ?? {};
   return {
-    canaries: { targets: canaries, released: 0, succeeded: 0, failed: 0 },
-    others: { targets: targets - canaries, released, succeeded, failed },
+    canaries: { targets: canaries, released: 0, succeeded: 0, failed: 0, partial: 0 },
+    others: { targets: targets - canaries, released, succeeded, failed, partial: 0 },
   };
 }

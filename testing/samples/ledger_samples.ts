@@ -74,6 +74,8 @@ export const APT_FAILURE: UpgradeFailure = {
   failedCommand: { command: "apt-get full-upgrade", exitCode: 100, lastLines: ["dpkg: error"] },
 };
 
+export const SKIPPED_SOURCE = "http://deb.example/debian old-backports (gone)";
+
 /** One event of every kind, with the variants that lead elsewhere. */
 export const LEDGER_EVENTS: Readonly<Record<string, SystemEvent>> = {
   "AttemptAccepted (the same)": accepted(),
@@ -82,6 +84,7 @@ export const LEDGER_EVENTS: Readonly<Record<string, SystemEvent>> = {
   "HostChecked (pending packages)": { kind: "HostChecked", pending: true },
   "PendingConfigured": { kind: "PendingConfigured" },
   "IndexRefreshed": { kind: "IndexRefreshed" },
+  "IndexRefreshed (sources skipped)": { kind: "IndexRefreshed", skippedSources: [SKIPPED_SOURCE] },
   "UpgradeSimulated": SIMULATED,
   "UpgradeSimulated (removals)": { ...SIMULATED, removed: { count: 1, names: ["lab-old"] } },
   "UpgradeSimulated (nothing)": { ...SIMULATED, upgraded: NONE },

@@ -46,7 +46,7 @@ export function taskRun(changes: RunChanges = {}): TaskRun {
 
 /** Counts of a wave; those that are left out are 0. */
 export function waveCounts(counts: Partial<WaveCounts> = {}): WaveCounts {
-  return { targets: 0, released: 0, succeeded: 0, failed: 0, ...counts };
+  return { targets: 0, released: 0, succeeded: 0, failed: 0, partial: 0, ...counts };
 }
 
 /** The status of a run that succeeded on one device. */

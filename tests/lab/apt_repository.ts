@@ -35,7 +35,7 @@ export interface LabPackage {
 }
 
 /** What is wrong with the repository. */
-export type RepositoryFault = "none" | "down" | "other-key" | "future" | "bad-archive";
+export type RepositoryFault = "none" | "down" | "gone" | "other-key" | "future" | "bad-archive";
 
 /** Programs that it needs, for a test that cannot run without them. */
 export const REPOSITORY_TOOLS = ["dpkg-deb", "gpg", "gpg-agent"] as const;
@@ -210,7 +210,7 @@ export class AptRepository implements AsyncDisposable {
   #answer(path: string, asked: Headers): Response {
     if (this.#fault === "down") return new Response("", { status: 503 });
     const found = this.#files.get(decodeURIComponent(path));
-    if (found === undefined) return new Response("", { status: 404 });
+    if (found === undefined || this.#fault === "gone") return new Response("", { status: 404 });
     const changed = new Date(this.#changedMs).toUTCString();
     if (asked.get("if-modified-since") === changed) return new Response(null, { status: 304 });
     if (this.#fault !== "bad-archive" || !path.startsWith("/pool/")) {

@@ -13,7 +13,7 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
 import type { LedgerStore } from "./ledger_store.ts";
-import type { BootFallback, PackageManager, StepResult, UpgradeHost } from "./ports.ts";
+import type { BootFallback, PackageManager, StepResult, UpgradeHost, UpgradeScope } from "./ports.ts";
 import { spaceProblem } from "./space_rule.ts";
 import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgradeTransition } from "./transitions.ts";
 import { affectsBoot, kernelsIn, protectedRemovals } from "./upgrade_plan.ts";
@@ -109,11 +109,11 @@ async function runEffect(context: StepContext, effect: SystemEffect, signal: Abo
     case "ConfigurePending":
       return eventOf(await packages.configure(effect.attemptId, signal), { kind: "PendingConfigured" });
     case "RefreshIndex":
-      return eventOf(await packages.refresh(signal), { kind: "IndexRefreshed" });
+      return await refresh(context, signal);
     case "SimulateUpgrade":
-      return await simulate(context, signal).catch(diskFailure);
+      return await simulate(context, effect, signal).catch(diskFailure);
     case "DownloadPackages":
-      return await download(context, signal).catch(diskFailure);
+      return await download(context, effect, signal).catch(diskFailure);
     case "UpgradePackages":
       return eventOf(await packages.upgrade(effect, signal), { kind: "PackagesUpgraded" });
     case "AuditPackages":
@@ -148,8 +148,18 @@ async function checkHost(
   return { kind: "HostChecked", pending: true, fallback: await fallback.activate(signal) };
 }
 
-async function simulate({ packages, host, fallback }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
-  const result = await packages.simulate(signal);
+async function refresh({ packages }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
+  const result = await packages.refresh(signal);
+  if (!result.ok) return { kind: "StepFailed", failure: result.failure };
+  return { kind: "IndexRefreshed", skippedSources: result.value };
+}
+
+async function simulate(
+  { packages, host, fallback }: StepContext,
+  scope: UpgradeScope,
+  signal: AbortSignal,
+): Promise<SystemEvent> {
+  const result = await packages.simulate(signal, scope);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   const { plan, archiveBytes, downloadBytes } = result.value;
   const removals = protectedRemovals(plan);
@@ -171,8 +181,12 @@ async function simulate({ packages, host, fallback }: StepContext, signal: Abort
 }
 
 /** Any package may trigger a new initramfs, so every upgrade gets a fallback, whether or not it has a kernel. */
-async function download({ packages, fallback }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
-  const result = await packages.download(signal);
+async function download(
+  { packages, fallback }: StepContext,
+  scope: UpgradeScope,
+  signal: AbortSignal,
+): Promise<SystemEvent> {
+  const result = await packages.download(signal, scope);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   return { kind: "PackagesDownloaded", fallback: await fallback.activate(signal) };
 }

@@ -27,7 +27,12 @@ export interface SimulatedUpgrade {
   readonly downloadBytes: number;
 }
 
-export interface PackageChange {
+export interface UpgradeScope {
+  /** Whether a source was skipped. A removal might then be due only to its missing packages, so none is made. */
+  readonly isPartial?: boolean;
+}
+
+export interface PackageChange extends UpgradeScope {
   /** Names the unit in which packages are changed. */
   readonly attemptId: string;
   /** Whether packages may be removed. */
@@ -45,12 +50,17 @@ export interface PackageChange {
 export interface PackageManager {
   /** Read-only. With `waits`, gives another package manager as long as the lock timeout to finish its work. */
   inspect(signal: AbortSignal, options?: { readonly waits?: boolean }): Promise<StepResult<PackageState>>;
-  /** Fetches the whole package index or fails. Waits for the index lock. */
-  refresh(signal: AbortSignal): Promise<StepResult>;
+  /**
+   * Fetches the package index, and waits for its lock. Sources that are gone or cannot be trusted are skipped, unless
+   * all are: no later step uses their packages. Any other problem fails the step.
+   *
+   * @returns the name and problem of each skipped source
+   */
+  refresh(signal: AbortSignal): Promise<StepResult<readonly string[]>>;
   /** Says what {@link upgrade} would do. */
-  simulate(signal: AbortSignal): Promise<StepResult<SimulatedUpgrade>>;
+  simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>>;
   /** Fetches the archives. Those already downloaded are verified and kept. */
-  download(signal: AbortSignal): Promise<StepResult>;
+  download(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult>;
   /** Configures packages that an interrupted run left unpacked. {@link upgrade} retries any that fail. */
   configure(attemptId: string, signal: AbortSignal): Promise<StepResult>;
   /** Upgrades every package. */
@@ -110,6 +120,8 @@ export interface CommandEnd {
 
 export interface UnitCommandRun extends CommandEnd {
   readonly stdout: string;
+  /** Absent if the command could not be started. */
+  readonly stderr?: string;
   readonly succeeded: boolean;
 }
 

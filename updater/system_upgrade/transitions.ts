@@ -15,6 +15,8 @@ import {
   LEDGER_ENTRIES_MAX,
   type LedgerEntry,
   type LedgerRun,
+  reasonOfRun,
+  skippedSourcesFailure,
   unexpired,
   type UpgradeFailure,
   upgradeFailure,
@@ -25,10 +27,11 @@ import {
   type PackageGroup,
   type SystemUpgradeAttempt,
   type SystemUpgradePhase,
+  type SystemUpgradeReason,
   type SystemUpgradeSummary,
 } from "../../contracts/system_upgrade.ts";
 import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
-import type { FallbackState } from "./ports.ts";
+import type { FallbackState, PackageChange, UpgradeScope } from "./ports.ts";
 
 export type SystemEvent =
   | {
@@ -41,7 +44,7 @@ export type SystemEvent =
   /** The host is fit for an upgrade. `pending`: an earlier one left packages unconfigured, or its fallback active. */
   | { readonly kind: "HostChecked"; readonly pending: boolean; readonly fallback?: FallbackState }
   | { readonly kind: "PendingConfigured" }
-  | { readonly kind: "IndexRefreshed" }
+  | { readonly kind: "IndexRefreshed"; readonly skippedSources?: readonly string[] }
   /** What the upgrade would do. It removes no protected package. */
   | {
     readonly kind: "UpgradeSimulated";
@@ -67,10 +70,10 @@ export type SystemEffect =
   /** `dpkg --configure -a`, for what an earlier run left. */
   | { readonly kind: "ConfigurePending"; readonly attemptId: string }
   | { readonly kind: "RefreshIndex" }
-  | { readonly kind: "SimulateUpgrade" }
+  | { readonly kind: "SimulateUpgrade" } & UpgradeScope
   /** Fetch the archives, then activate the boot fallback. */
-  | { readonly kind: "DownloadPackages" }
-  | { readonly kind: "UpgradePackages"; readonly attemptId: string; readonly mayRemove: boolean }
+  | { readonly kind: "DownloadPackages" } & UpgradeScope
+  | { readonly kind: "UpgradePackages" } & PackageChange
   | { readonly kind: "AuditPackages" }
   | { readonly kind: "Reboot" }
   /** The new kernel has booted, so those that apt marks as unused can be removed. */
@@ -85,7 +88,8 @@ export interface BootFacts {
 }
 
 /** The next state of a run, and the fields that change with it. */
-export interface RunMove extends Partial<Pick<LedgerRun, "step" | "reason" | "touched" | "mayRemove" | "summary">> {
+export interface RunMove
+  extends Partial<Pick<LedgerRun, "step" | "reason" | "touched" | "mayRemove" | "skippedSources" | "summary">> {
   readonly phase: SystemUpgradePhase;
   readonly failure?: UpgradeFailure;
 }
@@ -109,7 +113,10 @@ const CONFIGURING: State = {
 };
 
 const REFRESHING: State = {
-  IndexRefreshed: () => ({ phase: "simulating" }),
+  IndexRefreshed: (_, { skippedSources = [] }) => ({
+    phase: "simulating",
+    skippedSources: skippedSources.length === 0 ? undefined : bounded(skippedSources.join(", ")),
+  }),
   StepFailed: fail,
 };
 
@@ -124,7 +131,7 @@ const SIMULATING: State = {
       return { ...plan, phase: "downloading", summary: withRisks(summary, bootRisks) };
     }
     if (rebootDue || rebootOwedBootId === run.bootId) return { ...plan, phase: "rebooting" };
-    return { ...plan, phase: "succeeded", reason: "NothingToDo" };
+    return { ...plan, ...finish(run, "NothingToDo") };
   },
   StepFailed: fail,
 };
@@ -154,8 +161,9 @@ const REBOOTING: State = { StepFailed: fail };
 const AT_REST: State = {};
 
 function stateOf(
-  { attempt: { attemptId }, phase, step, mayRemove }: LedgerRun,
+  { attempt: { attemptId }, phase, step, mayRemove, skippedSources }: LedgerRun,
 ): { rows: State; effect?: SystemEffect } {
+  const scope = skippedSources === undefined ? {} : { isPartial: true };
   switch (step === "none" ? phase : step) {
     case "accepted":
     case "checking":
@@ -165,11 +173,11 @@ function stateOf(
     case "refreshing":
       return { rows: REFRESHING, effect: { kind: "RefreshIndex" } };
     case "simulating":
-      return { rows: SIMULATING, effect: { kind: "SimulateUpgrade" } };
+      return { rows: SIMULATING, effect: { kind: "SimulateUpgrade", ...scope } };
     case "downloading":
-      return { rows: DOWNLOADING, effect: { kind: "DownloadPackages" } };
+      return { rows: DOWNLOADING, effect: { kind: "DownloadPackages", ...scope } };
     case "upgrading":
-      return { rows: UPGRADING, effect: { kind: "UpgradePackages", attemptId, mayRemove } };
+      return { rows: UPGRADING, effect: { kind: "UpgradePackages", attemptId, mayRemove, ...scope } };
     case "auditing":
       return { rows: AUDITING, effect: { kind: "AuditPackages" } };
     case "rebooting":
@@ -194,7 +202,7 @@ export function upgradeTransition(ledger: Ledger, event: Timed<SystemEvent>): Sy
 }
 
 /**
- * How a starting updater continues from the ledger. In the same boot, a run resumes. In a later boot, it has succeeded
+ * How a starting updater continues from the ledger. In the same boot, a run resumes. In a later boot, it has finished
  * if it reached `rebooting`, and was interrupted otherwise.
  */
 export function recoverRun(ledger: Ledger, { bootId, kernel }: BootFacts, atMs: number): SystemOutcome {
@@ -207,13 +215,19 @@ export function recoverRun(ledger: Ledger, { bootId, kernel }: BootFacts, atMs: 
     return { record: end({ phase: "failed", failure: upgradeFailure("Interrupted", error) }) };
   }
   return {
-    record: end({ phase: "succeeded", reason: changesPackages(summary) ? "Upgraded" : "Rebooted" }),
+    record: end(finish(run, changesPackages(summary) ? "Upgraded" : "Rebooted")),
     effect: { kind: "RemoveOldKernels", attemptId: run.attempt.attemptId },
   };
 }
 
 function enter(record: Ledger): SystemOutcome {
   return record.run === null ? { record } : { record, effect: stateOf(record.run).effect };
+}
+
+/** Ends a run in which every step went well. If it skipped a source, the device may still lack updates. */
+function finish({ skippedSources }: LedgerRun, reason: SystemUpgradeReason): RunMove {
+  if (skippedSources === undefined) return { phase: "succeeded", reason };
+  return { phase: "failed", failure: skippedSourcesFailure(skippedSources) };
 }
 
 function fail({ run }: LedgerWithRun, { failure, fallback }: Extract<SystemEvent, { kind: "StepFailed" }>): RunMove {
@@ -264,7 +278,11 @@ export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kin
 /** Moves a run to its next state, and adds an entry if it has ended. */
 export function moveRun(ledger: Ledger, now: LedgerRun, atMs: number, { failure, ...move }: RunMove): Ledger {
   const { phase } = move;
-  const entered = defined({ phase, at: new Date(atMs).toISOString(), code: failure?.reason ?? move.reason });
+  const entered = defined({
+    phase,
+    at: new Date(atMs).toISOString(),
+    code: reasonOfRun({ ...now, ...move, finding: failure }),
+  });
   const run: LedgerRun = defined({
     ...now,
     ...move,
@@ -285,7 +303,7 @@ export function moveRun(ledger: Ledger, now: LedgerRun, atMs: number, { failure,
 
 function withEntry(entries: readonly LedgerEntry[], run: LedgerRun): LedgerEntry[] {
   const { attempt: { attemptId, expiresAt }, digest: attemptDigest, phase, startedAt, updatedAt: at } = run;
-  const reason = run.finding?.reason ?? run.reason ?? "Internal";
+  const reason = reasonOfRun(run) ?? "Internal";
   const others = entries.filter((entry) => entry.attemptId !== attemptId);
   // Admission has left room for one more entry.
   return [...others, { attemptId, attemptDigest, phase, reason, startedAt, at, expiresAt }].slice(-LEDGER_ENTRIES_MAX);

@@ -2,6 +2,7 @@ import { assert, assertEquals, assertMatch } from "@std/assert";
 import { taskAdvice } from "../../../fleet/tasks/kind.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import type { SystemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
@@ -87,6 +88,39 @@ testTasks("a failed canary fails the run at once, and unaccepted intents are wit
   const after = await tasks.world.store.get("TaskRun", "upgrade");
   assertEquals([after?.status?.phase, after?.status?.succeeded], ["Failed", 0]);
 });
+
+/** Starts a run, whose canary reports that it has upgraded without one of its sources. */
+async function runWithSkippedSource(tasks: FleetTasks, proof: Partial<SystemUpgradeStatus>): Promise<void> {
+  await tasks.world.operator();
+  await tasks.devices(["c1"], { outcome: () => "hang" }, 1);
+  await tasks.devices(["d1"]);
+  const { metadata: { uid } } = await tasks.create("upgrade");
+  await accepted(tasks, "c1", uid);
+  const end = { reason: "SourcesSkipped", error: "upgraded without http://deb.example old (gone)", ...proof };
+  await tasks.systems.get("c1")?.publish(systemStatus({ attemptId: uid, runId: uid, deviceId: "c1" }, "failed", end));
+}
+
+testTasks(
+  "a canary that has skipped a source lets the others start, but fails the run and is not patched",
+  async (tasks) => {
+    await runWithSkippedSource(tasks, { firstHeartbeat: FIRST_HEARTBEAT });
+    const { status } = await tasks.until("upgrade", { phase: "Failed" });
+    assertEquals([status?.reason, status?.succeeded, status?.failed], ["DevicesFailed", 1, 1]);
+    assertEquals(status?.lastError, "c1: SourcesSkipped: upgraded without http://deb.example old (gone)");
+    const patchedAt = async (id: string) => (await tasks.world.store.get("Device", id))?.status?.systemUpgradedAt;
+    await waitUntil("the other device to count as patched", async () => await patchedAt("d1") !== undefined);
+    assertEquals(await patchedAt("c1"), undefined);
+  },
+);
+
+testTasks(
+  "a canary that has skipped a source stops the run if its agent is too old to add a heartbeat",
+  async (tasks) => {
+    await runWithSkippedSource(tasks, {});
+    const { status } = await tasks.until("upgrade", { phase: "Failed" });
+    assertEquals([status?.reason, status?.released], ["CanaryFailed", 1]);
+  },
+);
 
 testTasks("a run with a failed device ends only after the others finish", async (tasks) => {
   await tasks.world.operator();

@@ -11,6 +11,7 @@ import { readRunbook } from "../runbook.ts";
 import type { Scenario } from "../scenario.ts";
 import { FAST_APT, packagePair, withApt } from "../system_upgrade_lab.ts";
 import { oldKernels } from "./old_kernels.ts";
+import { skippedSources } from "./skipped_sources.ts";
 import { systemUpgradeCuts } from "./system_upgrade_cuts.ts";
 
 const APP = { name: "lab-app", version: "1.0" } as const;
@@ -375,6 +376,7 @@ export const SYSTEM_UPGRADES: readonly Scenario[] = ([
   heldAndRemoved,
   interruptedBefore,
   badRepository,
+  skippedSources,
   locked,
   diskFull,
   badScripts,

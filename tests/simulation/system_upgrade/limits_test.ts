@@ -86,6 +86,7 @@ function fullest(): Ledger {
       ),
       touched: true,
       mayRemove: true,
+      skippedSources: long,
       summary: {
         upgraded: group,
         installed: group,

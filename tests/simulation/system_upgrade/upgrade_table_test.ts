@@ -9,17 +9,21 @@ import {
   upgradeTransition,
 } from "../../../updater/system_upgrade/transitions.ts";
 import {
+  APT_FAILURE,
   FIRST_BOOT,
   LEDGER_EVENTS,
   LEDGER_START_MS,
   NEXT_BOOT,
   SAMPLE_LEDGERS,
+  SIMULATED,
+  SKIPPED_SOURCE,
 } from "../../../testing/samples/ledger_samples.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
 
 const LATER_MS = LEDGER_START_MS + 10_000;
 
 function effectName(effect: SystemEffect): string {
+  if ("isPartial" in effect) return `${effect.kind} (partial)`;
   return effect.kind === "UpgradePackages" && effect.mayRemove ? `${effect.kind} (may remove)` : effect.kind;
 }
 
@@ -141,4 +145,46 @@ Deno.test("the summary lists each boot risk once before packages change, and sho
   ledger = downloading;
   assertEquals(after({ kind: "PackagesDownloaded", fallback: { active: true } }), ["upgrading", true, "firmware"]);
   assertEquals(after({ kind: "PackagesUpgraded" }, { kind: "PackagesAudited" }), ["rebooting", undefined, "firmware"]);
+});
+
+/** Plays events after a refresh that has skipped a source. The ledger is stored and read back after each. */
+function afterSkipping(...events: SystemEvent[]): { ledger: Ledger; effects: string[] } {
+  let ledger = SAMPLE_LEDGERS.refreshing;
+  assert(ledger !== undefined);
+  const effects: string[] = [];
+  for (const event of [{ kind: "IndexRefreshed", skippedSources: [SKIPPED_SOURCE] } as const, ...events]) {
+    const { record, effect } = upgradeTransition(ledger, { ...event, atMs: LATER_MS });
+    ledger = ledgerDecoder(JSON.parse(JSON.stringify(record)), "");
+    if (effect !== undefined) effects.push(effectName(effect));
+  }
+  return { ledger, effects };
+}
+
+function endOf({ run, entries }: Ledger): (string | undefined)[] {
+  assert(run !== null);
+  const { phase, reason, error, transitions } = statusOfRun(run);
+  assertEquals([entries.at(-1)?.reason, transitions.at(-1)?.code], [reason, reason]);
+  return [phase, reason, error];
+}
+
+const SKIPPED_END = ["failed", "SourcesSkipped", `upgraded without ${SKIPPED_SOURCE}`];
+
+Deno.test("a run that has skipped a source upgrades, audits and reboots, and then fails with the source's name", () => {
+  const steps = (["PackagesDownloaded", "PackagesUpgraded", "PackagesAudited"] as const).map((kind) => ({ kind }));
+  const { ledger, effects } = afterSkipping(SIMULATED, ...steps);
+  const partial = ["SimulateUpgrade", "DownloadPackages", "UpgradePackages"].map((name) => `${name} (partial)`);
+  assertEquals(effects, [...partial, "AuditPackages", "Reboot"]);
+  const { record, effect } = recoverRun(ledger, NEXT_BOOT, LATER_MS);
+  assertEquals([endOf(record), effect?.kind, record.rebootOwedBootId], [SKIPPED_END, "RemoveOldKernels", undefined]);
+  // Earlier updaters know this reason, and would refuse the ledger for a new one.
+  assertEquals(record.run?.finding?.reason, "IndexRefreshFailed");
+});
+
+Deno.test("a run that has skipped a source fails even with nothing to do, and any other failure keeps its reason", () => {
+  assertEquals(endOf(afterSkipping({ ...SIMULATED, upgraded: { count: 0, names: [] } }).ledger), SKIPPED_END);
+  assertEquals(
+    endOf(afterSkipping(SIMULATED, { kind: "StepFailed", failure: APT_FAILURE }).ledger)[1],
+    "UpgradeFailed",
+  );
+  assertEquals(endOf(recoverRun(afterSkipping(SIMULATED).ledger, NEXT_BOOT, LATER_MS).record)[1], "Interrupted");
 });

@@ -113,9 +113,37 @@ export function refreshCommand(lists = LISTS): CommandWords {
   return ["sh", "-c", REFRESH, "apt-get update", lists, "apt-get", "update", ...COMMON, "--error-on=any"];
 }
 
+/** Prints the URI, suite and path of each index file that the sources can have. Needs no lock. */
+export function indexFilesCommand(): CommandWords {
+  return ["apt-get", "indextargets", "--no-release-info", "--format=$(SITE) $(RELEASE) $(FILENAME)"];
+}
+
+/** Removes index files, also compressed ones. apt fetches them again once it can use their source. */
+export function removeIndexFilesCommand(paths: readonly string[]): CommandWords {
+  return ["sh", "-c", 'for path; do rm -f -- "$path" "$path".* || exit; done', "rm", ...paths];
+}
+
+/** Which packages an upgrade covers. Its simulation, its download and the upgrade itself must agree on that. */
+export interface Selection {
+  /** Keep back every package whose upgrade would remove another. */
+  readonly isPartial: boolean;
+  /** Packages to install as well, if a source has them. */
+  readonly additions: readonly string[];
+}
+
+const EVERYTHING: Selection = { isPartial: false, additions: [] };
+
+function upgradeWords({ isPartial, additions }: Selection): CommandWords {
+  // Unlike a name, a pattern that matches no package is no error.
+  const patterns = additions.map((name) => `?and(?exact-name(${name}),?not(?installed))`);
+  // Even a plain upgrade would remove a package to fix broken dependencies.
+  if (isPartial) return ["apt-get", "upgrade", "--with-new-pkgs", "--no-remove", ...patterns, ...COMMON];
+  return ["apt-get", "full-upgrade", ...patterns, ...COMMON];
+}
+
 /** Says what an upgrade would do; needs no lock. */
-export function simulateCommand(): CommandWords {
-  return ["apt-get", "full-upgrade", ...COMMON, "--simulate"];
+export function simulateCommand(selection = EVERYTHING): CommandWords {
+  return [...upgradeWords(selection), "--simulate"];
 }
 
 /** Lists packages with unmet dependencies, and fails if there are any. Needs no lock. */
@@ -124,16 +152,16 @@ export function checkCommand(): CommandWords {
 }
 
 /** Lists all archives of an upgrade. apt omits cached ones, so it is given an empty cache. Needs no lock. */
-export function listArchivesCommand(): CommandWords {
+export function listArchivesCommand(selection = EVERYTHING): CommandWords {
   const nowhere = ["-o", "Dir::Cache::Archives=/nonexistent/"];
-  return ["apt-get", "full-upgrade", ...COMMON, ...nowhere, "--assume-yes", "--print-uris"];
+  return [...upgradeWords(selection), ...nowhere, "--assume-yes", "--print-uris"];
 }
 
 /** Where apt keeps its archives. */
 export const ARCHIVES = "/var/cache/apt/archives";
 
-export function downloadCommand(lockTimeoutS: number): CommandWords {
-  return ["apt-get", "full-upgrade", ...COMMON, ...lockWait(lockTimeoutS), "--assume-yes", "--download-only"];
+export function downloadCommand(lockTimeoutS: number, selection = EVERYTHING): CommandWords {
+  return [...upgradeWords(selection), ...lockWait(lockTimeoutS), "--assume-yes", "--download-only"];
 }
 
 /** Prints the size and path of each file that apt has fetched into a folder, or begun to. Only root may see those. */
@@ -152,13 +180,12 @@ const GUARD = [
   `END { for (name in going) if (!(name in coming)) { print "refused: the upgrade would remove " name; code = 1 }; exit code }`,
 ].join(" ");
 
-/** Upgrades every package. `mayRemove` is true only if the simulation had removals. */
-export function upgradeCommand(lockTimeoutS: number, mayRemove: boolean): CommandWords {
+/** Upgrades the packages. `mayRemove` is true only if the simulation had removals. */
+export function upgradeCommand(lockTimeoutS: number, mayRemove: boolean, selection = EVERYTHING): CommandWords {
   const removal = mayRemove ? [] : ["--no-remove"];
-  return afterLock("apt-get full-upgrade", ARCHIVES_LOCK, lockTimeoutS, [
-    "apt-get",
-    "full-upgrade",
-    ...COMMON,
+  const words = upgradeWords(selection);
+  return afterLock(commandName(words), ARCHIVES_LOCK, lockTimeoutS, [
+    ...words,
     ...lockWait(lockTimeoutS),
     ...FORCE_OPTIONS,
     "-o",

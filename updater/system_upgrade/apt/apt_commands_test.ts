@@ -84,6 +84,23 @@ Deno.test("a refresh fails if any source fails, and an upgrade removes only if t
   assert(upgradeCommand(600, false).includes("DPkg::Lock::Timeout=600"));
 });
 
+Deno.test("every step of a partial upgrade keeps back what needs a removal, and asks for the same additions", () => {
+  const partial = { isPartial: true, additions: ["site"] };
+  for (
+    const words of [
+      simulateCommand(partial),
+      listArchivesCommand(partial),
+      downloadCommand(600, partial),
+      upgradeCommand(600, false, partial),
+    ]
+  ) {
+    assert(
+      words.join(" ").includes("apt-get upgrade --with-new-pkgs --no-remove ?and(?exact-name(site),"),
+      words.join(" "),
+    );
+  }
+});
+
 Deno.test("planning, fetching and upgrading repair an interrupted run, but a check only reports", () => {
   for (const words of [simulateCommand(), listArchivesCommand(), downloadCommand(600), upgradeCommand(600, false)]) {
     assertEquals(words.filter((word) => word.includes("Fix-Broken")), ["APT::Get::Fix-Broken=true"]);

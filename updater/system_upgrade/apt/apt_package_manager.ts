@@ -6,7 +6,7 @@
 import { errorText, isFleetError } from "../../../contracts/errors.ts";
 import { bounded } from "../../../contracts/formats.ts";
 import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../../../contracts/ledger.ts";
-import { POST_MORTEM_LINES_MAX } from "../../../contracts/limits.ts";
+import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../../contracts/limits.ts";
 import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { Clock } from "../../../lib/deadline.ts";
@@ -32,6 +32,8 @@ import type {
   SimulatedUpgrade,
   StepResult,
   UnitCommand,
+  UnitCommandRun,
+  UpgradeScope,
 } from "../ports.ts";
 import { oldKernels, parseKernels, removableKernels, type UpgradePlan } from "../upgrade_plan.ts";
 import {
@@ -41,11 +43,14 @@ import {
   cleanCommand,
   configureCommand,
   downloadCommand,
+  indexFilesCommand,
   kernelsCommand,
   listArchivesCommand,
   LISTS,
   refreshCommand,
   removeCommand,
+  removeIndexFilesCommand,
+  type Selection,
   settleCommand,
   simulateCommand,
   unusedCommand,
@@ -60,9 +65,11 @@ import {
   failureOf,
   isWorthRepeating,
   mayBeOutage,
+  mayBeUnusableSource,
   onlyHooksFailed,
 } from "./judge_failure.ts";
 import { parseArchives, parseAudit, parseSimulation, parseUnmet, type PlannedArchive } from "./parse_output.ts";
+import { hiddenFetchErrors, sourcesToSkip, unusableSources } from "./unusable_sources.ts";
 
 /** Timeout for a simulation, in ms: the slowest devices need a minute. */
 export const APT_SIMULATE_TIMEOUT_MS = 10 * 60_000;
@@ -84,6 +91,10 @@ interface AptPackageManagerOptions {
 const STATE_MODE = 0o700;
 /** apt's exit code for an error that it has reported. */
 const APT_FAILED = 100;
+/** The source that `install.sh --apt-repository` writes. */
+const FLEET_SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
+/** The Deno of a device with script builds. */
+const RUNTIME = "/usr/lib/harmony-fleet/deno";
 
 function done<T>(value: T): StepResult<T> {
   return { ok: true, value };
@@ -91,6 +102,11 @@ function done<T>(value: T): StepResult<T> {
 
 function failed(failure: UpgradeFailure): StepResult<never> {
   return { ok: false, failure };
+}
+
+/** Unlike the run's `lines`, these are not truncated. */
+function wholeOutput({ stdout, stderr = "" }: UnitCommandRun): string {
+  return `${stdout}\n${stderr}`;
 }
 
 export class AptPackageManager implements PackageManager {
@@ -124,22 +140,53 @@ export class AptPackageManager implements PackageManager {
       : this.#failed("inspect", audit, signal);
   }
 
-  async refresh(signal: AbortSignal): Promise<StepResult> {
+  async refresh(signal: AbortSignal): Promise<StepResult<readonly string[]>> {
     const result = await this.#fetch("refresh", refreshCommand(), this.#refreshTimeoutMs, signal);
     // Archives from unfinished runs must not pile up, but current ones are worth keeping.
     if (result.ok) await this.#clean("outdated", signal);
     return result;
   }
 
-  async simulate(signal: AbortSignal): Promise<StepResult<SimulatedUpgrade>> {
+  /**
+   * Removes the index files of the sources that made a refresh fail, and returns those sources' names and problems.
+   * apt would go on using the files, although their packages may be gone, or their key revoked. The Release files stay,
+   * so that apt still notices if a source returns with an older date or another origin.
+   */
+  async #skipUnusableSources(run: UnitCommandRun, reason: string, signal: AbortSignal): Promise<string[]> {
+    const { command, log } = this.#options;
+    if (run.exitCode !== APT_FAILED || !mayBeUnusableSource(reason)) return [];
+    const problems = unusableSources(wholeOutput(run));
+    if (problems.size === 0) return [];
+    const targets = await command(indexFilesCommand(), APT_LOOK_TIMEOUT_MS, signal);
+    const skipped = targets.succeeded ? sourcesToSkip(problems, targets.stdout) : [];
+    if (skipped.length === 0) return [];
+    const paths = skipped.flatMap(({ indexFiles }) => indexFiles);
+    const removal = await command(removeIndexFilesCommand(paths), APT_LOOK_TIMEOUT_MS, signal);
+    if (!removal.succeeded) return [];
+    const sources = skipped.map(({ name, problem }) => `${name} (${problem})`);
+    log.warn("apt sources skipped", { sources });
+    return sources;
+  }
+
+  /** The installer cannot run apt in an image, so it leaves the fleet's own packages to the first upgrade. */
+  async #select({ isPartial = false }: UpgradeScope = {}): Promise<Selection> {
+    const exists = async (path: string) => await this.#options.fs.stat(path) !== null;
+    if (!await exists(FLEET_SOURCE)) return { isPartial, additions: [] };
+    const additions = ["harmony-fleet-updater"];
+    if (await exists(RUNTIME)) additions.push("harmony-fleet-runtime");
+    return { isPartial, additions };
+  }
+
+  async simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>> {
     const { command } = this.#options;
-    const run = await command(simulateCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
+    const selection = await this.#select(scope);
+    const run = await command(simulateCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
     if (!run.succeeded) return this.#failed("simulate", run, signal);
     const plan = parseSimulation(run.stdout);
     if (plan === null) return this.#failed("simulate", run, signal);
     const problem = await this.#checkBrokenRemovals(plan, signal);
     if (problem !== undefined) return problem;
-    const archives = await command(listArchivesCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
+    const archives = await command(listArchivesCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
     if (!archives.succeeded) return this.#failed("simulate", archives, signal);
     return done({ plan, ...await this.#sizesOf(parseArchives(archives.stdout)) });
   }
@@ -170,9 +217,10 @@ export class AptPackageManager implements PackageManager {
     return failed(upgradeFailure("SimulationFailed", error));
   }
 
-  download(signal: AbortSignal): Promise<StepResult> {
+  async download(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult> {
     const timeoutMs = loweredBound(APT_DOWNLOAD_TIMEOUT_MS, this.#options.bounds?.aptDownloadTimeoutMs);
-    return this.#fetch("download", downloadCommand(this.#lockTimeoutS), timeoutMs + this.#lockTimeoutMs, signal);
+    const words = downloadCommand(this.#lockTimeoutS, await this.#select(scope));
+    return await this.#fetch("download", words, timeoutMs + this.#lockTimeoutMs, signal);
   }
 
   async configure(attemptId: string, signal: AbortSignal): Promise<StepResult> {
@@ -188,9 +236,10 @@ export class AptPackageManager implements PackageManager {
     return result;
   }
 
-  async upgrade({ attemptId, mayRemove }: PackageChange, signal: AbortSignal): Promise<StepResult> {
+  async upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult> {
+    const { attemptId, mayRemove } = change;
     const unit = upgradeUnit(attemptId);
-    const words = upgradeCommand(this.#lockTimeoutS, mayRemove);
+    const words = upgradeCommand(this.#lockTimeoutS, mayRemove, await this.#select(change));
     const result = await this.#change("upgrade", attemptId, unit, words, signal);
     // Leftover archives could fail the next run's space check. The result file stays until the ledger has it.
     if (!result.ok) await this.#clean("all", signal);
@@ -254,13 +303,15 @@ export class AptPackageManager implements PackageManager {
   /**
    * Fetches with retries. apt keeps what it has already downloaded, so a try that brings bytes is not counted, even if it
    * ran out of time. After such a try, an outage is waited out.
+   *
+   * @returns the sources that a refresh has skipped
    */
   async #fetch(
     step: "refresh" | "download",
     words: CommandWords,
     timeoutMs: number,
     signal: AbortSignal,
-  ): Promise<StepResult> {
+  ): Promise<StepResult<readonly string[]>> {
     const { bounds, clock, command, log } = this.#options;
     const pauseMs = loweredBound(APT_FETCH_RETRY_MS, bounds?.aptFetchRetryMs);
     const progress = await FetchProgress.begin(command, step === "refresh" ? LISTS : ARCHIVES, signal);
@@ -268,8 +319,10 @@ export class AptPackageManager implements PackageManager {
     let outageEndMs = -Infinity;
     for (let fruitless = 0;;) {
       const run = await command(words, timeoutMs, signal);
-      if (run.succeeded || this.#succeededExceptForHooks(run)) return done(undefined);
-      const failure = await this.#judge(step, run, signal);
+      if (run.succeeded || this.#succeededExceptForHooks(run)) return done([]);
+      const failure = await this.#judgeFetch(step, run, signal);
+      const skipped = step === "refresh" ? await this.#skipUnusableSources(run, failure.reason, signal) : [];
+      if (skipped.length > 0) return done(skipped);
       const isLocked = failure.reason === "LockTimeout";
       const isOutage = mayBeOutage(failure.reason, run.lines);
       if (isLocked) {
@@ -292,6 +345,13 @@ export class AptPackageManager implements PackageManager {
         await command(refreshCommand(), this.#refreshTimeoutMs, signal);
       }
     }
+  }
+
+  #judgeFetch(step: AptStep, run: UnitCommandRun, signal: AbortSignal): Promise<UpgradeFailure> {
+    const hidden = hiddenFetchErrors(wholeOutput(run));
+    if (hidden.length === 0) return this.#judge(step, run, signal);
+    const lines = hidden.map((line) => bounded(line, POST_MORTEM_LINE_MAX_CHARS));
+    return this.#judge(step, { ...run, lines }, signal);
   }
 
   get #refreshTimeoutMs(): number {

@@ -133,7 +133,7 @@ Deno.test("refresh() retries a mirror that is down, but not an unsigned one", as
   assertEquals((await back.clock.advanceUntil(back.packages.refresh(NEVER), 600_000)).ok, true);
   const unsigned = scripted(() => [100, "E: The repository 'http://127.0.0.1 stable InRelease' is not signed.\n"]);
   await unsigned.packages.refresh(NEVER);
-  assertEquals(unsigned.calls.length, 1);
+  assertEquals(unsigned.calls, ["apt-get update", "apt-get indextargets"]);
   const broken = scripted((_, times) =>
     times < 2 ? [100, "E: Failed to fetch http://127.0.0.1/pool/x.deb  503\n"] : [0, ""]
   );
@@ -301,4 +301,33 @@ Deno.test("tidy() removes what earlier changes left, and never fails", async () 
   await (await disk.create("/state/system-upgrade/fleet-system-upgrade-x", 0o600)).close();
   await packages.tidy(NEVER);
   assertEquals(await disk.list("/state/system-upgrade"), []);
+});
+
+const OLD_GONE = `Hit:1 http://deb.example stable InRelease
+Err:2 http://deb.example old Release
+  404  Not Found [IP: 192.0.2.1 80]
+E: The repository 'http://deb.example old Release' no longer has a Release file.
+`;
+const INDEX_FILES = "http://deb.example stable /lists/stable_Packages\nhttp://deb.example old /lists/old_Packages\n";
+
+Deno.test("refresh() skips a source that is gone, but only if it can remove that source's index", async () => {
+  const refresh = async (removalCode: number) => {
+    const { calls, clock, packages } = scripted((name) => {
+      if (name === "apt-get update") return [100, OLD_GONE];
+      return name === "rm" ? [removalCode, ""] : [0, INDEX_FILES];
+    });
+    const result = await clock.advanceUntil(packages.refresh(NEVER), 600_000);
+    return [result.ok ? result.value : result.failure.reason, calls.slice(0, 3)];
+  };
+  const calls = ["apt-get update", "apt-get indextargets", "rm"];
+  assertEquals(await refresh(0), [["http://deb.example old (gone)"], calls]);
+  assertEquals(await refresh(1), ["IndexRefreshFailed", calls]);
+});
+
+Deno.test("refresh() retries and names a mirror that is down, although another source is gone", async () => {
+  const both = `Err:3 http://far.example stable InRelease\n  503  Service Unavailable\n${OLD_GONE}`;
+  const { calls, clock, packages } = scripted(() => [100, both]);
+  const result = await clock.advanceUntil(packages.refresh(NEVER), 600_000);
+  const error = "E: Failed to fetch http://far.example stable InRelease: 503  Service Unavailable";
+  assertEquals([result.ok || result.failure.error, calls], [error, Array(APT_FETCH_TRIES_MAX).fill("apt-get update")]);
 });

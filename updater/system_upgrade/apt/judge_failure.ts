@@ -1,6 +1,6 @@
 /**
- * Turns a failed apt or dpkg command into a reason and a report. This is the only place that reads their error
- * messages.
+ * Turns a failed apt or dpkg command into a reason and a report. Only this file and `unusable_sources.ts` read their
+ * error messages.
  *
  * @module
  */
@@ -111,6 +111,11 @@ export function onlyHooksFailed(lines: readonly string[]): boolean {
 /** Whether a failed fetch may succeed if retried. */
 export function isWorthRepeating(reason: string): boolean {
   return ["IndexRefreshFailed", "DownloadFailed", "HashMismatch", "OutOfMemory"].includes(reason);
+}
+
+/** Whether a refresh may have failed only because of sources that are gone or cannot be trusted. */
+export function mayBeUnusableSource(reason: string): boolean {
+  return ["IndexRefreshFailed", "SignatureInvalid", "ReleaseExpired", "ReleaseInfoChanged"].includes(reason);
 }
 
 /** A source has said that its index is unchanged, or has answered with an error status. */

@@ -78,9 +78,10 @@ export function unitCommand({ clock, tool, run = runBounded }: UnitCommandOption
       }, { timeoutMs: timeoutMs + MARGIN_MS, maxOutputBytes: APT_OUTPUT_MAX_BYTES, clock, signal });
       signal.throwIfAborted();
       const stdout = new TextDecoder().decode(ended.stdout);
+      const stderr = new TextDecoder().decode(ended.stderr);
       const lines = [...outputLines(ended.stdout), ...outputLines(ended.stderr)];
       const { durationMs } = ended;
-      const base = { command, stdout, lines, durationMs, succeeded: false };
+      const base = { command, stdout, stderr, lines, durationMs, succeeded: false };
       if (ended.end === "exit" && ended.exitCode === 0) return { ...base, succeeded: true, exitCode: 0 };
       if (ended.end === "timeout") return { ...base, timedOut: true };
       if (ended.end !== "exit") return { ...base, lines: [...lines, `${command} ended by ${ended.end}`] };
