@@ -42,6 +42,9 @@ PROXY_FILE=$CONFIG/proxy.env
 PROXY_APT=/etc/apt/apt.conf.d/90harmony-fleet-proxy
 PROXY_APT_LOGIN=/etc/apt/auth.conf.d/harmony-fleet-proxy.conf
 PROXY_PODMAN=/etc/systemd/user/podman.service.d/harmony-fleet-proxy.conf
+# The fleet's apt repository. While APT_SOURCE exists, a system upgrade installs $PACKAGE from it.
+APT_SOURCE=/etc/apt/sources.list.d/harmony-fleet.sources
+APT_KEY=/etc/apt/keyrings/harmony-fleet.asc
 # What starts containers at boot and stops them at shutdown, as NAME-IN-RELEASE:PATH. Each file needs only those before it.
 CONTAINERS_STOP=fleet-containers-stop.service
 CONTAINER_UNITS="stop-containers.sh:$LIBRARY/stop-containers.sh
@@ -114,6 +117,11 @@ proxy for agent, updater, apt and Podman (remembered for later runs; these optio
   --proxy-file FILE          the same URL from a file, which keeps a password out of the process list and sudo's log
   --no-proxy LIST            all hosts, .domains and address ranges to reach directly, separated by commas, or none
 
+updater upgrades (remembered for later runs; these options change no other setting):
+  --apt-repository URL       your apt repository, from which system upgrades install new updaters, or none; if it is
+                             not flat, give 'URL SUITE COMPONENT'
+  --apt-key FILE             that repository's public key, from gpg --armor --export
+
 control plane (NATS, operator and auth callout on this machine; options are remembered):
   --host NAME                name or address at which devices reach this machine
   --nats-binary FILE         nats-server 2.10 or newer, 2.10.4 with an issuer (default: the installed server, then PATH)
@@ -165,7 +173,7 @@ parse() {
   podman='' logs='' reset='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port=''
-  proxy='' proxy_exceptions=''
+  proxy='' proxy_exceptions='' apt_repository='' apt_key=''
   control=no nats_binary='' init_options=''
   while [ $# -gt 0 ]; do
     case $1 in
@@ -194,7 +202,7 @@ parse() {
         --nats-password-file | --token-file | --creds-file | --ca-file | --artifact-ca-file | --agent-config | \
         --updater-config | --zitadel-key | --zitadel-url | --zitadel-project | --nats-binary | --host | --fleet-size | \
         --admin | --viewer | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
-        --proxy | --proxy-file | --no-proxy | --websocket-port | --websocket-url | \
+        --proxy | --proxy-file | --no-proxy | --websocket-port | --websocket-url | --apt-repository | --apt-key | \
         --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
@@ -254,6 +262,12 @@ parse_value() {
       proxy_exceptions=$proxy_exceptions,$(printf '%s' "$2" | tr -s ', ' ,)
       matches "$proxy_exceptions" '[A-Za-z0-9._:/*,-]+' || usage_error '--no-proxy: must look like mirror.example,.lan,10.0.0.0/8'
       ;;
+    --apt-repository)
+      matches "$2" "none|https?://$HOST_PATTERN(:[0-9]{1,5})?(/[A-Za-z0-9._~:+%/-]*)?(( [A-Za-z0-9][A-Za-z0-9._/-]*){2,})?" ||
+        usage_error "--apt-repository: must look like https://apt.example/ or 'https://apt.example/ stable main', without a user"
+      apt_repository=$2
+      ;;
+    --apt-key) apt_key=$2 ;;
     --nats-binary) nats_binary=$2 ;;
     *) for_init "$1" "$2" ;;
   esac
@@ -322,6 +336,8 @@ check_command_line() {
     usage_error '--allow-device and --lowest-port cannot be combined with --control-plane or --uninstall'
   [ -z "$proxy$proxy_exceptions" ] || [ "$control/$action" = no/install ] ||
     usage_error '--proxy and --no-proxy cannot be combined with --control-plane or --uninstall'
+  [ -z "$apt_repository$apt_key" ] || [ "$control/$action" = no/install ] ||
+    usage_error '--apt-repository and --apt-key cannot be combined with --control-plane or --uninstall'
   if [ "$control" = yes ]; then
     [ "$configured/$switch_agent/$live" = no/no/yes ] || usage_error "--control-plane cannot be combined with --root or a device's options"
     for_init --zitadel-url "$zitadel_url"
@@ -1037,7 +1053,8 @@ remove_leftovers() {
   [ "$dry" = no ] || return 0
   set --
   for leftover_folder in "$LIBRARY" "$CONFIG" "$STATE" "$UNITS" /usr/local/bin /usr/local/sbin "${DEVICES_RULES%/*}" \
-    "${PORTS_FILE%/*}" "${PROXY_APT%/*}" "${PROXY_APT_LOGIN%/*}" "${PROXY_PODMAN%/*}"; do
+    "${PORTS_FILE%/*}" "${PROXY_APT%/*}" "${PROXY_APT_LOGIN%/*}" "${PROXY_PODMAN%/*}" "${APT_SOURCE%/*}" \
+    "${APT_KEY%/*}"; do
     set -- "$@" "$root$leftover_folder/$TEMP".*
   done
   for leftover_unit in $CONTAINER_UNITS; do set -- "$@" "$(temp_of "${leftover_unit#*:}")"; done
@@ -1122,6 +1139,7 @@ install() {
   check_systemd
   check_selinux
   [ "$configured" = no ] || plan_configuration
+  check_apt_repository
   complete_proxy
   fetch_through_proxy
   open_release
@@ -1153,6 +1171,7 @@ install() {
   put_programs
   put_configuration
   put_proxy
+  put_apt_repository
   put_units
   [ "$live" = yes ] || put_image_files
   reload_podman
@@ -1913,6 +1932,75 @@ percent_decoded() {
     { printf "%s", $1; for (i = 2; i <= NF; i++) printf "%c%s", 16 * digit(1) + digit(2), substr($i, 3) }'
 }
 
+# ---- The fleet's apt repository ----
+#
+# $CONFIG keeps a copy of the source and the key, so that a run without options restores them after --uninstall.
+
+check_apt_repository() {
+  [ -n "$apt_repository$apt_key" ] || return 0
+  if [ "$apt_repository" = none ]; then
+    [ -z "$apt_key" ] || usage_error '--apt-key cannot be combined with --apt-repository none'
+    return 0
+  fi
+  [ -d "$root/etc/apt" ] || die 'cannot add an apt repository: this system has no /etc/apt'
+  [ -n "$apt_repository" ] || [ -f "$root$CONFIG/apt.sources" ] || usage_error '--apt-key needs --apt-repository'
+  [ -n "$apt_key" ] || [ -f "$root$CONFIG/apt-key.asc" ] || usage_error '--apt-repository needs --apt-key'
+  [ -n "$apt_key" ] || return 0
+  check_readable "$apt_key"
+  # Read only once, because it may be a pipe.
+  apt_key_text=$(head -c 1048576 -- "$apt_key" | tr -d '\000\r' | sed '1s/^[^ -~]*//')
+  case $apt_key_text in
+    *'PRIVATE KEY'*) die "cannot use $apt_key: it holds a private key; give the output of gpg --armor --export" ;;
+    '-----BEGIN PGP PUBLIC KEY BLOCK-----'*'-----END PGP PUBLIC KEY BLOCK-----'*) ;;
+    *) die "cannot use $apt_key: it is not a public key as text; give the output of gpg --armor --export" ;;
+  esac
+}
+
+# apt_source_document URL [SUITE COMPONENT...]
+apt_source_document() {
+  printf 'Types: deb\nURIs: %s\nSuites: %s\nSigned-By: %s\n' "$1" "${2:-./}" "$APT_KEY"
+  [ $# -gt 1 ] || return 0
+  shift 2
+  printf 'Components: %s\n' "$*"
+}
+
+# The key goes first: apt reports an error for a source whose key is missing.
+put_apt_repository() {
+  if [ "$apt_repository" = none ]; then
+    remove_apt_source
+    remove "$CONFIG/apt.sources"
+    remove "$CONFIG/apt-key.asc"
+    return 0
+  fi
+  [ -z "$apt_key" ] || printf '%s\n' "$apt_key_text" >"$work/apt-key.asc"
+  # shellcheck disable=SC2086 # a list of words
+  [ -z "$apt_repository" ] || (set -f && apt_source_document $apt_repository) >"$work/apt.sources"
+  put_apt_file apt-key.asc "$APT_KEY"
+  put_apt_file apt.sources "$APT_SOURCE"
+  # A source that was written by hand would list the repository twice.
+  [ -z "$apt_repository" ] || remove "${APT_SOURCE%.sources}.list"
+}
+
+# put_apt_file NAME PATH: installs this run's file. Without one, it restores only a file that is missing, because a
+# package may have moved the source or replaced the key since.
+put_apt_file() {
+  apt_file=$work/$1
+  if [ -f "$apt_file" ]; then
+    put_file "$apt_file" "$CONFIG/$1" 640 "root:$ACCOUNT" ''
+  else
+    apt_file=$root$CONFIG/$1
+    [ -f "$apt_file" ] && [ ! -e "$root$2" ] || return 0
+  fi
+  put_parent "${2%/*}"
+  put_file "$apt_file" "$2" 644 root:root ''
+}
+
+remove_apt_source() {
+  remove "$APT_SOURCE"
+  # Leaves alone a key that someone else has put there.
+  [ ! -f "$root$CONFIG/apt-key.asc" ] || remove "$APT_KEY"
+}
+
 # ---- Services ----
 
 reload() {
@@ -2160,6 +2248,7 @@ uninstall() {
   remove_devices
   remove_lowest_port
   unshare_proxy
+  remove_apt_source
   [ "$live" = no ] || [ "$dry" = yes ] || systemctl daemon-reload
   remove "$AGENT_LINK"
   remove /usr/lib/sysusers.d/harmony-fleet.conf

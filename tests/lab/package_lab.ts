@@ -63,11 +63,17 @@ export class PackageLab {
     }
     await this.sh(folder, edit);
     await buildDebianPackages({ folder, version, arch, compression: "none" });
+    await this.sh(this.folder, `mv '${folder}'/deb/*.deb .`);
+    await this.sign();
+    await Deno.remove(folder, { recursive: true });
+  }
+
+  /** Writes and signs the index of the packages in the folder. */
+  async sign(): Promise<void> {
     const commands = (await commandsUnder("Publish a signed repository")).split("\n");
     assertEquals(commands.length, 5);
-    await this.sh(this.folder, [`mv '${folder}'/deb/*.deb .`, ...commands.slice(this.#isSigned ? -3 : 0)].join("\n"));
+    await this.sh(this.folder, commands.slice(this.#isSigned ? -3 : 0).join("\n"));
     this.#isSigned = true;
-    await Deno.remove(folder, { recursive: true });
   }
 
   async startRun(): Promise<void> {
@@ -117,8 +123,8 @@ export class PackageLab {
   }
 }
 
-/** Runs a story on a device that has just installed version 1.0.1 of the packages, and still runs updater 1.0.0. */
-export async function withPackages(
+/** Runs a story on a device with updater 1.0.0, whose repository has version 1.0.1 of the packages. */
+export async function withSubscription(
   lab: LabFleet,
   first: PackageChanges,
   story: (packages: PackageLab) => Promise<void>,
@@ -134,15 +140,30 @@ export async function withPackages(
     });
     await packages.publish("1.0.1", first);
     await device.write("/root/harmony-fleet.asc", await Deno.readTextFile(`${packages.folder}/harmony-fleet.asc`));
-    const subscribe = (await commandsUnder("Subscribe a device"))
+    await device.sh("rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/*");
+    const options = (await commandsUnder("Subscribe a device")).replace("sudo release/install.sh ", "")
       .replace("https://apt.example", `http://${hostAddress}:${server.addr.port}`)
-      .replaceAll("apt.example", hostAddress);
-    const before = await device.property(UPDATER, "InvocationID");
-    await device.sh(`cd /root; rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/*
-      ${subscribe}${first.runtime === undefined ? "" : " harmony-fleet-runtime"}
-      mkdir /etc/systemd/system/${TAKEOVER}.d
+      .replace("harmony-fleet.asc", "/root/harmony-fleet.asc");
+    const { code, stderr } = await lab.installAgain(options);
+    assertEquals(code, 0, stderr);
+    await device.sh(`mkdir /etc/systemd/system/${TAKEOVER}.d
       printf '[Service]\\nEnvironment=SOAK_SECONDS=3\\n' >/etc/systemd/system/${TAKEOVER}.d/lab.conf
       sync --file-system /`);
+    await story(packages);
+  });
+}
+
+/** Runs a story on a device that has just installed version 1.0.1 of the packages, and still runs updater 1.0.0. */
+export function withPackages(
+  lab: LabFleet,
+  first: PackageChanges,
+  story: (packages: PackageLab) => Promise<void>,
+): Promise<void> {
+  return withSubscription(lab, first, async (packages) => {
+    const { device } = lab;
+    const before = await device.property(UPDATER, "InvocationID");
+    const runtime = first.runtime === undefined ? "" : "harmony-fleet-runtime";
+    await device.sh(`apt-get update && apt-get install --yes harmony-fleet-updater ${runtime} && sync --file-system /`);
     assertEquals(await device.property(UPDATER, "InvocationID"), before, "the package restarted the updater");
     await story(packages);
   });

@@ -28,6 +28,8 @@ const EXAMPLE_IMAGE = "docker.io/library/busybox:1";
 const EXAMPLE_DEVICE_ID = "edge-7k2m9x4qa1bc";
 /** What the page's output shows of the machine and the version that it was taken from. */
 const EXAMPLE_VALUES = new RegExp(`${EXAMPLE_IMAGE}|${EXAMPLE_DEVICE_ID}|x86_64|\\d+\\.\\d+\\.\\d+`, "g");
+/** This scenario runs no apt, so the key needs only to look like one. */
+const APT_KEY = "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\n-----END PGP PUBLIC KEY BLOCK-----\n";
 const INSTALL = "~/release/install.sh --control-plane";
 const PIDS = "systemctl show -p MainPID --value fleet-nats fleet-callout fleet-operator | xargs";
 
@@ -140,6 +142,7 @@ export const PRODUCTION_GUIDE: Scenario = {
     await follow(server, nextStep("server"));
     await follow(server, nextStep("server"));
     await copy("join.json", server, joined);
+    await joined.write("/root/harmony-fleet.asc", APT_KEY);
     await follow(joined, nextStep("device"));
     await shows(server, "fleetctl get devices", /edge-\w+.*Online.*NoRelease +- +edge/);
     await follow(server, nextStep("server"));

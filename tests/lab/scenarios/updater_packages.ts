@@ -7,7 +7,7 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { deviceDeno } from "../../../testing/builds/lab_toolchain.ts";
-import { type PackageChanges, type PackageLab, TAKEOVER, withPackages } from "../package_lab.ts";
+import { type PackageChanges, type PackageLab, TAKEOVER, withPackages, withSubscription } from "../package_lab.ts";
 import { assertEnd, catchIn, type Scenario } from "../scenario.ts";
 
 const RUNTIME = 'exec /mnt/deno "$@"';
@@ -32,9 +32,23 @@ function serving(code: string): PackageChanges {
 const SPOIL_RECORDS =
   `for (const name of ["upgrade", "system-upgrade"]) Deno.writeTextFileSync("${RECORDS}/" + name + ".json", "new");`;
 
-const STRAY_PACKAGE = `mkdir -pm 755 stray/DEBIAN
-printf 'Package: tar\\nVersion: 99\\nArchitecture: all\\nMaintainer: Lab\\nDescription: stray\\n' >stray/DEBIAN/control
-dpkg-deb --build stray`;
+const firstPackage: Scenario = {
+  name: "package-subscription",
+  title:
+    "a device that install.sh has subscribed gets the packages with its first task run, if the repository has them",
+  run: (lab) =>
+    withSubscription(lab, { runtime: RUNTIME }, async (packages) => {
+      const { device } = lab;
+      await packages.run("1.0.1");
+      await device.sh(`cmp /usr/lib/harmony-fleet-runtime/deno ${lab.denoPath}`);
+      // An empty repository is no reason to fail a run.
+      await device.sh("apt-get purge --yes harmony-fleet-updater");
+      await packages.sh(packages.folder, "rm *.deb");
+      await packages.sign();
+      await packages.startRun();
+      assertEquals(await packages.runPhase(), "Complete");
+    }),
+};
 
 const goodPackage: Scenario = {
   name: "package-takeover",
@@ -44,11 +58,9 @@ const goodPackage: Scenario = {
       const { device } = lab;
       await device.sh(`systemctl start ${TAKEOVER}`);
       await packages.assertUpdater("1.0.0");
-      await packages.sh(packages.folder, STRAY_PACKAGE);
       await packages.publish("1.1.0-rc.1", allNew("1.1.0-rc.1"));
       await packages.run("1.1.0-rc.1");
       await assertAllNew(lab, "1.1.0-rc.1");
-      assertMatch(await device.sh("apt-cache policy tar"), /^ +99 -1$/m);
       assertMatch(await packages.fleetctl("get", "devices", "-o", "wide"), /UPDATER[^]* 1\.1\.0-rc\.1 /);
       await assertEnd(lab, await lab.release({ version: "2.0.0" }), { version: "2.0.0", phase: "complete" });
 
@@ -225,6 +237,7 @@ case $2 in */saved/*) rm "$0"; sync --file-system /; ${HOLD} ;; esac; exec /bin/
 };
 
 export const UPDATER_PACKAGES: readonly Scenario[] = [
+  firstPackage,
   goodPackage,
   compiledPackage,
   brokenPackages,

@@ -1,0 +1,79 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
+import { installed } from "./installed_device.ts";
+
+const SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
+const KEY = "/etc/apt/keyrings/harmony-fleet.asc";
+const FLAT = `644 Types: deb\nURIs: https://apt.example/\nSuites: ./\nSigned-By: ${KEY}\n`;
+
+function keyText(content: string, kind = "PUBLIC"): string {
+  return `-----BEGIN PGP ${kind} KEY BLOCK-----\n\n${content}\n-----END PGP ${kind} KEY BLOCK-----\n`;
+}
+
+async function keyOption(world: InstallSandbox, text: string): Promise<string[]> {
+  await world.write(world.path("key.asc"), text);
+  return ["--apt-key", world.path("key.asc")];
+}
+
+async function aptFiles(world: InstallSandbox): Promise<(string | undefined)[]> {
+  const tree = await world.tree();
+  return [tree[SOURCE], tree[KEY]];
+}
+
+Deno.test("--apt-repository subscribes an image, --uninstall undoes that, and a run without options restores it", () =>
+  InstallSandbox.use(async (world) => {
+    await Deno.mkdir(world.device("/etc/apt"));
+    const image = async (...args: string[]) => {
+      const { code, err } = await world.run(["--root", world.root, ...args]);
+      assertEquals([code, err], [0, ""]);
+      return await aptFiles(world);
+    };
+    const release = await world.release("1.0.0");
+    const fromWindows = await keyOption(world, `\ufeff${keyText("one").replaceAll("\n", "\r\n")}`);
+    const options = [...firstInstall(world, release), "--apt-repository", "https://apt.example/", ...fromWindows];
+    assertEquals(await image(...options, "--dry-run"), [undefined, undefined]);
+    assertEquals(await image(...options), [FLAT, `644 ${keyText("one")}`]);
+    assertEquals(await image("--uninstall"), [undefined, undefined]);
+    assertEquals(await image("--from", release), [FLAT, `644 ${keyText("one")}`]);
+  }));
+
+Deno.test("each apt option changes only its own file, and a rerun keeps what a package has changed", () =>
+  InstallSandbox.use(async (world) => {
+    await Deno.mkdir(world.device("/etc/apt"));
+    await installed(world, "--apt-repository", "https://apt.example/", ...await keyOption(world, keyText("one")));
+    const again = async (...args: string[]) => {
+      assertEquals((await world.live(["--from", world.path("release-1.0.0"), ...args])).code, 0);
+      return await aptFiles(world);
+    };
+    assertEquals(await again(...await keyOption(world, keyText("two"))), [FLAT, `644 ${keyText("two")}`]);
+    await Deno.writeTextFile(world.device(KEY), keyText("three"));
+    assertEquals(await again("--apt-repository", "http://[::1]:8080/fleet stable main extra"), [
+      `644 Types: deb\nURIs: http://[::1]:8080/fleet\nSuites: stable\nSigned-By: ${KEY}\nComponents: main extra\n`,
+      `644 ${keyText("three")}`,
+    ]);
+    assertEquals(await again("--apt-repository", "none"), [undefined, undefined]);
+    assertEquals(await again(), [undefined, undefined]);
+  }));
+
+Deno.test("install.sh refuses a repository or key that apt cannot use", () =>
+  InstallSandbox.use(async (world) => {
+    const refuses = async (args: string[], expectedCode: number, message: string) => {
+      const { code, err } = await world.live(args);
+      assertStringIncludes(err, message);
+      assertEquals([code, err.includes("s3cret"), await aptFiles(world)], [expectedCode, false, [
+        undefined,
+        undefined,
+      ]]);
+    };
+    const repository = ["--apt-repository", "https://apt.example/"];
+    await refuses(repository, 1, "has no /etc/apt");
+    await Deno.mkdir(world.device("/etc/apt"));
+    await refuses(repository, 64, "--apt-repository needs --apt-key");
+    await refuses(await keyOption(world, keyText("one")), 64, "--apt-key needs --apt-repository");
+    await refuses([...repository, "--uninstall"], 64, "cannot be combined");
+    for (const url of ["apt.example", "https://site:s3cret@apt.example/", "https://apt.example/ stable"]) {
+      await refuses(["--apt-repository", url], 64, "must look like https://apt.example/");
+    }
+    await refuses([...repository, ...await keyOption(world, keyText("s3cret", "PRIVATE"))], 1, "holds a private key");
+    await refuses([...repository, ...await keyOption(world, keyText("one").slice(0, 50))], 1, "is not a public key");
+  }));
