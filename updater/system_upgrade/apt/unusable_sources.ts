@@ -10,7 +10,7 @@ const VERDICTS: readonly (readonly [pattern: RegExp, problem: string])[] = [
   [/^E: The repository '(.+) Release' (?:does not have|no longer has) a Release file/, "gone"],
   [/^E: The repository '(.+) (?:In)?Release' is (?:not|no longer) signed/, "signature or key not valid"],
   [
-    /^[EW]: .*(?:GPG error|OpenPGP signature verification failed): (.+?) (?:In)?Release: /,
+    /^W: An error occurred during .*(?:GPG error|OpenPGP signature verification failed): (.+?) (?:In)?Release: /,
     "signature or key not valid",
   ],
   [/^E: Release file for (\S+)\/(?:In)?Release is expired/, "Release file expired"],
@@ -20,9 +20,11 @@ const VERDICTS: readonly (readonly [pattern: RegExp, problem: string])[] = [
 /** A file that apt could not use, with the cause on the next line. */
 const FAILED_FILE = /^Err:\d+ (.+)\n +(.*)/gm;
 const RELEASE_FILE = / (?:InRelease|Release|Release\.gpg)$/;
-/** Causes that no retry removes. */
-const LASTING_CAUSE =
-  /^(?:404|410) |^File not found|^The following signatures |^At least one invalid signature|^Sub-process \S*sqv returned an error code/;
+/** A package list, as `URI SUITE/COMPONENT ARCHITECTURE Packages` or `URI FOLDER Packages`. */
+const PACKAGE_LIST = /^(\S+ \S*?)(?:\/[^/ ]+(?: \S+)?)? (?:Packages|Sources)$/;
+const NOT_FOUND = /^(?:404|410) |^File not found/;
+const NOT_VERIFIED =
+  /^The following signatures |^At least one invalid signature|^Sub-process \S*sqv returned an error code/;
 
 /** Errors that only repeat what {@link FAILED_FILE} has said. */
 const REPEATED = /^E: (?:Failed to fetch |Some index files failed to download)/;
@@ -38,14 +40,24 @@ export interface SkippedSource {
 interface FailedFile {
   readonly file: string;
   readonly cause: string;
+  /** Set for a missing package list of a source that has no Release file either. */
+  readonly goneSource: string | undefined;
 }
 
 function failedFiles(output: string): FailedFile[] {
-  return Array.from(output.matchAll(FAILED_FILE), ([, file = "", cause = ""]) => ({ file, cause }));
+  // A source with `trusted=yes` needs no Release file, so apt ignores its absence and fails only on the package lists.
+  const withoutRelease = Array.from(output.matchAll(/^Ign:\d+ (.+) Release$/gm), ([, address]) => address);
+  return Array.from(output.matchAll(FAILED_FILE), ([, file = "", cause = ""]) => {
+    const source = PACKAGE_LIST.exec(file)?.[1];
+    const isGone = NOT_FOUND.test(cause) && withoutRelease.includes(source);
+    return { file, cause, goneSource: isGone ? source : undefined };
+  });
 }
 
-function isLasting({ file, cause }: FailedFile): boolean {
-  return RELEASE_FILE.test(file) && LASTING_CAUSE.test(cause);
+/** Whether the source itself is at fault, so that no retry helps. */
+function isLasting({ file, cause, goneSource }: FailedFile): boolean {
+  if (goneSource !== undefined) return true;
+  return RELEASE_FILE.test(file) && (NOT_FOUND.test(cause) || NOT_VERIFIED.test(cause));
 }
 
 /** apt names a source either as `URI SUITE` or by the URL of its folder. This gives both the same form. */
@@ -72,8 +84,10 @@ export function unusableSources(output: string): Map<string, string> {
   const lines = output.split("\n");
   const problems = new Map(lines.map(verdictOf).filter((verdict) => verdict !== undefined));
   const files = failedFiles(output);
+  for (const { goneSource } of files) if (goneSource !== undefined) problems.set(folderOf(goneSource), "gone");
+  const failedSources = new Set(files.map(({ file, goneSource }) => goneSource ?? file));
   const hasOtherError = lines.some((line) => line.startsWith("E:") && !REPEATED.test(line) && !verdictOf(line));
-  const isExplained = files.every(isLasting) && new Set(files.map(({ file }) => file)).size <= problems.size;
+  const isExplained = files.every(isLasting) && failedSources.size <= problems.size;
   return isExplained && !hasOtherError ? problems : new Map();
 }
 

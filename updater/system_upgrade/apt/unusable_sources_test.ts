@@ -43,6 +43,15 @@ Deno.test("a source that is gone is skipped, with all of its index files and no 
   assertEquals(skipped(missing(mirrors, undefined, `${SITE} old`)), [`${mirrors}: gone`]);
 });
 
+Deno.test("a source with trusted=yes is skipped if its lists are gone, but not for an unknown key", () => {
+  const gone = (source: string, ...lists: string[]) =>
+    `Ign:1 ${source} Release\n${lists.map((list) => `Err:2 ${source}${list}\n  404  File not found\n`).join("")}`;
+  const unknownKey = `W: GPG error: ${SITE} stable InRelease: The following signatures couldn't be verified\n`;
+  const output = gone(`${SITE} old`, "/main amd64 Packages", "/main Sources") + gone(`${SITE}/flat ./`, " Packages") +
+    gone(`${SITE}/bare `, " Packages") + unknownKey;
+  assertEquals(skipped(output), [`${SITE} old: gone`, `${SITE}/flat ./: gone`, `${SITE}/bare: gone`]);
+});
+
 Deno.test("a source whose key is missing or expired is skipped, with either verifier", () => {
   for (
     const output of [
