@@ -26,6 +26,8 @@ export interface Takeover {
   readonly after: FleetState;
   /** Deployments that the store has seen deleted. If a deployment is merely missing, its containers stay. */
   readonly deleted: ReadonlySet<string>;
+  /** Devices that the store has seen deleted. They lose their containers even after a restore. */
+  readonly deletedDevices?: ReadonlySet<string>;
   /** Set after a restore, which has also brought back old reports, and has emptied the desired state. */
   readonly restoredAt?: string | undefined;
   readonly reports: ReadonlyMap<string, DeviceReport>;
@@ -51,7 +53,8 @@ export interface DeviceEffects {
 }
 
 /** The devices of the fleet afterwards, with the status that the operator is about to give them. */
-export function takeoverEffects({ after, before, deleted, nowMs, reports, restoredAt }: Takeover): DeviceEffects[] {
+export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
+  const { after, before, deleted, deletedDevices, nowMs, reports, restoredAt } = takeover;
   // Holds are ignored, because they only delay an effect.
   const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
   const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
@@ -76,7 +79,8 @@ export function takeoverEffects({ after, before, deleted, nowMs, reports, restor
       const verdict = { placement: recordedPlacement(deployment), reason: "notAccepted" } as const;
       if (retains(verdict, placementSubject(device))) running.delete(name);
     }
-    const awaitsGroups = restoredAt !== undefined && running.size > 0 && isAsRegistered(device);
+    const mayBeLost = restoredAt !== undefined && !deletedDevices?.has(id);
+    const awaitsGroups = mayBeLost && running.size > 0 && isAsRegistered(device);
     if (awaitsGroups) running.clear();
     const containers = [...containerEffects(running, will, known)]
       .filter(([, name]) => obstacle({ device, will }, name) === undefined)

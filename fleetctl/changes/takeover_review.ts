@@ -25,7 +25,7 @@ import { readRolloutSources } from "./rollout_targets.ts";
 import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.ts";
 import { earlyFailure, previewRun } from "./task_preview.ts";
 
-export type Handover = Pick<Takeover, "before" | "after" | "deleted" | "restoredAt">;
+export type Handover = Pick<Takeover, "before" | "after" | "deleted" | "deletedDevices" | "restoredAt">;
 
 /**
  * Writes the preview to standard error. Without a terminal it never stops the command, so that scripts keep working.
@@ -53,9 +53,13 @@ export async function reviewTakeover(
 }
 
 /** The names whose deletion the store still remembers. */
-export async function deletedDeployments(store: FleetAccess["store"], signal: AbortSignal): Promise<Set<string>> {
+export async function deletedNames(
+  store: FleetAccess["store"],
+  kind: "Device" | "FleetDeployment",
+  signal: AbortSignal,
+): Promise<Set<string>> {
   const names = new Set<string>();
-  for await (const event of store.watch("FleetDeployment", signal)) {
+  for await (const event of store.watch(kind, signal)) {
     if (event.kind === "current") break;
     if (event.kind === "delete") names.add(event.name);
   }

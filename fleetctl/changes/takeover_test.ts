@@ -10,7 +10,7 @@ import { uuidOf } from "../../testing/samples/agent_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { containerOf } from "../../testing/samples/workload_samples.ts";
 import { EXIT } from "../errors.ts";
-import { previewTakeover } from "./takeover_review.ts";
+import { deletedNames, previewTakeover } from "./takeover_review.ts";
 import { changeFields } from "./write.ts";
 
 const HOUR_MS = 3_600_000;
@@ -63,7 +63,8 @@ async function settled(ids = ["d1"]) {
 
 async function resuming(fleet: MemoryFleet, deleted: string[] = []) {
   const after = (await Promise.all(RESOURCE_KINDS.map((kind) => fleet.store.list(kind)))).flat();
-  const handover = { before: [], after, deleted: new Set(deleted), restoredAt: ago(HOUR_MS) };
+  const deletedDevices = await deletedNames(fleet.store, "Device", new AbortController().signal);
+  const handover = { before: [], after, deleted: new Set(deleted), deletedDevices, restoredAt: ago(HOUR_MS) };
   return (await previewTakeover(fleet.access, handover)).lines;
 }
 
@@ -167,6 +168,15 @@ Deno.test("the preview of a resume shows what has happened since the backup, and
     "start the run of schedule/due that was due at 2026-06-01T11:30:00.000Z: upgrade and reboot 1 device (d1)",
     "in no group, so their containers run unmanaged: 1 device (enrolled)",
     "silent since the restore, so their state may differ from what the backup shows: 1 device (silent)",
+  ]);
+});
+
+Deno.test("the preview of a resume shows that a deleted device loses its containers", async () => {
+  const { fleet } = await settled();
+  await fleet.store.delete("Device", "d1");
+  assertEquals(await resuming(fleet), [
+    "remove the containers of deployment/web on 1 device (d1)",
+    "not among the resources, and so in no group: 1 device (d1)",
   ]);
 });
 

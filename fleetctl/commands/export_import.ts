@@ -25,7 +25,7 @@ import { readFleet } from "../changes/confirm.ts";
 import { type FleetState, inWriteOrder, mustFollow } from "../changes/plan.ts";
 import { PLACEHOLDER_METADATA } from "../changes/preview.ts";
 import type { ChangeOptions } from "../changes/question.ts";
-import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
+import { deletedNames, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
 import { retryOverwrite, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import {
@@ -175,7 +175,7 @@ async function importCommand(
   }
   await reviewTakeover("Import", defined({ dryRun, yes }), terminal, async () => {
     const pruned = extra.filter(({ kind }) => kind === "FleetDeployment").map(({ name }) => name);
-    const deleted = new Set([...await deletedDeployments(store, signal), ...pruned]);
+    const deleted = new Set([...await deletedNames(store, "FleetDeployment", signal), ...pruned]);
     const kept = keep ? stored.filter(({ kind, metadata }) => !wanted.has(qualifiedName(kind, metadata.name))) : [];
     const after = [...asImported(items, stored, fleet.nowMs()), ...kept];
     // If this store is unused, no operator has been working towards its resources, so they are not the state before.

@@ -22,7 +22,7 @@ import { withDeadline } from "../../lib/deadline.ts";
 import { printable } from "../../lib/printable.ts";
 import { readFleet } from "../changes/confirm.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence, willAsk } from "../changes/question.ts";
-import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
+import { deletedNames, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
 import { parseServers } from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import {
@@ -205,6 +205,7 @@ async function preview(core: BusCore, restoredAt: string, runner: CommandRunner)
   requireActiveStore(fleet, "read the resources");
   // This skips unreadable resources, whose devices the operator leaves alone.
   const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
-  const deleted = await deletedDeployments(fleet.store, signal);
-  return await previewTakeover(fleet, { before: [], after, deleted, restoredAt });
+  const deleted = await deletedNames(fleet.store, "FleetDeployment", signal);
+  const deletedDevices = await deletedNames(fleet.store, "Device", signal);
+  return await previewTakeover(fleet, { before: [], after, deleted, deletedDevices, restoredAt });
 }

@@ -36,6 +36,8 @@ export interface DeviceRecord {
   beats?: BeatHistory;
   /** How often its agent has restarted since it last ran steadily. */
   restarts?: number;
+  /** Whether the resource took the place of one that somebody deleted, as opposed to one that was lost. */
+  followsDeletion?: boolean;
 }
 
 /** How a resource differs from the one before it. */
@@ -114,6 +116,7 @@ export class FleetCache {
       record.device = device;
       return { change, releases: [] };
     }
+    if (record.device?.metadata.uid !== device.metadata.uid) record.followsDeletion = this.isDeleted(record.id);
     this.deletions.delete(record.id);
     const isDecided = device.spec.groups.length > 0 || device.spec.retired !== undefined;
     if (isDecided || this.lost.get(record.id) === false) this.lost.delete(record.id);

@@ -30,10 +30,11 @@ export function requireGroupsNotLost(groups: GroupSource, cache: DeploymentCache
 }
 
 /** Whether a Device lacks groups only because the operator has created it, for the first time or after a loss. */
-export function awaitsGroups(groups: GroupSource, fleet: Pick<FleetCache, "lost">, device: Device): boolean {
+export function awaitsGroups(groups: GroupSource, fleet: Pick<FleetCache, "device" | "lost">, device: Device): boolean {
   if (groups !== deviceSpecGroups) return false;
   const { metadata, spec } = device;
   if (spec.groups.length > 0 || spec.retired !== undefined) return false;
+  if (fleet.device(metadata.name)?.followsDeletion) return false;
   // Another edit, such as a hold, does not end a loss that the operator has noticed.
   return isAsRegistered(device) || fleet.lost.has(metadata.name);
 }

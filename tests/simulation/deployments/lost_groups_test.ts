@@ -135,3 +135,35 @@ containerTest("a deleted Device that registers again loses its containers", asyn
   await world.store.delete("Device", "d0");
   assertEquals(await settledPasts(world), ["a -", "a", "a", "a"]);
 });
+
+containerTest("deleting a lost Device that has registered again removes its containers", async (world) => {
+  await start(world, {});
+  loseDevices(world, [BUCKETS.desiredState]);
+  assertEquals(await settledPasts(world), ["a", "a", "a", "a"]);
+  await world.store.delete("Device", "d0");
+  assertEquals(await settledPasts(world), ["a -", "a", "a", "a"]);
+});
+
+containerTest("a Device that is deleted after a restore loses its containers, also if it is offline", async (world) => {
+  const operator = await start(world, {});
+  await operator.stop();
+  recreate(world, [BUCKETS.desiredState]);
+  for (const id of ["d0", "d1"]) await world.store.delete("Device", id);
+  const [, offline] = world.devices;
+  assert(offline !== undefined);
+  offline.isOnline = false;
+  await world.operator();
+  assertEquals(await settledPasts(world), ["a -", "a", "a", "a"]);
+  offline.isOnline = true;
+  assertEquals(await settledPasts(world), ["a -", "a -", "a", "a"]);
+});
+
+containerTest("an earlier deletion does not make a later loss remove containers", async (world) => {
+  await start(world, {});
+  await world.store.delete("Device", "d0");
+  await settledPasts(world);
+  await changeDevice(world, "d0", { groups: ["edge"] });
+  assertEquals(await settledPasts(world), ["a - a", "a", "a", "a"]);
+  loseDevices(world, [BUCKETS.desiredState]);
+  assertEquals(await settledPasts(world), ["a - a", "a", "a", "a"]);
+});
