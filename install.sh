@@ -1977,8 +1977,10 @@ put_apt_repository() {
   [ -z "$apt_repository" ] || (set -f && apt_source_document $apt_repository) >"$work/apt.sources"
   put_apt_file apt-key.asc "$APT_KEY"
   put_apt_file apt.sources "$APT_SOURCE"
-  # A source that was written by hand would list the repository twice.
-  [ -z "$apt_repository" ] || remove "${APT_SOURCE%.sources}.list"
+  [ -n "$apt_repository" ] || return 0
+  # A subscription made by hand would list the repository twice, and its pin would block the site's own packages.
+  remove "${APT_SOURCE%.sources}.list"
+  remove /etc/apt/preferences.d/harmony-fleet
 }
 
 # put_apt_file NAME PATH: installs this run's file. Without one, it restores only a file that is missing, because a

@@ -55,6 +55,24 @@ Deno.test("each apt option changes only its own file, and a rerun keeps what a p
     assertEquals(await again(), [undefined, undefined]);
   }));
 
+Deno.test("--apt-repository replaces a source and a pin that were written by hand, and other runs keep them", () =>
+  InstallSandbox.use(async (world) => {
+    const byHand = ["/etc/apt/sources.list.d/harmony-fleet.list", "/etc/apt/preferences.d/harmony-fleet"];
+    const otherPin = "/etc/apt/preferences.d/site";
+    const paths = [...byHand, otherPin];
+    for (const path of paths) await world.write(world.device(path), "# by hand\n");
+    const leftAfter = async (...args: string[]) => {
+      const { code, err } = await world.run(["--root", world.root, ...args]);
+      assertEquals([code, err], [0, ""]);
+      const tree = await world.tree();
+      return paths.filter((path) => path in tree);
+    };
+    const release = await world.release("1.0.0");
+    assertEquals(await leftAfter(...firstInstall(world, release)), paths);
+    const key = await keyOption(world, keyText("one"));
+    assertEquals(await leftAfter("--from", release, "--apt-repository", "https://apt.example/", ...key), [otherPin]);
+  }));
+
 Deno.test("install.sh refuses a repository or key that apt cannot use", () =>
   InstallSandbox.use(async (world) => {
     const refuses = async (args: string[], expectedCode: number, message: string) => {
