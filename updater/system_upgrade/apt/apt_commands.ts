@@ -123,19 +123,32 @@ export function removeIndexFilesCommand(paths: readonly string[]): CommandWords 
   return ["sh", "-c", 'for path; do rm -f -- "$path" "$path".* || exit; done', "rm", ...paths];
 }
 
+/** Prints the architecture of the system's packages, which can differ from the kernel's. Needs no lock. */
+export function architectureCommand(): CommandWords {
+  return ["dpkg", "--print-architecture"];
+}
+
+/** A package to install. It needs an architecture, because apt also reads the foreign packages of a flat repository. */
+interface Addition {
+  readonly name: string;
+  readonly architecture: string;
+}
+
 /** Which packages an upgrade covers. Its simulation, its download and the upgrade itself must agree on that. */
 export interface Selection {
   /** Keep back every package whose upgrade would remove another. */
   readonly isPartial: boolean;
   /** Packages to install as well, if a source has them. */
-  readonly additions: readonly string[];
+  readonly additions: readonly Addition[];
 }
 
 const EVERYTHING: Selection = { isPartial: false, additions: [] };
 
 function upgradeWords({ isPartial, additions }: Selection): CommandWords {
   // Unlike a name, a pattern that matches no package is no error.
-  const patterns = additions.map((name) => `?and(?exact-name(${name}),?not(?installed))`);
+  const patterns = additions.map(({ name, architecture }) =>
+    `?and(?exact-name(${name}),?architecture(${architecture}),?not(?installed))`
+  );
   // Even a plain upgrade would remove a package to fix broken dependencies.
   if (isPartial) return ["apt-get", "upgrade", "--with-new-pkgs", "--no-remove", ...patterns, ...COMMON];
   return ["apt-get", "full-upgrade", ...patterns, ...COMMON];

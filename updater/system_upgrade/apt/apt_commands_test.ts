@@ -85,7 +85,7 @@ Deno.test("a refresh fails if any source fails, and an upgrade removes only if t
 });
 
 Deno.test("every step of a partial upgrade keeps back what needs a removal, and asks for the same additions", () => {
-  const partial = { isPartial: true, additions: ["site"] };
+  const partial = { isPartial: true, additions: [{ name: "site", architecture: "arm64" }] };
   for (
     const words of [
       simulateCommand(partial),

@@ -37,6 +37,7 @@ import type {
 } from "../ports.ts";
 import { oldKernels, parseKernels, removableKernels, type UpgradePlan } from "../upgrade_plan.ts";
 import {
+  architectureCommand,
   ARCHIVES,
   auditCommand,
   checkCommand,
@@ -169,17 +170,27 @@ export class AptPackageManager implements PackageManager {
   }
 
   /** The installer cannot run apt in an image, so it leaves the fleet's own packages to the first upgrade. */
-  async #select({ isPartial = false }: UpgradeScope = {}): Promise<Selection> {
-    const exists = async (path: string) => await this.#options.fs.stat(path) !== null;
+  async #select(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<Selection> {
+    const { command, fs, log } = this.#options;
+    const exists = async (path: string) => await fs.stat(path) !== null;
     if (!await exists(FLEET_SOURCE)) return { isPartial, additions: [] };
-    const additions = ["harmony-fleet-updater"];
-    if (await exists(RUNTIME)) additions.push("harmony-fleet-runtime");
-    return { isPartial, additions };
+    const run = await command(architectureCommand(), APT_LOOK_TIMEOUT_MS, signal);
+    if (!run.succeeded) {
+      log.warn("the fleet's packages are left to the next upgrade", {
+        command: run.command,
+        lines: run.lines.slice(-1),
+      });
+      return { isPartial, additions: [] };
+    }
+    const architecture = run.stdout.trim();
+    const names = ["harmony-fleet-updater"];
+    if (await exists(RUNTIME)) names.push("harmony-fleet-runtime");
+    return { isPartial, additions: names.map((name) => ({ name, architecture })) };
   }
 
   async simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>> {
     const { command } = this.#options;
-    const selection = await this.#select(scope);
+    const selection = await this.#select(signal, scope);
     const run = await command(simulateCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
     if (!run.succeeded) return this.#failed("simulate", run, signal);
     const plan = parseSimulation(run.stdout);
@@ -219,7 +230,7 @@ export class AptPackageManager implements PackageManager {
 
   async download(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult> {
     const timeoutMs = loweredBound(APT_DOWNLOAD_TIMEOUT_MS, this.#options.bounds?.aptDownloadTimeoutMs);
-    const words = downloadCommand(this.#lockTimeoutS, await this.#select(scope));
+    const words = downloadCommand(this.#lockTimeoutS, await this.#select(signal, scope));
     return await this.#fetch("download", words, timeoutMs + this.#lockTimeoutMs, signal);
   }
 
@@ -239,7 +250,7 @@ export class AptPackageManager implements PackageManager {
   async upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult> {
     const { attemptId, mayRemove } = change;
     const unit = upgradeUnit(attemptId);
-    const words = upgradeCommand(this.#lockTimeoutS, mayRemove, await this.#select(change));
+    const words = upgradeCommand(this.#lockTimeoutS, mayRemove, await this.#select(signal, change));
     const result = await this.#change("upgrade", attemptId, unit, words, signal);
     // Leftover archives could fail the next run's space check. The result file stays until the ledger has it.
     if (!result.ok) await this.#clean("all", signal);

@@ -1,0 +1,106 @@
+/** What the real apt plans for a subscribed device. apt works in a temporary folder, and only simulates. */
+import { assert, assertEquals } from "@std/assert";
+import { replaceFile } from "../../../lib/durable/replace_file.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { findProgram } from "../../../testing/find_program.ts";
+import { APT_ENVIRONMENT, commandName } from "../../../updater/system_upgrade/apt/apt_commands.ts";
+import { AptPackageManager } from "../../../updater/system_upgrade/apt/apt_package_manager.ts";
+import type { CommandWords, UnitCommandRun } from "../../../updater/system_upgrade/ports.ts";
+
+const NAMES = ["harmony-fleet-runtime", "harmony-fleet-updater"];
+const NEVER = new AbortController().signal;
+
+function stanza(name: string, version: string, architecture: string): string {
+  return `Package: ${name}\nVersion: ${version}\nArchitecture: ${architecture}\n`;
+}
+
+/** Writes a flat repository with version 2 for two architectures, and a system that has it as its only source. */
+async function writeSystem(folder: string, architecture: string, installedVersion?: string): Promise<void> {
+  for (const name of ["repository", "etc/apt", "var/lib/apt/lists/partial", "var/cache/apt"]) {
+    await Deno.mkdir(`${folder}/${name}`, { recursive: true });
+  }
+  const offered = ["amd64", "arm64"].flatMap((built) =>
+    NAMES.map((name) => `${stanza(name, "2", built)}Filename: ${name}_${built}.deb\nSize: 1\n`)
+  );
+  const installed = installedVersion === undefined
+    ? []
+    : NAMES.map((name) => `${stanza(name, installedVersion, architecture)}Status: install ok installed\n`);
+  const files = {
+    "repository/Packages": offered.join("\n"),
+    "status": installed.join("\n"),
+    "etc/apt/sources.list": `deb [trusted=yes] copy:${folder}/repository ./\n`,
+    "apt.conf": `Dir "${folder}/"; Dir::State::status "${folder}/status";
+      APT::Architecture "${architecture}"; APT::Architectures { "${architecture}"; };`,
+  };
+  for (const [name, text] of Object.entries(files)) await Deno.writeTextFile(`${folder}/${name}`, text);
+}
+
+async function runIn(folder: string, words: CommandWords): Promise<UnitCommandRun> {
+  const [program, ...args] = words;
+  const env = { ...APT_ENVIRONMENT, APT_CONFIG: `${folder}/apt.conf` };
+  const output = await new Deno.Command(program, { args, env, clearEnv: true }).output();
+  const stdout = new TextDecoder().decode(output.stdout);
+  const lines = `${stdout}${new TextDecoder().decode(output.stderr)}`.trim().split("\n");
+  return { command: commandName(words), exitCode: output.code, stdout, lines, succeeded: output.success };
+}
+
+async function subscribedDisk(): Promise<MemoryFileSystem> {
+  const disk = new MemoryFileSystem();
+  for (const path of ["/etc/apt/sources.list.d/harmony-fleet.sources", "/usr/lib/harmony-fleet/deno"]) {
+    await disk.makeDirectory(path.slice(0, path.lastIndexOf("/")), 0o755);
+    await replaceFile(disk, path, new Uint8Array(1), { mode: 0o644 });
+  }
+  return disk;
+}
+
+/** The packages that a full and a partial upgrade would install, upgrade and remove. A foreign one is `NAME:ARCH`. */
+async function plansOn(architecture: string, installedVersion?: string): Promise<string[][][]> {
+  const folder = await Deno.makeTempDir({ prefix: "fleet-packages-" });
+  try {
+    await writeSystem(folder, architecture, installedVersion);
+    const update = await runIn(folder, ["apt-get", "update"]);
+    assert(update.succeeded, update.lines.join("\n"));
+    const packages = new AptPackageManager({
+      fs: await subscribedDisk(),
+      paths: { systemUpgradeDirectory: "/state/system-upgrade" },
+      clock: new FakeClock(),
+      log: silentLogger,
+      tool: () => Promise.resolve({ end: "exit", exitCode: 0, stdout: new Uint8Array(), message: "" }),
+      // dpkg's architecture is compiled in, so it is the one answer that must be faked.
+      command: (words) =>
+        runIn(folder, words.join(" ") === "dpkg --print-architecture" ? ["echo", architecture] : words),
+    });
+    const plans = [];
+    for (const isPartial of [false, true]) {
+      const result = await packages.simulate(NEVER, { isPartial });
+      assert(result.ok, JSON.stringify(result));
+      const { installed, upgraded, removed } = result.value.plan;
+      plans.push([installed, upgraded, removed].map((list) => list.map(({ name }) => name).sort()));
+    }
+    return plans;
+  } finally {
+    await Deno.remove(folder, { recursive: true });
+  }
+}
+
+function testWithApt(title: string, fn: () => Promise<void>): void {
+  const ignore = findProgram("apt-get") === null;
+  Deno.test({ name: ignore ? `${title} (skipped: needs apt-get)` : title, ignore, fn });
+}
+
+for (const architecture of ["amd64", "arm64"]) {
+  testWithApt(
+    `an ${architecture} device takes only its own packages from a repository for two architectures`,
+    async () => {
+      assertEquals(await plansOn(architecture), Array(2).fill([NAMES, [], []]));
+      assertEquals(await plansOn(architecture, "1"), Array(2).fill([[], NAMES, []]));
+      assertEquals(await plansOn(architecture, "2"), Array(2).fill([[], [], []]));
+    },
+  );
+}
+
+testWithApt("a 32-bit system on a 64-bit kernel upgrades without the packages for that kernel", async () => {
+  assertEquals(await plansOn("armhf"), Array(2).fill([[], [], []]));
+});
