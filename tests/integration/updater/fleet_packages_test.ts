@@ -9,28 +9,44 @@ import { APT_ENVIRONMENT, commandName } from "../../../updater/system_upgrade/ap
 import { AptPackageManager } from "../../../updater/system_upgrade/apt/apt_package_manager.ts";
 import type { CommandWords, UnitCommandRun } from "../../../updater/system_upgrade/ports.ts";
 
-const NAMES = ["harmony-fleet-runtime", "harmony-fleet-updater"];
+const RUNTIME = "harmony-fleet-runtime";
+const UPDATER = "harmony-fleet-updater";
+const NAMES = [RUNTIME, UPDATER];
 const NEVER = new AbortController().signal;
 
 function stanza(name: string, version: string, architecture: string): string {
-  return `Package: ${name}\nVersion: ${version}\nArchitecture: ${architecture}\n`;
+  const relation = name === UPDATER ? `Suggests: ${RUNTIME}` : `Depends: ${UPDATER}`;
+  return `Package: ${name}\nVersion: ${version}\nArchitecture: ${architecture}\n${relation}\n`;
+}
+
+interface System {
+  readonly architecture: string;
+  /** The version that dpkg has of both packages. */
+  readonly version?: string;
+  /** dpkg's state of that version. */
+  readonly status?: string;
+  /** The packages in the repository. */
+  readonly names?: readonly string[];
+  readonly preferences?: string;
 }
 
 /** Writes a flat repository with version 2 for two architectures, and a system that has it as its only source. */
-async function writeSystem(folder: string, architecture: string, installedVersion?: string): Promise<void> {
+async function writeSystem(folder: string, system: System): Promise<void> {
+  const { architecture, version, status = "install ok installed", names = NAMES, preferences = "" } = system;
   for (const name of ["repository", "etc/apt", "var/lib/apt/lists/partial", "var/cache/apt"]) {
     await Deno.mkdir(`${folder}/${name}`, { recursive: true });
   }
   const offered = ["amd64", "arm64"].flatMap((built) =>
-    NAMES.map((name) => `${stanza(name, "2", built)}Filename: ${name}_${built}.deb\nSize: 1\n`)
+    names.map((name) => `${stanza(name, "2", built)}Filename: ${name}_${built}.deb\nSize: 1\n`)
   );
-  const installed = installedVersion === undefined
+  const installed = version === undefined
     ? []
-    : NAMES.map((name) => `${stanza(name, installedVersion, architecture)}Status: install ok installed\n`);
+    : NAMES.map((name) => `${stanza(name, version, architecture)}Status: ${status}\n`);
   const files = {
     "repository/Packages": offered.join("\n"),
     "status": installed.join("\n"),
     "etc/apt/sources.list": `deb [trusted=yes] copy:${folder}/repository ./\n`,
+    "etc/apt/preferences": preferences,
     "apt.conf": `Dir "${folder}/"; Dir::State::status "${folder}/status";
       APT::Architecture "${architecture}"; APT::Architectures { "${architecture}"; };`,
   };
@@ -56,10 +72,10 @@ async function subscribedDisk(): Promise<MemoryFileSystem> {
 }
 
 /** The packages that a full and a partial upgrade would install, upgrade and remove. A foreign one is `NAME:ARCH`. */
-async function plansOn(architecture: string, installedVersion?: string): Promise<string[][][]> {
+async function plansOn(system: System): Promise<string[][][]> {
   const folder = await Deno.makeTempDir({ prefix: "fleet-packages-" });
   try {
-    await writeSystem(folder, architecture, installedVersion);
+    await writeSystem(folder, system);
     const update = await runIn(folder, ["apt-get", "update"]);
     assert(update.succeeded, update.lines.join("\n"));
     const packages = new AptPackageManager({
@@ -68,9 +84,7 @@ async function plansOn(architecture: string, installedVersion?: string): Promise
       clock: new FakeClock(),
       log: silentLogger,
       tool: () => Promise.resolve({ end: "exit", exitCode: 0, stdout: new Uint8Array(), message: "" }),
-      // dpkg's architecture is compiled in, so it is the one answer that must be faked.
-      command: (words) =>
-        runIn(folder, words.join(" ") === "dpkg --print-architecture" ? ["echo", architecture] : words),
+      command: (words) => runIn(folder, words),
     });
     const plans = [];
     for (const isPartial of [false, true]) {
@@ -94,13 +108,23 @@ for (const architecture of ["amd64", "arm64"]) {
   testWithApt(
     `an ${architecture} device takes only its own packages from a repository for two architectures`,
     async () => {
-      assertEquals(await plansOn(architecture), Array(2).fill([NAMES, [], []]));
-      assertEquals(await plansOn(architecture, "1"), Array(2).fill([[], NAMES, []]));
-      assertEquals(await plansOn(architecture, "2"), Array(2).fill([[], [], []]));
+      assertEquals(await plansOn({ architecture }), Array(2).fill([NAMES, [], []]));
+      assertEquals(await plansOn({ architecture, version: "1" }), Array(2).fill([[], NAMES, []]));
+      assertEquals(await plansOn({ architecture, version: "2" }), Array(2).fill([[], [], []]));
     },
   );
 }
 
 testWithApt("a 32-bit system on a 64-bit kernel upgrades without the packages for that kernel", async () => {
-  assertEquals(await plansOn("armhf"), Array(2).fill([[], [], []]));
+  assertEquals(await plansOn({ architecture: "armhf" }), Array(2).fill([[], [], []]));
+});
+
+testWithApt("an upgrade leaves out a package that apt knows by name, but cannot install", async () => {
+  const architecture = "amd64";
+  const onlyUpdater = Array(2).fill([[UPDATER], [], []]);
+  assertEquals(await plansOn({ architecture, names: [UPDATER] }), onlyUpdater);
+  const removed = { architecture, version: "2", status: "deinstall ok config-files" };
+  assertEquals(await plansOn({ ...removed, names: [UPDATER] }), onlyUpdater);
+  const preferences = `Package: ${RUNTIME}\nPin: version *\nPin-Priority: -1\n`;
+  assertEquals(await plansOn({ architecture, preferences }), onlyUpdater);
 });

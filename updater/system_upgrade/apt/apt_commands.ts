@@ -123,35 +123,34 @@ export function removeIndexFilesCommand(paths: readonly string[]): CommandWords 
   return ["sh", "-c", 'for path; do rm -f -- "$path" "$path".* || exit; done', "rm", ...paths];
 }
 
-/** Prints the architecture of the system's packages, which can differ from the kernel's. Needs no lock. */
-export function architectureCommand(): CommandWords {
-  return ["dpkg", "--print-architecture"];
+/**
+ * apt also reads the foreign packages of a flat repository, and a bare name can select one of those. `native` is dpkg's
+ * architecture, which can differ from the kernel's.
+ */
+function native(name: string): string {
+  return `${name}:native`;
 }
 
-/** A package to install. It needs an architecture, because apt also reads the foreign packages of a flat repository. */
-interface Addition {
-  readonly name: string;
-  readonly architecture: string;
+/** Prints the installed and the installable version of each package that apt knows. Needs no lock. */
+export function policyCommand(names: readonly string[]): CommandWords {
+  return ["apt-cache", "policy", ...names.map(native)];
 }
 
 /** Which packages an upgrade covers. Its simulation, its download and the upgrade itself must agree on that. */
 export interface Selection {
   /** Keep back every package whose upgrade would remove another. */
   readonly isPartial: boolean;
-  /** Packages to install as well, if a source has them. */
-  readonly additions: readonly Addition[];
+  /** Packages to install as well. apt fails if it has no version of one to install. */
+  readonly additions: readonly string[];
 }
 
 const EVERYTHING: Selection = { isPartial: false, additions: [] };
 
 function upgradeWords({ isPartial, additions }: Selection): CommandWords {
-  // Unlike a name, a pattern that matches no package is no error.
-  const patterns = additions.map(({ name, architecture }) =>
-    `?and(?exact-name(${name}),?architecture(${architecture}),?not(?installed))`
-  );
+  const packages = additions.map(native);
   // Even a plain upgrade would remove a package to fix broken dependencies.
-  if (isPartial) return ["apt-get", "upgrade", "--with-new-pkgs", "--no-remove", ...patterns, ...COMMON];
-  return ["apt-get", "full-upgrade", ...patterns, ...COMMON];
+  if (isPartial) return ["apt-get", "upgrade", "--with-new-pkgs", "--no-remove", ...packages, ...COMMON];
+  return ["apt-get", "full-upgrade", ...packages, ...COMMON];
 }
 
 /** Says what an upgrade would do; needs no lock. */

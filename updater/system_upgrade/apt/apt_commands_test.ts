@@ -85,7 +85,7 @@ Deno.test("a refresh fails if any source fails, and an upgrade removes only if t
 });
 
 Deno.test("every step of a partial upgrade keeps back what needs a removal, and asks for the same additions", () => {
-  const partial = { isPartial: true, additions: [{ name: "site", architecture: "arm64" }] };
+  const partial = { isPartial: true, additions: ["site"] };
   for (
     const words of [
       simulateCommand(partial),
@@ -95,7 +95,7 @@ Deno.test("every step of a partial upgrade keeps back what needs a removal, and 
     ]
   ) {
     assert(
-      words.join(" ").includes("apt-get upgrade --with-new-pkgs --no-remove ?and(?exact-name(site),"),
+      words.join(" ").includes("apt-get upgrade --with-new-pkgs --no-remove site:native "),
       words.join(" "),
     );
   }

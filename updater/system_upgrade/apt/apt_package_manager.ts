@@ -37,7 +37,6 @@ import type {
 } from "../ports.ts";
 import { oldKernels, parseKernels, removableKernels, type UpgradePlan } from "../upgrade_plan.ts";
 import {
-  architectureCommand,
   ARCHIVES,
   auditCommand,
   checkCommand,
@@ -48,6 +47,7 @@ import {
   kernelsCommand,
   listArchivesCommand,
   LISTS,
+  policyCommand,
   refreshCommand,
   removeCommand,
   removeIndexFilesCommand,
@@ -69,7 +69,14 @@ import {
   mayBeUnusableSource,
   onlyHooksFailed,
 } from "./judge_failure.ts";
-import { parseArchives, parseAudit, parseSimulation, parseUnmet, type PlannedArchive } from "./parse_output.ts";
+import {
+  parseArchives,
+  parseAudit,
+  parseInstallable,
+  parseSimulation,
+  parseUnmet,
+  type PlannedArchive,
+} from "./parse_output.ts";
 import { hiddenFetchErrors, sourcesToSkip, unusableSources } from "./unusable_sources.ts";
 
 /** Timeout for a simulation, in ms: the slowest devices need a minute. */
@@ -174,18 +181,12 @@ export class AptPackageManager implements PackageManager {
     const { command, fs, log } = this.#options;
     const exists = async (path: string) => await fs.stat(path) !== null;
     if (!await exists(FLEET_SOURCE)) return { isPartial, additions: [] };
-    const run = await command(architectureCommand(), APT_LOOK_TIMEOUT_MS, signal);
-    if (!run.succeeded) {
-      log.warn("the fleet's packages are left to the next upgrade", {
-        command: run.command,
-        lines: run.lines.slice(-1),
-      });
-      return { isPartial, additions: [] };
-    }
-    const architecture = run.stdout.trim();
     const names = ["harmony-fleet-updater"];
     if (await exists(RUNTIME)) names.push("harmony-fleet-runtime");
-    return { isPartial, additions: names.map((name) => ({ name, architecture })) };
+    const run = await command(policyCommand(names), APT_SIMULATE_TIMEOUT_MS, signal);
+    if (run.succeeded) return { isPartial, additions: parseInstallable(run.stdout) };
+    log.warn("the fleet's packages are left to the next upgrade", { command: run.command, lines: run.lines.slice(-1) });
+    return { isPartial, additions: [] };
   }
 
   async simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>> {

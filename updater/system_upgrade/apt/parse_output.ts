@@ -67,3 +67,9 @@ export function parseAudit(output: string): string[] {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
   return [...new Set(lines.map((line) => packageName(PACKAGE.exec(line)?.[1] ?? "dpkg")))];
 }
+
+/** The packages in the output of `apt-cache policy` that are not installed, and have a version to install. */
+export function parseInstallable(stdout: string): string[] {
+  const entries = stdout.matchAll(/^(\S+):\n +Installed: \(none\)\n +Candidate: \d/gm);
+  return [...entries].map(([, name = ""]) => name);
+}
