@@ -8,7 +8,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { flag, list, nullable, object, optional } from "../../contracts/codec.ts";
 import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
-import { engineError } from "./engine_error.ts";
+import { engineError, ignoreRefusal } from "./engine_error.ts";
 import { anyString } from "./podman_answers.ts";
 import { containerPath, inspection, type PodmanApi } from "./podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "./port.ts";
@@ -20,7 +20,7 @@ const FALLBACK_NAME_SERVER = "8.8.8.8";
 const DEVICE_RESOLV_CONFS = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
 /** From a container's own `resolv.conf` to the one that all bridge networks of rootless Podman 5 share. */
 const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
-const GATEWAY_PROBE = "fleet-gateway-probe";
+const PROBE = "fleet-gateway-probe";
 
 /**
  * Before netavark 1.9, a bridge may change its MAC address whenever a container starts or stops. The other containers
@@ -35,7 +35,8 @@ const QUICK_ARP = {
 };
 
 /** Docker's default. Images count on it to serve port 80 as a user other than root. */
-const LOW_PORTS = { "net.ipv4.ip_unprivileged_port_start": "0" };
+const LOW_PORTS_SETTING = "ip_unprivileged_port_start";
+const LOW_PORTS = { [`net.ipv4.${LOW_PORTS_SETTING}`]: "0" };
 
 const DNS_PORT = 53;
 /**
@@ -57,6 +58,7 @@ export class PodmanNetworking implements Networking {
   readonly #api: PodmanApi;
   readonly #machineRoot: string;
   #lastProbe: Promise<unknown> = Promise.resolve();
+  #canOpenLowPorts: boolean | undefined;
 
   constructor(api: PodmanApi, machineRoot: string) {
     this.#api = api;
@@ -93,8 +95,24 @@ export class PodmanNetworking implements Networking {
   async withLowPorts(spec: ContainerSpec): Promise<ContainerSpec> {
     if (spec.networkMode === "host") return spec;
     const { KernelVersion = "" } = await this.#versions();
-    // An earlier kernel lacks the setting, and the container would not start.
-    return isBefore(KernelVersion, 4, 11) ? spec : { ...spec, sysctls: { ...LOW_PORTS, ...spec.sysctls } };
+    // An earlier kernel lacks the setting.
+    if (isBefore(KernelVersion, 4, 11)) return spec;
+    this.#canOpenLowPorts ??= await this.#tryLowPorts(spec.image);
+    return this.#canOpenLowPorts === false ? spec : { ...spec, sysctls: { ...LOW_PORTS, ...spec.sysctls } };
+  }
+
+  /**
+   * On a device whose `/proc/sys` is read-only, as in some system containers, a container with the setting would never
+   * start. Undefined if the probe has failed for another reason.
+   */
+  async #tryLowPorts(image: string): Promise<boolean | undefined> {
+    try {
+      const settings = { netns: { nsmode: "none" }, sysctl: LOW_PORTS };
+      return await this.#probe("try opening low ports", image, settings, () => Promise.resolve(true));
+    } catch (error) {
+      ignoreRefusal(error);
+      return error.message.includes(LOW_PORTS_SETTING) ? false : undefined;
+    }
   }
 
   #versions() {
@@ -135,40 +153,44 @@ export class PodmanNetworking implements Networking {
     return spec;
   }
 
-  /**
-   * Probes run one at a time, because a rollback creates containers while the loop runs. All probes use one container
-   * name, so each probe removes what a killed agent has left behind.
-   */
+  /** The agent's sandbox hides the interfaces, so it reads a probe's hosts file. */
   #deviceAddress(image: string): Promise<string> {
-    const probe = this.#lastProbe.then(() => this.#probe(image));
-    this.#lastProbe = probe.catch(() => {});
-    return probe;
-  }
-
-  /** The agent's sandbox hides the interfaces, so it reads the hosts file of a container that is prepared and never runs. */
-  async #probe(image: string): Promise<string> {
     const what = `find the address of ${HOST_GATEWAY}`;
-    const path = containerPath(GATEWAY_PROBE);
-    const remove = () => this.#api.ask({ what, method: "DELETE", path, query: { force: "true", timeout: "0" } });
-    const body = {
-      name: GATEWAY_PROBE,
-      image: engineReference(image),
-      // The runtime insists on a program that exists, and the image may have none. This one is the runtime itself.
-      entrypoint: ["/proc/self/exe"],
-      netns: { nsmode: "host" },
-      image_volume_mode: "ignore",
-    };
-    await remove();
-    try {
-      await this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
-      await this.#api.expect({ what, method: "POST", path: `${path}/init` }, [204]);
+    return this.#probe(what, image, { netns: { nsmode: "host" } }, async (path) => {
       const { HostsPath = "" } = await this.#api.get({ what, path: `${path}/json` }, inspectedFiles);
       const address = await this.#deviceAddressIn(HostsPath);
       if (address === undefined) throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: the device has no address yet`);
       return address;
-    } finally {
+    });
+  }
+
+  /**
+   * Prepares a container that never runs, and lets `read` look at it. Probes run one at a time, because a rollback creates
+   * containers while the loop runs. All use one container name, so each removes what a killed agent has left behind.
+   */
+  #probe<T>(what: string, image: string, settings: object, read: (path: string) => Promise<T>): Promise<T> {
+    const path = containerPath(PROBE);
+    const remove = () => this.#api.ask({ what, method: "DELETE", path, query: { force: "true", timeout: "0" } });
+    const body = {
+      name: PROBE,
+      image: engineReference(image),
+      // The runtime insists on a program that exists, and the image may have none. This one is the runtime itself.
+      entrypoint: ["/proc/self/exe"],
+      image_volume_mode: "ignore",
+      ...settings,
+    };
+    const probing = this.#lastProbe.then(async () => {
       await remove();
-    }
+      try {
+        await this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
+        await this.#api.expect({ what, method: "POST", path: `${path}/init` }, [204]);
+        return await read(path);
+      } finally {
+        await remove();
+      }
+    });
+    this.#lastProbe = probing.catch(() => {});
+    return probing;
   }
 
   /** The address that Podman has given the device in a container's hosts file, which it writes at each start. */

@@ -180,17 +180,21 @@ Deno.test("the Podman adapter pulls an image that it cannot inspect, but needs p
 
 const refusal = (message: string) => Response.json({ message }, { status: 500 });
 
-/** The sysctls of each request that it takes to create a container. */
-async function sysctlsSent(changes: Partial<ContainerSpec>, KernelVersion: string, netns = "private") {
+/** The sysctls of each request that it takes to create a container, on a device with this kernel and this oddity. */
+async function sysctlsSent(changes: Partial<ContainerSpec>, KernelVersion: string, oddity?: "host" | "read-only") {
   const sent: unknown[] = [];
   await answered(async (request) => {
-    if (request.url.endsWith("/version")) return Response.json({ Version: "5.4.2", KernelVersion });
-    if (!request.url.endsWith("/create")) {
-      return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "vfs" } });
+    const action = new URL(request.url).pathname.split("/").at(-1);
+    if (action === "version") return Response.json({ Version: "5.4.2", KernelVersion });
+    if (action === "info") return Response.json({ store: { graphRoot: "/dev/shm", graphDriverName: "vfs" } });
+    if (action === "init" && oddity === "read-only") {
+      return refusal("crun: open `/proc/sys/net/ipv4/ip_unprivileged_port_start`: Read-only file system");
     }
-    const { sysctl } = await request.json();
-    sent.push(sysctl);
-    if (sysctl && netns === "host") return refusal("sysctl net.x=0 can't be set since Network Namespace set to host");
+    if (action !== "create") return new Response(null, { status: 204 });
+    const { name, netns, sysctl } = await request.json();
+    if (name === SPEC.name) sent.push(sysctl);
+    const isRefused = sysctl && !netns && oddity === "host";
+    if (isRefused) return refusal("sysctl net.x=0 can't be set since Network Namespace set to host");
     return Response.json({ Id: "1" }, { status: 201 });
   }, async (engine) => void await engine.create({ ...SPEC, ...changes }));
   return sent;
@@ -203,6 +207,7 @@ Deno.test("the Podman adapter opens low ports only in a container's own network"
   assertEquals(await sysctlsSent({}, "4.10.17"), [undefined]);
   assertEquals(await sysctlsSent({ networkMode: "host" }, "6.1.0"), [undefined]);
   assertEquals(await sysctlsSent({}, "6.1.0", "host"), [from("0"), undefined]);
+  assertEquals(await sysctlsSent({}, "6.1.0", "read-only"), [undefined]);
 });
 
 Deno.test("the Podman adapter waits for pasta to release a port, but tries no other failed start again", async () => {
