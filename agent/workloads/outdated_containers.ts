@@ -14,19 +14,21 @@ import { namesTakenPort } from "../podman/engine_error.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { rehearse } from "./apply_change.ts";
 import { type ApplyOptions, StepFailure } from "./apply_steps.ts";
+import type { Problem } from "./plan_containers.ts";
 import { isAwaitedJob, type SlotPlan } from "./plan_slots.ts";
 import type { Remedy } from "./requested_restarts.ts";
 import type { SlotHistory } from "./slot_history.ts";
-import { presentIn } from "./start_order.ts";
 
 /** The shortest time between two checks, in ms. Podman starts a process for each device node. */
 const CHECK_INTERVAL_MS = 10_000;
-/** How many starts in a row must fail before the container itself is suspected. */
-const FAILED_STARTS_MIN = 3;
-
-/** The first pause between restarts for hardware that is lost again at once, in ms. It doubles each time. */
-const REPLUG_PAUSE_MIN_MS = 60_000;
-const REPLUG_PAUSE_MAX_MS = 6 * 60 * 60_000;
+/**
+ * How long a container's starts must keep failing before the container itself is suspected, in ms. An agent without NATS
+ * runs for three minutes at a time.
+ */
+const FAILING_MIN_MS = 60_000;
+/** The first pause before a remedy that has not helped is tried again, in ms. It doubles each time. */
+const REMEDY_PAUSE_MIN_MS = 60_000;
+const REMEDY_PAUSE_MAX_MS = 6 * 60 * 60_000;
 
 const REPLUGGED: Remedy = { recreate: false, why: "whose hardware has been plugged in again" };
 const UNSTARTABLE: Remedy = {
@@ -35,38 +37,52 @@ const UNSTARTABLE: Remedy = {
 };
 const GATEWAY_MOVED: Remedy = { recreate: true, why: `whose ${HOST_GATEWAY} is from an earlier version of Podman` };
 
-type History = Pick<SlotHistory, "failureOf" | "triesOf">;
+type History = Pick<SlotHistory, "failureOf">;
+
+/** What is known about a container for as long as something is wrong with it. */
+interface Trouble {
+  readonly sinceMs: number;
+  remedies: number;
+  /** Some programs reset their hardware at each start, so that no restart helps. */
+  notBeforeMs: number;
+  /** The failed start that was looked into last. */
+  failure?: Problem | null;
+}
 
 export class OutdatedContainers {
   readonly #clock: Clock;
   readonly #history: History;
   #nextCheckMs = 0;
-  /** By container ID: the restarts for hardware that have not helped so far. Some programs reset theirs at each start. */
-  #replugs = new Map<string, { readonly count: number; readonly notBeforeMs: number }>();
+  /** By container ID. */
+  #troubles = new Map<string, Trouble>();
 
   constructor(clock: Clock, history: History) {
     this.#clock = clock;
     this.#history = history;
   }
 
-  /** What Podman fails to tell is left for the next call. */
+  /** What Podman fails to tell is left for a later call. */
   async find(slots: readonly SlotPlan[], options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
     const found = new Map<SlotPlan, Remedy>();
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#nextCheckMs) return found;
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
-    const present = new Set(presentIn(slots).map(({ container }) => container.id));
-    this.#replugs = new Map([...this.#replugs].filter(([id]) => present.has(id)));
+    const earlier = this.#troubles;
+    this.#troubles = new Map();
     for (const slot of slots) {
       if (slot.state.kind !== "present" || slot.wanted === undefined) continue;
       const { container } = slot.state;
       options.onProgress();
       try {
         const remedy = container.phase === "running"
-          ? await this.#remedyWhileRunning(container, slot, slots, options)
+          ? await remedyWhileRunning(container, slot, slots, options)
           : await this.#remedyWhileDown(container, slot, options);
-        if (remedy !== undefined && await hasAllItNeeds(container, slot, options)) found.set(slot, remedy);
-        if (found.get(slot) === REPLUGGED) this.#noteReplug(container.id);
+        if (remedy === undefined) continue;
+        const trouble = earlier.get(container.id) ?? { sinceMs: nowMs, remedies: 0, notBeforeMs: 0 };
+        this.#troubles.set(container.id, trouble);
+        if (!this.#isDue(remedy, trouble, slot) || !await hasAllItNeeds(container, slot, options)) continue;
+        trouble.notBeforeMs = nowMs + Math.min(REMEDY_PAUSE_MAX_MS, REMEDY_PAUSE_MIN_MS * 2 ** trouble.remedies++);
+        found.set(slot, remedy);
       } catch (error) {
         if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
       }
@@ -77,38 +93,38 @@ export class OutdatedContainers {
   /** The new container is of today's version, so this happens once for each upgrade of Podman. */
   async #remedyWhileDown(container: EngineContainer, slot: SlotPlan, { engine }: ApplyOptions) {
     const failure = this.#history.failureOf(slot);
-    if (failure?.reason !== "StartFailed" || this.#history.triesOf(slot) < FAILED_STARTS_MIN) return undefined;
+    if (failure?.reason !== "StartFailed") return undefined;
     if (namesTakenPort(failure.error) || failure.missingBytes !== undefined) return undefined;
     return await engine.isFromOtherVersion(container) ? UNSTARTABLE : undefined;
   }
 
-  async #remedyWhileRunning(
-    container: EngineContainer,
-    slot: SlotPlan,
-    slots: readonly SlotPlan[],
-    { engine }: ApplyOptions,
-  ) {
-    // A job must not run twice, and one that flashes firmware replugs its hardware on purpose.
-    if (isJob(slot, slots)) return undefined;
-    const { devices = [], extraHosts = [] } = slot.wanted ?? {};
-    const gateway = extraHosts.find(({ address }) => address === HOST_GATEWAY);
-    if (gateway !== undefined && await engine.networking.hasStaleGateway(container.id, gateway.name)) {
-      return GATEWAY_MOVED;
-    }
-    const paths = devices.map(({ source, target = source }) => target);
-    if (paths.length === 0 || !await engine.hasLostHardware(container, paths)) {
-      this.#replugs.delete(container.id);
-      return undefined;
-    }
-    const { notBeforeMs = 0 } = this.#replugs.get(container.id) ?? {};
-    return notBeforeMs <= this.#clock.monotonicMs() ? REPLUGGED : undefined;
+  /** A container that is down is looked into only after another failed start, and so at the pace of its backoff. */
+  #isDue(remedy: Remedy, trouble: Trouble, slot: SlotPlan): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs < trouble.notBeforeMs) return false;
+    if (remedy !== UNSTARTABLE) return true;
+    const failure = this.#history.failureOf(slot);
+    const isNew = failure !== trouble.failure;
+    trouble.failure = failure;
+    return isNew && nowMs - trouble.sinceMs >= FAILING_MIN_MS;
   }
+}
 
-  #noteReplug(id: string): void {
-    const { count = 0 } = this.#replugs.get(id) ?? {};
-    const pauseMs = Math.min(REPLUG_PAUSE_MAX_MS, REPLUG_PAUSE_MIN_MS * 2 ** count);
-    this.#replugs.set(id, { count: count + 1, notBeforeMs: this.#clock.monotonicMs() + pauseMs });
+async function remedyWhileRunning(
+  container: EngineContainer,
+  slot: SlotPlan,
+  slots: readonly SlotPlan[],
+  { engine }: ApplyOptions,
+): Promise<Remedy | undefined> {
+  // A job must not run twice, and one that flashes firmware replugs its hardware on purpose.
+  if (isJob(slot, slots)) return undefined;
+  const { devices = [], extraHosts = [] } = slot.wanted ?? {};
+  const gateway = extraHosts.find(({ address }) => address === HOST_GATEWAY);
+  if (gateway !== undefined && await engine.networking.hasStaleGateway(container.id, gateway.name)) {
+    return GATEWAY_MOVED;
   }
+  const paths = devices.map(({ source, target = source }) => target);
+  return paths.length > 0 && await engine.hasLostHardware(container, paths) ? REPLUGGED : undefined;
 }
 
 function isJob({ owner, wanted }: SlotPlan, slots: readonly SlotPlan[]): boolean {

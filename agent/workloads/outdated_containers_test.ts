@@ -1,4 +1,4 @@
-import { assertEquals, assertNotEquals } from "@std/assert";
+import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import {
   app,
   desire,
@@ -97,7 +97,7 @@ storyTest("a container that a new Podman cannot start is created again, without 
   world.engine.after = (_, what) => void (what === "remove web-1.db" && world.engine.broken.clear());
   bootWith(world, "6.0.0", "slirp4netns support has been removed");
   await until(world, "StartFailed");
-  await until(world, "ready", 120_000);
+  await until(world, "ready", 170_000);
   assertNotEquals(idOf(world, "db"), id);
 }, DB);
 
@@ -107,6 +107,14 @@ storyTest("a container that never starts under a new Podman is created again onl
     await world.clock.advance(3_600_000);
     assertEquals([creations(world), view(world)?.reason], [2, "StartFailed"]);
   }
+}, DB);
+
+storyTest("a container whose start fails for less than a minute under a new Podman is kept", async (world) => {
+  bootWith(world, "6.0.0", "the network is not there yet");
+  await world.clock.advance(59_000);
+  world.engine.broken.clear();
+  await until(world, "ready", 170_000);
+  assertEquals(creations(world), 1);
 }, DB);
 
 const NO_REASONS: Readonly<Record<string, (world: WorkloadWorld) => void>> = {
@@ -122,6 +130,7 @@ for (const [condition, happen] of Object.entries(NO_REASONS)) {
     happen(world);
     await world.clock.advance(3_600_000);
     assertEquals([creations(world), view(world)?.reason], [1, "StartFailed"]);
+    assert(world.changes().filter((change) => change === "create web-1.db_next").length <= 20);
   }, DB);
 }
 

@@ -209,9 +209,9 @@ export class SlotHistory {
     return failure ?? (rollback?.generation === slot.owner.generation ? rollback.problem : null);
   }
 
-  /** How often steps have been attempted for the current target, since the slot was last stable. */
-  triesOf(slot: SlotPlan): number {
-    return this.#of(slot).tries;
+  /** Whether steps have been attempted for the current target. */
+  tried(slot: SlotPlan): boolean {
+    return this.#of(slot).tries > 0;
   }
 
   /** When the next backoff ends; infinity if there is none. */

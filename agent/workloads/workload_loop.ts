@@ -505,7 +505,7 @@ export class WorkloadLoop {
       failureOf: (slot) => this.#history.failureOf(slot),
       restartsOf: (slot) => this.#restarts.recentOf(slot),
       allRestartsOf: (slot) => this.#restarts.totalOf(slot),
-      tried: (slot) => this.#history.triesOf(slot) > 0,
+      tried: (slot) => this.#history.tried(slot),
       pulling: (slot) =>
         slot.wanted !== undefined && this.#puller.state(slot.key, slot.wanted.image)?.kind === "pulling",
       pullOf: ({ wanted }) => wanted && this.#pullReports.of(wanted.image),
