@@ -181,7 +181,7 @@ const ROLLBACK_FAILED: State = {
   RepairRequested: (now, { atMs, path }) => [{ ...now, previousPath: path, updatedAt: instantAt(atMs) }, STOP],
   // The rollback went to a damaged file, so the updater repairs the device with the agent before that one.
   AgentDamaged: (now, event) => [
-    { ...now, previousPath: event.path, finding: damage(event), updatedAt: instantAt(event.atMs) },
+    { ...now, previousPath: event.path, finding: damageAfter(now, event), updatedAt: instantAt(event.atMs) },
     STOP,
   ],
   ServiceStopped: (now) => [now, select(now.previousPath)],
@@ -301,6 +301,13 @@ function chosenByRoot({ installedBy, path }: Replacement): Failure {
 function damage({ installedBy }: Replacement): Failure {
   const error = `the file of version ${installedBy.attempt.targetVersion} was damaged on the disk`;
   return environmental("AgentDamaged", error);
+}
+
+/** Keeps the text of the failure that led to the rollback. */
+function damageAfter({ finding }: Transaction, replacement: Replacement): Failure {
+  const found = damage(replacement);
+  if (finding === undefined || finding.reason === found.reason) return found;
+  return { ...found, error: bounded(`${found.error}, which showed in the rollback after: ${finding.error}`) };
 }
 
 /** Replaces both ids together: an invocation id next to another boot's id would point at the wrong log. */
