@@ -30,7 +30,7 @@ export class InterruptedRuns {
   #earlierStop: LastStop | undefined;
   #ownStop: LastStop | undefined;
   #interrupted: string[] = [];
-  /** The runs that had ended at the last listing. Undefined before the first one, and while there is no container. */
+  /** The runs that had ended at the last listing. Undefined before the first one. */
   #finished: string[] | undefined;
 
   constructor(bootId: string) {
@@ -79,7 +79,7 @@ export class InterruptedRuns {
     const interrupted = new Set(ended.filter(isInterrupted));
     const finished = ended.filter((container) => !interrupted.has(container));
     this.#interrupted = [...interrupted].map(runOf);
-    this.#finished = containers.length === 0 ? undefined : finished.map(runOf);
+    this.#finished = finished.map(runOf);
     return containers.map((container) => interrupted.has(container) ? { ...container, exitedAtS: 0 } : container);
   }
 }

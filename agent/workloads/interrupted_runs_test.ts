@@ -154,3 +154,17 @@ duringMigration("an awaited job that has failed just before a shutdown does not 
   await world.clock.advance(120_000);
   assertEquals([runs(world), view(world)?.error], [[], "migrate: exited with code 1 and will not be restarted"]);
 });
+
+Deno.test("an awaited job runs again after a shutdown that came before the agent had ever listed it", () =>
+  WorkloadWorld.use(async (world) => {
+    publish(world);
+    desire(world, MIGRATION);
+    world.engine.after = (_, what) => void (what === "start web-1.migrate" && world.life.end());
+    await world.clock.advanceUntil(world.begin().ended, 60_000);
+    world.engine.after = () => {};
+    exitNow(world, "migrate", 137);
+    world.bootId = "second-boot";
+    world.held = NOTHING_HELD;
+    world.begin();
+    await world.until("the job's second run", () => runs(world).includes("migrate 1"), 60_000);
+  }));

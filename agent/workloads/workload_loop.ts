@@ -163,6 +163,8 @@ export class WorkloadLoop {
     this.#recheckMs = this.#options.clock.monotonicMs() + WORKLOAD_SETTLE_MS;
     // Saved at once, because a shutdown may not wait for a mutation to end.
     const noteStop = () => {
+      // The last listing may be older than a deployment's first containers, so the records tell whether there are any.
+      if (this.#changes.records.size === 0) return;
       if (this.#interrupted.stopping(this.#options.clock.nowMs())) this.#save().catch(() => {});
     };
     signal.addEventListener("abort", noteStop, { once: true });
