@@ -47,7 +47,7 @@ export const inspectedContainer = object({
 export const inspectedRuns = object({
   RestartCount: integer(0),
   State: object({ Status: anyString, ExitCode: seconds, OOMKilled: optional(flag) }),
-  HostConfig: object({ RestartPolicy: object({ Name: anyString }) }),
+  HostConfig: object({ RestartPolicy: object({ Name: anyString }), Memory: optional(integer(-1)) }),
 });
 export const inspectedSize = object({ SizeRw: optional(nullable(integer(0))) });
 export const inspectedImage = object({

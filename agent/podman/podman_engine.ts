@@ -23,6 +23,7 @@ import {
 import { FileEditor } from "./file_editor.ts";
 import { HealthChecks } from "./health_checks.ts";
 import { LogLimit } from "./log_limit.ts";
+import { exitCodeBeforeRestart, memoryVerdict } from "./memory_kills.ts";
 import {
   anyString,
   cgroupInfo,
@@ -33,7 +34,6 @@ import {
   inspectedRuns,
   inspectedSize,
   keepsRunning,
-  KILLED_EXIT_CODE,
   lacksMemoryController,
   listed,
   listedVolumes,
@@ -109,7 +109,7 @@ interface PodmanEngineOptions {
 /** What Podman's list does not show, or not in every version. */
 interface PastRuns {
   readonly restarts: number;
-  readonly ranOutOfMemory: boolean;
+  readonly outOfMemory: EngineContainer["outOfMemory"];
 }
 
 export class PodmanEngine implements ContainerEngine {
@@ -133,6 +133,8 @@ export class PodmanEngine implements ContainerEngine {
   readonly #pastRuns = new Map<string, { readonly state: string; readonly runs: PastRuns }>();
   /** By container ID: the last exit code other than 0 that a listing has shown. Podman resets it at each restart. */
   readonly #failedWith = new Map<string, number>();
+  /** Containers that were stopped here, and not started since. */
+  readonly #stopped = new Set<string>();
   #storage: StorageLocation | undefined;
 
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
@@ -194,24 +196,37 @@ export class PodmanEngine implements ContainerEngine {
       // Podman's own code is used, because `containerOf` makes one up for a container that was stopped between runs.
       if (found.ExitCode > 0) this.#failedWith.set(found.Id, found.ExitCode);
       const one = { ...asListed, health: await this.#health.of(asListed, signal) };
-      const past = await this.#pastRunsOf(one, signal);
-      const restarts = found.Restarts ?? past.restarts;
-      // Podman never clears its mark of a kill, so a later failure with another exit code overrules the mark.
-      const ranOutOfMemory = past.ranOutOfMemory &&
-        (this.#failedWith.get(found.Id) ?? KILLED_EXIT_CODE) === KILLED_EXIT_CODE;
-      containers.push({ ...one, ...restarts > 0 && { restarts }, ...ranOutOfMemory && { ranOutOfMemory } });
+      const { outOfMemory, restarts } = await this.#pastRunsOf(one, found, signal);
+      containers.push({ ...one, ...restarts > 0 && { restarts }, ...outOfMemory && { outOfMemory } });
     }
     return containers;
   }
 
   /** Inspects only a container that has exited since it was last inspected. */
-  async #pastRunsOf({ exitedAtS, id, phase, startedAtS }: EngineContainer, signal?: AbortSignal): Promise<PastRuns> {
-    if (exitedAtS === 0) return { restarts: 0, ranOutOfMemory: false };
-    const state = `${phase} ${startedAtS} ${exitedAtS}`;
+  async #pastRunsOf(one: EngineContainer, found: Decoded<typeof listed>, signal?: AbortSignal): Promise<PastRuns> {
+    const { exitedAtS, id, phase, startedAtS } = one;
+    if (exitedAtS === 0) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };
+    const state = `${phase} ${startedAtS} ${exitedAtS} ${found.Restarts}`;
     const known = this.#pastRuns.get(id);
     if (known?.state === state) return known.runs;
-    const found = await inspectContainer(this.#api, id, inspectedRuns, signal);
-    const runs = { restarts: found?.RestartCount ?? 0, ranOutOfMemory: found?.State.OOMKilled ?? false };
+    const inspected = await inspectContainer(this.#api, id, inspectedRuns, signal);
+    const restarts = found.Restarts ?? inspected?.RestartCount ?? 0;
+    // A run that the agent has stopped, or that is still going, says nothing new about why the container fails.
+    const hasFailed = !this.#stopped.has(id) && (found.ExitCode > 0 || restarts > 0);
+    let outOfMemory = known?.runs.outOfMemory;
+    if (hasFailed) {
+      const isMarked = inspected?.State.OOMKilled ?? false;
+      // The versions that list no count of restarts are those that lose the mark.
+      const facts = {
+        isMarked,
+        hasLimit: Boolean(inspected?.HostConfig.Memory),
+        canMark: found.Restarts !== undefined,
+      };
+      const asksEvents = found.ExitCode <= 0 && (facts.isMarked || facts.hasLimit);
+      const exitCode = asksEvents ? await exitCodeBeforeRestart(this.#api, one, signal) : found.ExitCode;
+      outOfMemory = memoryVerdict(facts, exitCode);
+    }
+    const runs = { restarts, outOfMemory };
     this.#pastRuns.set(id, { state, runs });
     return runs;
   }
@@ -444,7 +459,10 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
-    this.#pastRuns.delete(id);
+    this.#stopped.delete(id);
+    // A start resets Podman's count, so the next listing must inspect the container again.
+    const known = this.#pastRuns.get(id);
+    if (known !== undefined) this.#pastRuns.set(id, { ...known, state: "" });
     await this.#volumes.beforeStart(id);
     await this.#startOncePortsAreFree(id);
     // The first start copies files of the image into new volumes, which no later pull would repair.
@@ -482,6 +500,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async stop(id: string, kill = false): Promise<void> {
     const what = `stop ${id.slice(0, 12)}`;
+    this.#stopped.add(id);
     // Without a timeout parameter Podman uses the container's own.
     const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
     const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
@@ -502,6 +521,7 @@ export class PodmanEngine implements ContainerEngine {
     await this.#volumes.beforeRemoval(id);
     this.#unstarted.delete(id);
     this.#pastRuns.delete(id);
+    this.#stopped.delete(id);
     this.#failedWith.delete(id);
     this.#health.forget(id);
     const query = { force: "false", volumes: "false", ignore: "true" };

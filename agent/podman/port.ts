@@ -53,8 +53,8 @@ export interface EngineContainer {
   readonly health: ContainerHealth | null;
   /** Restarts by its policy since the last `start`, which a `stop` may also reset. Absent if none is known. */
   readonly restarts?: number;
-  /** Set once the kernel has killed one of its processes for lack of memory. It stays set until a run fails otherwise. */
-  readonly ranOutOfMemory?: true;
+  /** Whether its last failure was a kill for lack of memory. `possible` if it has a limit, and the engine cannot tell. */
+  readonly outOfMemory?: "likely" | "possible";
 }
 
 /** A volume that the engine created for a `VOLUME` of an image. */

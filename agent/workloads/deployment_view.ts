@@ -161,7 +161,8 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
   if (slot.awaitsOthers && found.kind === "present") return { state: "pending", reason: "Waiting" };
   if (found.kind !== "present") return { state: facts.pulling(slot) ? "pulling" : "pending" };
   const view = containerView(found.container, wanted, slot, facts);
-  const hasCrashed = view.reason === "ContainerRestarts" || view.reason === "ContainerFailed";
+  const hasCrashed = view.reason === "ContainerRestarts" ||
+    view.reason === "ContainerFailed" && !wasInterrupted(found.container);
   return hasCrashed ? { ...view, error: withMemoryNote(view.error ?? "", found.container, wanted) } : view;
 }
 

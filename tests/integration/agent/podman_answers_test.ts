@@ -221,3 +221,19 @@ Deno.test("the Podman adapter waits for pasta to release a port, but tries no ot
     return message === undefined ? new Response(null, { status: 204 }) : refusal(message);
   }, async (engine) => assertMatch(await failure(() => engine.start("1")), /no such program$/));
 });
+
+Deno.test("the Podman adapter finds a kill at the memory limit in the events of Podman 4, which marks none", async () => {
+  const listed = { Id: "1", Names: ["web.app"], State: "running", StartedAt: 200, ExitedAt: 199, ExitCode: 0 };
+  const inspected = {
+    RestartCount: 2,
+    State: { Status: "running", ExitCode: 0, OOMKilled: false },
+    HostConfig: { RestartPolicy: { Name: "always" }, Memory: 16 * 1_024 * 1_024 },
+  };
+  const died = (code: string) => JSON.stringify({ status: "died", Actor: { Attributes: { containerExitCode: code } } });
+  for (const [codes, expected] of [[["1", "137"], "likely"], [["137", "1"], undefined], [[], "possible"]] as const) {
+    await answered(({ url }) => {
+      if (url.includes("/events")) return new Response(codes.map(died).join("\n"));
+      return Response.json(url.includes("/containers/json") ? [listed] : inspected);
+    }, async (engine) => assertEquals((await engine.list({}))[0]?.outOfMemory, expected));
+  }
+});
