@@ -142,6 +142,7 @@ const cohort = object({
   started: list(deviceId, WAVE_SIZE_MAX),
   succeeded: list(deviceId, WAVE_SIZE_MAX),
   soaks: list(canary, FIRST_WAVE_SIZE),
+  passedAt: optional(instant),
   hasSoaked: optional(flag),
   excused: optional(integer(0)),
   leaving: optional(list(deviceId, WAVE_SIZE_MAX)),
@@ -160,6 +161,8 @@ export type Cohort = {
   readonly succeeded: string[];
   /** The soaks that have begun in the first wave. */
   readonly soaks: Canary[];
+  /** When a wave after the first passed. It widens one soak later. */
+  readonly passedAt?: string;
   /** Whether its canaries have soaked. In a fleet of at most ten targets, the other devices then need not soak. */
   readonly hasSoaked?: boolean;
   /** How many failed or silent devices a person has accepted with `proceed`. */

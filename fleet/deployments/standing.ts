@@ -244,6 +244,11 @@ export function isSuspectUnproven(deployment: StagedDeployment, view: WorkloadVi
   return view.entry !== undefined && isUnproven(deployment, view, suspectOf(deployment, view.entry));
 }
 
+/** Whether a change that is not stable has broken the device's containers. Such a device needs its fix at once. */
+export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return isFailing(deployment, view) && isSuspectUnproven(deployment, view);
+}
+
 export function contentName(version: string, values: string | undefined): string {
   return values === undefined ? version : `${version}.${values}`;
 }

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { ABSENCES_MAX, type DeviceStatus } from "../../contracts/device_resource.ts";
-import { wasAbsentDuring, withAbsences } from "./absences.ts";
+import { usuallyBackByMs, wasAbsentDuring, withAbsences } from "./absences.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -30,4 +30,17 @@ Deno.test("a status lists no short absence, and only the last few long ones", ()
   ]);
   const { absences = [] } = after(...nights.flat()) ?? {};
   assertEquals([absences.length, absences.at(-1)?.until], [ABSENCES_MAX, "1970-01-20T08:00:00.000Z"]);
+});
+
+Deno.test("a device that goes offline as it did a day or a week ago is expected back as it was then", () => {
+  const backByHour = (...changes: Parameters<typeof after>) => {
+    const atMs = usuallyBackByMs(after(["Stale", 20], ["Online", 31], ...changes));
+    return atMs && atMs / HOUR_MS;
+  };
+  assertEquals(backByHour(), undefined);
+  assertEquals([42.4, 42.5, 45.5, 45.6].map((hour) => backByHour(["Stale", hour])), [undefined, 56.5, 56.5, undefined]);
+  assertEquals(backByHour(["Stale", 20 + 48]), undefined);
+  // The shop closed for the weekend a week ago, and for one night yesterday.
+  const weekend: Parameters<typeof after> = [["Stale", 44], ["Online", 79], ["Stale", 188], ["Online", 199]];
+  assertEquals(backByHour(...weekend, ["Stale", 44 + 168]), 79 + 168 + 1.5);
 });

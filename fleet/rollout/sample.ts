@@ -77,7 +77,7 @@ export function sample(waiting: readonly Member[], count: number, { keys, placed
 }
 
 /** FNV-1a, with a shift that makes the last character count in the high bits. A digest per device would be too slow. */
-function hash(text: string, seed: number): number {
+export function hash(text: string, seed: number): number {
   let state = seed ^ 0x811c9dc5;
   for (let index = 0; index < text.length; index++) state = Math.imul(state ^ text.charCodeAt(index), 0x01000193);
   return Math.imul(state ^ (state >>> 15), 0x2c1b3c6d) >>> 0;

@@ -9,6 +9,7 @@ import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import type { StoredMetadata } from "../../contracts/resource.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
+import { usuallyBackByMs } from "../devices/absences.ts";
 import { extraSilenceMs } from "../liveness.ts";
 
 /** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
@@ -58,6 +59,8 @@ export interface Target {
   /** When it began to crash on what it ran before. */
   readonly failingSinceMs: number | undefined;
   readonly silentSinceMs: number | undefined;
+  /** Set while it is off at its usual hours. See `usuallyBackByMs`. */
+  readonly backByMs?: number | undefined;
   /** How much later than usual its silence shows, because a metered device sends fewer heartbeats. */
   readonly extraSilenceMs: number;
   readonly heartbeatAtMs: number | undefined;
@@ -98,7 +101,8 @@ export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceS
   const sinceMs = status?.liveness === "Online" ? NaN : Date.parse(status?.livenessSince ?? "");
   // A device without a first heartbeat counts as always silent. Otherwise enrolling many devices would look like an outage.
   const isNew = status?.liveness === "Unknown" && sinceMs - Date.parse(creationTimestamp) < HEARTBEAT_INTERVAL_MS;
-  return { silentSinceMs: isNew ? 0 : sinceMs || undefined, extraSilenceMs: extraSilenceMs(status) };
+  const silentSinceMs = isNew ? 0 : sinceMs || undefined;
+  return { silentSinceMs, backByMs: usuallyBackByMs(status), extraSilenceMs: extraSilenceMs(status) };
 }
 
 /** When the device last switched its agent. A version may take it down before it can report how that went. */
@@ -107,7 +111,12 @@ export function agentChangedAtMs({ upgrade }: Pick<DeviceStatus, "upgrade"> = {}
   return upgrade.phase === "complete" || !isTerminalPhase(upgrade.phase) ? Date.parse(upgrade.updatedAt) : undefined;
 }
 
-export type Silence = Pick<Target, "silentSinceMs" | "extraSilenceMs">;
+export type Silence = Pick<Target, "silentSinceMs" | "backByMs" | "extraSilenceMs">;
+
+/** Such silence says nothing about a change, either for it or against it. */
+export function isOffAsUsual({ backByMs = -Infinity }: Silence, nowMs: number): boolean {
+  return nowMs < backByMs;
+}
 
 export function isImpaired({ prior }: Target): boolean {
   return prior === "failing" || prior === "unfit";
