@@ -21,7 +21,8 @@ import { lateFromMs } from "../tasks/history.ts";
 import { hasOperatorCapability, isUnseenReboot } from "../old_operator.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { imageFindings, mayImagesDiffer } from "./image_findings.ts";
-import { DEPLOYMENT_STUCK_AFTER_MS, talliedDeployments } from "./rollout_findings.ts";
+import { DEPLOYMENT_STUCK_AFTER_MS } from "./obstacle_findings.ts";
+import { talliedDeployments } from "./rollout_findings.ts";
 import { RunTally } from "./run_tally.ts";
 import { reportedRuns } from "./task_findings.ts";
 

@@ -9,35 +9,27 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
-import { age, counted, kebab, someNames } from "../display/format.ts";
-import { windowAdvice } from "../display/window_text.ts";
+import { counted, kebab } from "../display/format.ts";
 import { logsCommand } from "../logs_command.ts";
-import { problemText, releaseState } from "../releases/kind.ts";
+import { problemText } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
-import { pendingRemoval, REMOVAL_DELAY_MS } from "../removal.ts";
-import { removalCause, removalProblem } from "../removal_advice.ts";
 import { isRolledBack } from "../rolled_back.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { type Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
-import { secretProblemText } from "../secrets/advice.ts";
 import { secretText, valueChangeText } from "../secrets/catalog.ts";
 import { areDownloadsFailing, failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { changeTitle, holdFinding, holdOn, remedyHint } from "./hold_findings.ts";
+import { deploymentObstacles, obstacles } from "./obstacle_findings.ts";
 
 /** How far back a release's failures count as happening now, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
 /** Percentage of the attempts ended in that time above which failures are more than bad luck. */
 export const RELEASE_FAILING_PERCENT = 2;
-/** How long online devices may wait for a release while none is upgrading, in ms. */
-export const RELEASE_STUCK_AFTER_MS = 3_600_000;
 /** Percentage of a deployment's targets above which failures are urgent. */
 export const DEPLOYMENT_FAILING_PERCENT = 10;
 /** How long a deployment must be failing before it is urgent, in ms: devices retry by themselves. */
 export const DEPLOYMENT_FAILING_AFTER_MS = 15 * 60_000;
-
-/** How long a healthy device may take to get a deployment ready, in ms, not counting a pull that progresses. */
-export const DEPLOYMENT_STUCK_AFTER_MS = 3_600_000;
 
 export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   return [
@@ -96,76 +88,6 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
       ? shell`fleetctl release pause ${name}`
       : shell`fleetctl release devices ${name} --phase ${kebab(worst)}`,
   };
-}
-
-/** What keeps a release from devices on which it has not failed. */
-function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
-  const { creationTimestamp, name } = release.metadata;
-  const common = { subject: `release/${name}`, urgent: false };
-  const { ineligible, pending } = view.releaseCounts.countsOf(name);
-  const state = releaseState(release);
-  const progressingSince = conditionOf(release, "Progressing")?.lastTransitionTime;
-  const degraded = conditionOf(release, "Degraded");
-  const conflict = conditionOf(release, "Conflict");
-  if (conflict?.status === "True") {
-    yield {
-      ...common,
-      code: "Conflict",
-      what: "It is tied with another release",
-      why: [conflict.message],
-      since: conflict.lastTransitionTime,
-      next: "Those devices get neither release until a priority or a selector changes",
-      command: shell`fleetctl get releases`,
-    };
-  }
-  // Devices without an updater have a finding of their own.
-  if (ineligible > view.releaseCounts.of(name).count("awaitingUpdater")) {
-    yield {
-      ...common,
-      code: "DevicesIneligible",
-      what: `${counted(ineligible, "device")} cannot install it`,
-      why: ["There is no matching artifact, or no updater that can fetch it"],
-      // If other devices have failed, the condition's time is about those failures, so it is not used.
-      since: degraded?.reason === "DevicesFailed" ? undefined : degraded?.lastTransitionTime,
-      next: "They keep their agent, and upgrade by themselves once that is fixed",
-      command: shell`fleetctl release devices ${name} --phase ineligible`,
-    };
-  }
-  if (state === "Paused" && pending > 0) {
-    yield {
-      ...common,
-      code: "ReleasePaused",
-      what: `${counted(pending, "device")} waiting`,
-      why: ["The release is paused; its history says by whom"],
-      since: view.pausedAt.get(release.metadata.uid),
-      next: `Nothing starts until someone runs '${shell`fleetctl release resume ${name}`}'`,
-      command: shell`fleetctl release history ${name}`,
-    };
-  }
-  const online = view.releaseCounts.of(name).count("due");
-  // A soak may be as long as the spec says.
-  if (state !== "Waiting" || online === 0 || isSoaking(release)) return;
-  const { failed, succeeded } = view.releaseCounts.of(name);
-  const sinceMs = Math.max(
-    Date.parse(progressingSince ?? creationTimestamp),
-    failed.lastMs ?? 0,
-    succeeded.lastMs ?? 0,
-  );
-  if (nowMs - sinceMs < RELEASE_STUCK_AFTER_MS) return;
-  yield {
-    ...common,
-    code: "ReleaseStuck",
-    what: `${counted(online, "online device")} waiting, and none upgrading`,
-    why: ["A device defers an upgrade while something blocks it, such as a full disk or a system upgrade"],
-    since: instantOf(sinceMs),
-    next: "Each starts by itself when that clears",
-    command: shell`fleetctl release devices ${name} --phase pending`,
-  };
-}
-
-export function isSoaking({ status }: AgentRelease | FleetDeployment): boolean {
-  const { soaking, waves = [] } = status?.rollout ?? {};
-  return Boolean(soaking) && waves.some((wave) => wave.soaking);
 }
 
 function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs: number): Generator<Finding> {
@@ -232,79 +154,4 @@ function restoredDevices(tally: Tally | undefined, { devices }: FleetView): numb
 /** The deployments whose findings and curves need what their devices report. */
 export function talliedDeployments({ deployments }: FleetView): FleetDeployment[] {
   return [...deployments.values()].filter(({ status }) => status?.failed || status?.pending);
-}
-
-function* deploymentObstacles(deployment: FleetDeployment, view: FleetView): Generator<Finding> {
-  const { metadata, spec, status } = deployment;
-  const common = { subject: `deployment/${metadata.name}`, urgent: false };
-  const removal = pendingRemoval(deployment);
-  if (removal !== undefined && deploymentState(deployment) === "RemovalPending") {
-    const proceed = shell`fleetctl deployment proceed ${metadata.name}`;
-    yield {
-      ...common,
-      code: "RemovalPending",
-      urgent: true,
-      what: removalProblem(removal, status?.targets),
-      why: [removalCause(deployment)],
-      since: instantOf(Date.parse(removal.removeAt) - REMOVAL_DELAY_MS),
-      next: `Undoing or reverting the edit keeps them running. If you meant it, '${proceed}' removes them now`,
-      command: shell`fleetctl deployment undo ${metadata.name}`,
-    };
-  }
-  if (deploymentState(deployment) === "NoTargets") {
-    yield {
-      ...common,
-      code: "NoTargets",
-      what: "It runs on no device",
-      why: ["No device is in one of its allowedGroups and matches its targetSelector"],
-      since: undefined,
-      next: "It starts on a device as soon as one matches",
-      command: shell`fleetctl describe deployment ${metadata.name}`,
-    };
-  }
-  if (status?.secretProblems !== undefined) {
-    yield {
-      ...common,
-      code: "SecretProblem",
-      what: "Some devices may not have the secrets that you expect",
-      why: status.secretProblems.map(secretProblemText),
-      since: undefined,
-      next: "Their containers keep running",
-      command: shell`fleetctl secret list`,
-    };
-  }
-  const advice = windowAdvice(status?.window);
-  if (advice.length > 0) {
-    yield {
-      ...common,
-      code: "WindowProblem",
-      what: "Some devices may not change in their window",
-      why: advice.map(({ problem }) => problem),
-      since: undefined,
-      next: "They keep their containers meanwhile, and the other devices go on",
-      command: shell`fleetctl deployment status ${metadata.name}`,
-    };
-  }
-  if (spec.paused && status?.waiting) {
-    yield {
-      ...common,
-      code: "DeploymentPaused",
-      what: `${counted(status.waiting, "device")} waiting`,
-      why: ["The deployment is paused; its history says by whom"],
-      since: view.pausedAt.get(metadata.uid),
-      next: `Nothing starts until someone runs '${shell`fleetctl deployment resume ${metadata.name}`}'`,
-      command: shell`fleetctl deployment history ${metadata.name}`,
-    };
-  }
-  const { stuck = [] } = view.deploymentTallies.get(resourceIdentity(metadata).uid) ?? {};
-  if (!status?.pending || stuck.length === 0) return;
-  yield {
-    ...common,
-    code: "DeploymentStuck",
-    what: `Still not ready on ${counted(stuck.length, "online device")}: ${someNames(stuck)}`,
-    why: [`They have had it for more than ${age(DEPLOYMENT_STUCK_AFTER_MS)}, and report neither success nor failure`],
-    since: undefined,
-    next: "Each keeps trying",
-    command: shell`fleetctl deployment devices ${metadata.name} --phase pending`,
-  };
 }

@@ -8,11 +8,11 @@ import {
   OPERATOR_DOWN_AFTER_MS,
   QUARANTINED_URGENT_MIN,
 } from "../../../fleet/status/fleet_findings.ts";
+import { RELEASE_STUCK_AFTER_MS } from "../../../fleet/status/obstacle_findings.ts";
 import {
   DEPLOYMENT_FAILING_AFTER_MS,
   DEPLOYMENT_FAILING_PERCENT,
   RELEASE_FAILING_PERCENT,
-  RELEASE_STUCK_AFTER_MS,
 } from "../../../fleet/status/rollout_findings.ts";
 import { REBOOTS_OVERDUE_URGENT_MIN, SCHEDULE_LATE_AFTER_MS } from "../../../fleet/status/task_findings.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
