@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { spreadOverSites } from "./sites.ts";
 import { PRIOR_STATES, SITE_LABEL, type Target } from "./target.ts";
 import { addCount } from "./timeline.ts";
 
@@ -38,9 +39,14 @@ function rankOf([, { isOnline, prior }]: Member): number {
   return PRIOR_STATES.indexOf(prior) + (isOnline ? 0 : PRIOR_STATES.length);
 }
 
-/** For the later waves, which are too large to miss much. */
+/** For the later waves, which are too large to miss much. They span the sites, or `maxInFlight` could not. */
 export function highestRanked(waiting: readonly Member[], count: number): Member[] {
-  return waiting.toSorted((a, b) => rankOf(a) - rankOf(b)).slice(0, count);
+  const siteOf = ([, { labels }]: Member) => labels[SITE_LABEL];
+  const chosen: Member[] = [];
+  for (const [, equals] of [...Map.groupBy(waiting, rankOf)].sort(([a], [b]) => a - b)) {
+    chosen.push(...spreadOverSites(equals, count - chosen.length, { siteOf }));
+  }
+  return chosen;
 }
 
 export interface SampleFacts {

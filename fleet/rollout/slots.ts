@@ -1,5 +1,5 @@
 /**
- * Hands out the slots of `maxInFlight`.
+ * Hands out the slots of `maxInFlight`, to as many sites as possible.
  *
  * @module
  */
@@ -7,6 +7,8 @@ import { IN_FLIGHT_MAX } from "../../contracts/limits.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import type { RolloutFacts } from "./change.ts";
 import { gateOf, listedIn } from "./gate.ts";
+import { spreadOverSites } from "./sites.ts";
+import { SITE_LABEL } from "./target.ts";
 
 /** How many slots and places fit in a record together, with the longest ids. */
 const LISTED_MAX = 6_500;
@@ -31,9 +33,19 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
     if (slot === "uses" && stage === "underWay" && slots.size < Math.min(IN_FLIGHT_MAX, room)) slots.add(id);
   }
   // In the order of the waves, so that a preview can name the devices that go first.
-  for (const id of [...record.cohorts?.flatMap(({ offered }) => offered) ?? [], ...targets.keys()]) {
-    if (slots.size >= Math.min(maxInFlight, room)) break;
-    if (targets.get(id)?.slot === "uses" || gateIfWanting(id) === "Queued") slots.add(id);
+  function* candidates() {
+    for (const { offered } of record.cohorts ?? []) yield* offered;
+    yield* targets.keys();
   }
-  return [...slots];
+  const seen = new Set(slots);
+  const next = spreadOverSites(candidates(), Math.min(maxInFlight, room) - slots.size, {
+    siteOf: (id) => targets.get(id)?.labels[SITE_LABEL],
+    busy: slots,
+    isEligible(id) {
+      const isNext = !seen.has(id) && (targets.get(id)?.slot === "uses" || gateIfWanting(id) === "Queued");
+      if (isNext) seen.add(id);
+      return isNext;
+    },
+  });
+  return [...slots, ...next];
 }

@@ -8,6 +8,7 @@ import { defined } from "../../contracts/defined.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
 import { openingAt } from "../../lib/window_times.ts";
+import { spreadOverSites } from "../rollout/sites.ts";
 import { WAVE_GROWTH } from "../rollout/waves.ts";
 import { SPREAD_MAX_MS } from "./entry.ts";
 import type { Wait } from "./waiting.ts";
@@ -54,9 +55,10 @@ export function windowStatusOf(waits: Waits): WindowStatus | undefined {
 /** The devices that may begin to download next. Every operator picks the same ones. */
 export function nextDownloads(waits: Waits, maxInFlight: number, nowMs: number): string[] {
   const online = [...waits].filter(([, { isOnline }]) => isOnline);
-  const busy = online.filter(([, { download }]) => download === "pulling").length;
+  const busy = online.filter(([, { download }]) => download === "pulling").map(([id]) => id);
   const due = online.filter(([, { download, window }]) => download === "due" && (window?.opensMs ?? 0) > nowMs);
-  return due.map(([id]) => id).sort().slice(0, Math.max(0, maxInFlight - busy));
+  const siteOf = (id: string) => waits.get(id)?.site;
+  return spreadOverSites(due.map(([id]) => id).sort(), maxInFlight - busy.length, { siteOf, busy });
 }
 
 export interface Forecast {

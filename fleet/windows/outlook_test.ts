@@ -66,3 +66,11 @@ Deno.test("only a download that an online device is busy with takes a slot, and 
   assertEquals(nextDownloads(waits, 3, NOW_MS), ["d5", "d6"]);
   assertEquals(nextDownloads(waits, 3, Date.parse("2026-06-02T00:30Z")), ["d7"]);
 });
+
+Deno.test("the downloads before a window are spread over sites", () => {
+  const waits = waitsOf(
+    devices(1, BERLIN, { site: "a", download: "pulling" }),
+    ...["a", "b", "c"].map((site) => devices(2, BERLIN, { site })),
+  );
+  assertEquals(nextDownloads(waits, 3, NOW_MS), ["d3", "d5"]);
+});

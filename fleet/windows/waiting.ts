@@ -23,7 +23,7 @@ import {
 } from "../deployments/standing.ts";
 import { valuesFor, valuesWith } from "../deployments/values.ts";
 import { wasAbsentDuring } from "../devices/absences.ts";
-import { isCanary, type Target } from "../rollout/target.ts";
+import { isCanary, SITE_LABEL, type Target } from "../rollout/target.ts";
 import { isTimeZone, type Opening, openingAt, openingBefore } from "../../lib/window_times.ts";
 
 /** A `startBy` that has always passed: the device may install the entry, but replaces no containers for it. */
@@ -33,6 +33,7 @@ export const EXPIRED = new Date(0).toISOString();
 export interface Wait {
   /** Undefined if its time zone is unknown. */
   readonly window: (Opening & { readonly timeZone: string }) | undefined;
+  readonly site: string | undefined;
   readonly isCanary: boolean;
   readonly isOnline: boolean;
   /** Whether it was offline throughout its last window. */
@@ -202,6 +203,7 @@ function waitOf(deployment: StagedDeployment, view: WorkloadView, nowMs: number)
   const download = downloadOf(deployment, view);
   return {
     window,
+    site: metadata.labels?.[SITE_LABEL],
     isCanary: isCanary(metadata),
     isOnline: status?.liveness === "Online" && !isOnHold,
     wasAbsent: last !== undefined && wasAbsentDuring(status, last),

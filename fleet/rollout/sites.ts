@@ -1,0 +1,44 @@
+/**
+ * Spreads devices over sites, because the devices of one site share an uplink.
+ *
+ * @module
+ */
+import { addCount } from "./timeline.ts";
+
+export interface SpreadFacts<T> {
+  /** A device without a site shares its uplink with no other. */
+  readonly siteOf: (device: T) => string | undefined;
+  /** The devices that load their sites already. */
+  readonly busy?: Iterable<T>;
+  /** It may be costly, so it is asked only about the devices that could still be chosen. */
+  readonly isEligible?: (device: T) => boolean;
+}
+
+/** Chooses up to `count` devices, each from a site that has the fewest so far. Among equals, the order decides. */
+export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: SpreadFacts<T>): T[] {
+  const { busy = [], isEligible = () => true, siteOf } = facts;
+  if (count <= 0) return [];
+  const loads = new Map<string, number>();
+  const load = (site: string | undefined) => {
+    if (site !== undefined) addCount(loads, site, 1);
+  };
+  for (const device of busy) load(siteOf(device));
+
+  // Round N has the devices that would find N others at work in their site.
+  const rounds: T[][] = [];
+  let [kept, lastRound] = [0, Infinity];
+  for (const device of devices) {
+    const site = siteOf(device);
+    const round = site === undefined ? 0 : loads.get(site) ?? 0;
+    if (round >= lastRound || !isEligible(device)) continue;
+    load(site);
+    (rounds[round] ??= []).push(device);
+    if (++kept < count) continue;
+    // Enough are chosen, so from now on a device can only replace one of a later round.
+    if (kept > count) rounds.at(-1)?.pop();
+    while (!rounds.at(-1)?.length) rounds.pop();
+    lastRound = rounds.length - 1;
+    if (lastRound === 0) break;
+  }
+  return rounds.flat();
+}
