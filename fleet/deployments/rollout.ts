@@ -32,6 +32,8 @@ export interface StagedDeployment {
   readonly workloadGeneration: number;
   readonly stable: readonly StableVersion[];
   readonly records: Readonly<Partial<Record<Part, RolloutRecord | undefined>>>;
+  /** Whether any device's entry for it names this version of a secret. By default, every version counts as in use. */
+  readonly isSecretInUse?: (version: string) => boolean;
 }
 
 /** The documents of one device on which the deployment is placed. */

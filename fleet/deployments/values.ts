@@ -37,8 +37,16 @@ export function valuesFor(
 }
 
 /** The values that a device would get with a workload: its own if they are known, or else the stable ones. */
-export function valuesWith(deployment: StagedDeployment, { entry, source, unknown }: WorkloadView, workload: PodmanV0) {
-  return valuesFor(deployment, source, workload, unknown ? undefined : entry?.document).stable;
+export function valuesWith(
+  { isSecretInUse, records }: StagedDeployment,
+  { entry, source, unknown }: WorkloadView,
+  workload: PodmanV0,
+): DeviceValues | undefined {
+  const { labels, secrets } = namedBy(workload);
+  const held = unknown ? undefined : entry?.document;
+  if (labels.length + secrets.length === 0) return undefined;
+  if (source === undefined) return held?.values;
+  return interimValues(workload, source, setOf(stableSecrets(records.values)), held, isSecretInUse);
 }
 
 /** Whether a device got its values in the present round, or in one that it continues. */

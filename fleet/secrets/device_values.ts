@@ -100,8 +100,8 @@ function keptVersion(name: string, source: ValueSource, held: Held | undefined):
 
 /**
  * What a device gets until its wave starts: the values that it has, except that a group's secret is updated to its last
- * stable version. If a label or a secret is new to the device and has no stable version, the device gets the latest
- * value.
+ * stable version. A secret that is new to the device has its stable version only while other devices still use that,
+ * because a value that nobody uses may have been revoked. Otherwise it has the latest value, as a new label has.
  *
  * @param good The stable versions of groups' secrets
  */
@@ -110,6 +110,7 @@ export function interimValues(
   source: ValueSource,
   good: ReadonlySet<string>,
   held?: Held,
+  isInUse: (version: string) => boolean = () => true,
 ): DeviceValues | undefined {
   const before = held && namedBy(held.podmanV0);
   const label = (key: string) => memberOf(before?.labels.includes(key) ? held?.values?.labels : source.labels, key);
@@ -119,7 +120,7 @@ export function interimValues(
     const versions = record?.versions.map(({ version }) => version) ?? [];
     if (record?.group === undefined) return before?.secrets.includes(name) ? kept : versions[0];
     const at = versions.findIndex((version) => good.has(version));
-    if (at === -1 && !before?.secrets.includes(name)) return versions[0];
+    if (!before?.secrets.includes(name)) return at > 0 && isInUse(versions[at] ?? "") ? versions[at] : versions[0];
     return at !== -1 && (kept === undefined || versions.indexOf(kept) > at) ? versions[at] : kept;
   });
 }

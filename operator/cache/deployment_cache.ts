@@ -21,6 +21,7 @@ import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { changedAtMs, hasAnswered } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { type RemovalVerdict, retains } from "../../fleet/removal.ts";
+import { addCount } from "../../fleet/rollout/timeline.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
 import { Deletions } from "./deletions.ts";
@@ -52,6 +53,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
   readonly #devices = new Map<string, DeviceRecord>();
+  /** How many entries name each version of a secret, by the deployment's UID and the version. */
+  readonly #secretUses = new Map<string, number>();
 
   constructor(clock?: Clock) {
     this.deletions = new Deletions(clock);
@@ -130,6 +133,11 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return atMs;
   }
 
+  /** Whether any device's entry for the deployment names this version of a secret. */
+  isSecretInUse(uid: string, version: string): boolean {
+    return this.#secretUses.has(`${uid} ${version}`);
+  }
+
   /** Scans the fleet until it finds one. */
   entryOfGeneration(uid: string, generation: number | undefined): DesiredDeployment | undefined {
     if (generation === undefined) return undefined;
@@ -179,6 +187,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
 
   putEntry(id: string, token: string, entry: HeldEntry | null): void {
     const record = this.#record(id);
+    this.#countSecrets(token, record.entries.get(token), -1);
+    this.#countSecrets(token, entry, 1);
     if (entry === null) record.entries.delete(token);
     else record.entries.set(token, entry);
     this.#forgetIfEmpty(id, record);
@@ -221,6 +231,11 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     const keys = new DeviceKeys();
     for (const [id, { reports }] of this.#devices) keys.add(id, reports.keys());
     return keys;
+  }
+
+  #countSecrets(uid: string, entry: HeldEntry | null | undefined, step: number): void {
+    const versions = Object.values(entry?.content?.document.values?.secrets ?? {});
+    for (const version of versions) addCount(this.#secretUses, `${uid} ${version}`, step);
   }
 
   #record(id: string): DeviceRecord {

@@ -107,6 +107,7 @@ export class Staging {
         version: version && isRolloutOf(change, version) ? version : undefined,
         values: values?.releaseUid === change.uid ? values : undefined,
       },
+      isSecretInUse: (version) => this.#cache.isSecretInUse(change.uid, version),
     };
   }
 

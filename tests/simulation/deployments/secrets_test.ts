@@ -571,3 +571,27 @@ containerTest(
     assertEquals([valueChange, (rollout?.startedAt ?? "") > before], [undefined, true]);
   },
 );
+
+containerTest("a value that was replaced while no workload named it does not come back with one", async (world) => {
+  await running(world, 3);
+  await world.deploy({ podmanV0: { containers: [{ name: "app", image: "registry.example/app:b" }] } });
+  await settled(world);
+  await set(world, "two");
+  await world.deploy(workload("a"));
+  await settled(world);
+  assertEquals(world.pasts, { "a+one b a+two": 3 });
+});
+
+containerTest(
+  "a new device gets no old value once every device has the new one, even during its soak",
+  async (world) => {
+    await running(world, 3);
+    await world.deploy({ ...workload("a"), soakSeconds: 3_600 });
+    await set(world, "two");
+    await world.run(10);
+    assertMatch(await fleetctl(world, "secret list"), /group edge +3 +0 /);
+    await world.add("late", NEW_AGENT);
+    await world.run(10);
+    assertEquals(world.pasts, { "a+one a+two": 3, "a+two": 1 });
+  },
+);
