@@ -80,6 +80,11 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
   failed: described("Targets that report 'failed' for this workload and revision.", integer(0)),
   pending: described("All other targets: waiting for their wave, in progress, or yet to report.", integer(0)),
   waiting: described("Pending targets that have not been given this workload yet.", optional(integer(0))),
+  unhealthy: described(
+    "Online targets whose containers do not run or fail their checks, whichever workload they have.",
+    optional(integer(0)),
+  ),
+  outageSince: described("Since when at least 3 targets, and over 10%, have been unhealthy.", optional(instant)),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
   rollout: described("The rollout's progress, and what holds it.", optional(rolloutStatus)),
   workloadGeneration: described("The generation that brought this workload and revision.", optional(integer(1))),
@@ -111,6 +116,8 @@ export type FleetDeploymentStatus = {
   readonly failed: number;
   readonly pending: number;
   readonly waiting?: number;
+  readonly unhealthy?: number;
+  readonly outageSince?: string;
   readonly lastError?: string;
   readonly rollout?: RolloutStatus;
   readonly workloadGeneration?: number;
@@ -347,6 +354,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   phase: oneOf(DEPLOYMENT_PHASES),
   reason: optional(reason),
   error: optional(detail),
+  healthy: optional(flag),
   missed: optional(instant),
   download: optional(
     object({ version: shortText, state: oneOf(["pulling", "done", "failed"]), error: optional(detail) }),
@@ -389,6 +397,11 @@ export type DeploymentStatus = {
   readonly reason?: string;
   /** Latest error, with the container's name. */
   readonly error?: string;
+  /**
+   * Whether the containers that the device has in service run and pass their checks. Until a change has succeeded, those
+   * are the previous containers. Absent if nothing has failed, if the device has refused the entry, and from older agents.
+   */
+  readonly healthy?: boolean;
   /** The entry's `startBy`, if the device was too late for it and has kept its containers. */
   readonly missed?: string;
   /** How far the device is with the images in the entry's `next`. */

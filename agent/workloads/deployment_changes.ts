@@ -20,7 +20,7 @@ import {
   observed,
   stopping,
 } from "./deployment_record.ts";
-import { type DeploymentView, deploymentViews, type SlotFacts } from "./deployment_view.ts";
+import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "./kept_workloads.ts";
 import { type ChangePlan, slotsAfter, wantsFreedPort } from "./plan_change.ts";
@@ -262,7 +262,7 @@ export class DeploymentChanges {
         error: bounded(`${ofNew.error}; the previous container also failed to start: ${ofOld.error}`),
       };
     };
-    return deploymentViews(held, { ...plan, slots }, {
+    const views = deploymentViews(held, { ...plan, slots }, {
       ...serving,
       predecessorOf: (slot) => changing.has(slot) ? replaced.get(slot.key) : undefined,
       failureOf: (slot) => changing.has(slot) ? failureOf(slot) : serving.failureOf(slot),
@@ -270,6 +270,13 @@ export class DeploymentChanges {
       tried: (slot) => changing.has(slot) ? trials.has(slot.owner.deploymentId) : serving.tried(slot),
       pulling: (slot) => serving.pulling(changing.has(slot) ? { ...slot, key: pullKeyOf(slot) } : slot),
     }).map((view) => isTakenBack(view.deploymentId) ? this.#amended(view, changes.get(view.deploymentId)) : view);
+    const inService = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
+    return views.map((view) => {
+      const id = view.deploymentId;
+      // A trial has stopped the previous containers, and the agent does not look at those of a refused entry.
+      const isKnown = held.entries.has(id) && !trials.has(id) && !plan.leftAlone.has(id);
+      return isKnown ? withHealth(view, inService.get(id) ?? [], serving) : view;
+    });
   }
 
   #failureOf({ slots }: ChangePlan): Problem | undefined {

@@ -48,13 +48,26 @@ storyTest("nothing stops while one image or secret of a change is missing", asyn
   assertEquals(world.engine.all, before);
 });
 
+storyTest(
+  "a status says whether the previous containers are healthy while a change cannot replace them",
+  async (world) => {
+    assertEquals(view(world)?.healthy, undefined);
+    desire(world, [...NEW, app("extra", "missing")]);
+    await until(world, "ImageUnavailable");
+    assertEquals(view(world)?.healthy, true);
+    await crash(world, "1", 2);
+    assertEquals([view(world)?.reason, view(world)?.healthy], ["ImageUnavailable", false]);
+    await world.until("they have recovered", () => view(world)?.healthy === true, 600_000);
+  },
+);
+
 Deno.test("a new deployment starts no container until all its images are there", () =>
   WorkloadWorld.use(async (world) => {
     world.engine.registry.set(imageOf("1"), "image");
     world.begin();
     desire(world, [app("api", "1"), app("ui", "2")]);
     await until(world, "ImageUnavailable");
-    assertEquals(world.engine.all, []);
+    assertEquals([world.engine.all, view(world)?.healthy], [[], false]);
     world.engine.registry.set(imageOf("2"), "image");
     await until(world, "ready");
   }));
@@ -65,6 +78,7 @@ storyTest("the agent restores all containers if one fails, and starts a fix at o
   await until(world, "StartFailed");
   assertEquals(runs(world), OLD_RUNS);
   assertStringIncludes(view(world)?.error ?? "", "store: rolled back");
+  assertEquals(view(world)?.healthy, true);
   desire(world, NEW.filter(({ name }) => name !== "store"));
   await until(world, "ready", 10_000);
 });

@@ -23,7 +23,7 @@ import type { ContainerPlan, Problem } from "./plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "./plan_slots.ts";
 
 /** A deployment status without the device ID and timestamps. */
-export interface DeploymentView extends Pick<DeploymentStatus, "download" | "missed"> {
+export interface DeploymentView extends Pick<DeploymentStatus, "download" | "healthy" | "missed"> {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;
@@ -81,6 +81,18 @@ export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: Slo
     views.push({ deploymentId, ...removal(removed, facts) });
   }
   return views;
+}
+
+/**
+ * Adds whether the containers in service are healthy. During a change, and after a rollback, the rest of a view is about
+ * the new workload, and does not show that.
+ *
+ * @param serving The slots of the workload in service
+ */
+export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], facts: SlotFacts): DeploymentView {
+  const wanted = serving.filter(({ wanted }) => wanted !== undefined);
+  if (wanted.some((slot) => slotView(slot, facts).error !== undefined)) return { ...view, healthy: false };
+  return view.phase === "failed" ? { ...view, healthy: wanted.length > 0 } : view;
 }
 
 /** Ties a status to its entry. An earlier operator writes no `version`, and goes by the generation alone. */

@@ -142,19 +142,18 @@ export class Visit {
     );
   }
 
-  /** The deployments that have failed on each device, with their reasons. No device's status shows them. */
-  async failedDeployments(): Promise<ReadonlyMap<string, readonly string[]>> {
+  /** The deployments that are unhealthy on each device, with their reasons. No device's status shows them. */
+  async unhealthyDeployments(): Promise<ReadonlyMap<string, readonly string[]>> {
     const { view } = this.live;
-    const failing = [...view.deployments.values()].filter(({ status }) => status?.failed);
+    const failing = [...view.deployments.values()].filter(({ status }) => status?.failed || status?.unhealthy);
     const areRead = await Promise.all(failing.map((deployment) => this.tally(deployment)));
     if (areRead.includes(false) && this.live.isLoaded) {
       this.notes.add("Still reading on which devices containers have failed");
     }
     const found = new Map<string, string[]>();
     for (const { metadata } of failing) {
-      for (
-        const [id, { reason }] of view.deploymentTallies.get(resourceIdentity(metadata).uid)?.failedDevices() ?? []
-      ) {
+      const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
+      for (const [id, { reason }] of tally?.unhealthy.failedDevices() ?? []) {
         found.set(id, [...found.get(id) ?? [], `${metadata.name}: ${reason ?? "failed"}`]);
       }
     }

@@ -43,7 +43,7 @@ const SHOWN_ALREADY: ReadonlySet<DeviceProblemCode> = new Set([
   "DevicesQuarantined",
   "DevicesUngrouped",
 ]);
-const CONTAINER_STATES = [["failed", "failed"], ["fine", "none failed"]];
+const CONTAINER_STATES = [["failed", "unhealthy"], ["fine", "none unhealthy"]];
 const UNPATCHED = [...UNPATCHED_DAYS.map((days) => [`${days}`, `not for ${days} days`]), ["ever", "never"]];
 
 type FailedDeployments = ReadonlyMap<string, readonly string[]>;
@@ -69,8 +69,8 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
   ];
   const withProblems = (reason: Column<ResourceRow<Device>>) => (row: ResourceRow<Device>) => {
     const found = problems(row);
-    // The problems name the failed deployments already.
-    const own = reason.cell({ ...row, deployments: undefined });
+    // The problems name the unhealthy deployments already.
+    const own = reason.cell(failed.has(row.metadata.name) ? { ...row, deployments: undefined } : row);
     return found.length === 0 ? own : toned(joined([...found, cellText(own)], "; "), "bad");
   };
   // With every column, the table would be wider than the page.
@@ -101,7 +101,7 @@ function contactOf({ spec, status }: Device): (typeof CONTACTS)[number] | undefi
 export async function devicesPage(visit: Visit): Promise<Page> {
   if (visit.query("by") === "site") return sitesPage(visit);
   const [search, state, liveness, containers, unpatched, finding] = FILTERS.map((name) => visit.query(name));
-  const failed = await visit.failedDeployments();
+  const failed = await visit.unhealthyDeployments();
   const unpatchedSinceMs = unpatched === "ever" ? 0 : visit.nowMs - Number(unpatched) * DAY_MS;
   const { view } = visit.live;
   const code = DEVICE_PROBLEMS.find((code) => code === finding);

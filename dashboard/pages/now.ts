@@ -38,7 +38,7 @@ import { runMark } from "./runs.ts";
 const SHOWN_MAX = { findings: 30, curves: 12, siteTiles: 96, sites: 4, upcoming: 5, runs: 5 };
 
 export async function nowPage(visit: Visit): Promise<Page> {
-  const [report, ended, failed] = await Promise.all([visit.report(), visit.endedRuns(), visit.failedDeployments()]);
+  const [report, ended, failed] = await Promise.all([visit.report(), visit.endedRuns(), visit.unhealthyDeployments()]);
   const { urgent = [], later = [] } = Object.groupBy(report.findings, ({ urgent }) => urgent ? "urgent" : "later");
   const cards = (findings: Finding[]) => [
     findings.slice(0, SHOWN_MAX.findings).map((finding) => findingCard(visit, finding)),
@@ -118,8 +118,8 @@ function fleetPanel({ live: { states, view } }: Visit, { devices, liveness }: Re
       ["never seen", "idle", devices - liveness.Online - view.counts.silent, { liveness: "Never seen" }],
     ]),
     view.deployments.size > 0 && shares([
-      ["without failed containers", "good", view.devices.size - failing, { containers: "fine" }],
-      ["with failed containers", "bad", failing, { containers: "failed" }],
+      ["without unhealthy containers", "good", view.devices.size - failing, { containers: "fine" }],
+      ["with unhealthy containers", "bad", failing, { containers: "failed" }],
     ]),
   );
 }

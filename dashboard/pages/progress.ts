@@ -11,6 +11,7 @@ import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
 import {
   DEPLOYMENT_PHASE_NAMES,
   deploymentDeviceColumns,
+  isCountedAs,
   targetsOfDeployment,
 } from "../../fleet/deployments/device_list.ts";
 import { livenessColumns } from "../../fleet/devices/kind.ts";
@@ -138,7 +139,7 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
   ]);
   if (listing === undefined || !visit.live.view.deploymentTallies.has(uid)) return panel("Progress", READING);
   const targets = targetsOfDeployment(deployment, listing.found, visit.live.view.devices);
-  const inPhase = (phase: string) => targets.filter(({ state }) => phase === "targets" || state === phase);
+  const inPhase = (phase: string) => targets.filter((target) => isCountedAs(target, phase));
   const activity = deploymentActivity(visit.live.view, deployment, visit.nowMs);
   const [succeeded, failed] = [inPhase("ready").length, inPhase("failed").length];
   const endedAt = succeeded === targets.length ? activity.progress.at(-1)?.at : undefined;
@@ -196,7 +197,7 @@ interface Targets<T> {
   readonly columns: (liveness: Column<NoInfer<T>>[], nowMs: number) => Column<NoInfer<T>>[];
 }
 
-const FAILED_PHASES = ["failed", "rolled-back", "quarantined", "lost", "late"];
+const FAILED_PHASES = ["failed", "rolled-back", "quarantined", "lost", "late", "unhealthy"];
 /** A longer list would bury the rest of the page, so it is shown only once the user has chosen a count. */
 const UNASKED_ROWS_MAX = 20;
 

@@ -219,14 +219,14 @@ groups:
 
       - alert: HarmonyFleetDeploymentFailing
         expr: |
-          max by (job, deployment) (harmony_fleet_deployment_devices{state="failed"}) >= 3
+          max by (job, deployment) (harmony_fleet_deployment_unhealthy_devices) >= 3
           > 0.1 * sum by (job, deployment) (max by (job, deployment, state) (harmony_fleet_deployment_devices))
         for: 15m
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} devices cannot run deployment {{ $labels.deployment }}"
-          command: "fleetctl deployment devices {{ $labels.deployment }} --phase failed"
+          summary: "Deployment {{ $labels.deployment }} is unhealthy on {{ $value }} devices"
+          command: "fleetctl deployment devices {{ $labels.deployment }} --phase unhealthy"
           runbook: docs/troubleshooting/alerts.md#deploymentfailing
 
       - alert: HarmonyFleetBucketFull

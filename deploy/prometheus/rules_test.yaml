@@ -202,14 +202,19 @@ tests:
         eval_time: 0m
         exp_samples: [{ labels: '{run="five"}', value: 1 }]
 
-  - name: a deployment must fail on 3 devices and more than 10% of its targets
+  - name: a deployment must be unhealthy on 3 devices and more than 10% of its targets, whatever its progress
     interval: 1m
     input_series:
+      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="few"}', values: 2x15 }
       - { series: 'harmony_fleet_deployment_devices{deployment="few",state="failed"}', values: 2x15 }
+      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="at"}', values: 3x15 }
       - { series: 'harmony_fleet_deployment_devices{deployment="at",state="failed"}', values: 3x15 }
       - { series: 'harmony_fleet_deployment_devices{deployment="at",state="ready"}', values: 27x15 }
-      - { series: 'harmony_fleet_deployment_devices{deployment="over",state="failed"}', values: 3x15 }
-      - { series: 'harmony_fleet_deployment_devices{deployment="over",state="ready"}', values: 26x15 }
+      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="over"}', values: 3x15 }
+      - { series: 'harmony_fleet_deployment_devices{deployment="over",state="failed"}', values: 1x15 }
+      - { series: 'harmony_fleet_deployment_devices{deployment="over",state="pending"}', values: 28x15 }
+      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="serving"}', values: 0x15 }
+      - { series: 'harmony_fleet_deployment_devices{deployment="serving",state="failed"}', values: 10x15 }
     promql_expr_test:
       - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
         eval_time: 14m

@@ -15,7 +15,8 @@ import { deploymentPhaseCell, deploymentStatusColumns } from "./kind.ts";
 import { DEPLOYMENT_TARGET_STATES, type DeploymentTargetState, foundReport } from "./reports.ts";
 import { standingOf, workloadStanding } from "./standing.ts";
 
-export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES];
+/** An unhealthy target is also in one of the states. */
+export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES, "unhealthy"];
 const ABSENT = { kind: "absent" } as const;
 
 /**
@@ -40,15 +41,21 @@ export function targetsOfDeployment(
     const source = device && status?.waiting ? sourceOf(device, device.spec.groups, catalog) : undefined;
     const view = { entry, report, source, isOnHold: false, isUncounted: false, heartbeatAtMs: undefined };
     // The operator counts with the same functions, so a list matches its count.
-    const { outcome } = device && isPlacedOn(deployment, device)
+    const { isUnhealthy, outcome } = device && isPlacedOn(deployment, device)
       ? standingOf(staged, { ...view, device })
       : workloadStanding(deployment, entry, report);
     const state: DeploymentTargetState = outcome?.kind === "succeeded" ? "ready" : outcome?.kind ?? "pending";
-    return { ...target, desiredGeneration: reportedValue(target.desired)?.generation ?? null, state };
+    const unhealthy = isUnhealthy === true && device?.status?.liveness === "Online";
+    return { ...target, desiredGeneration: reportedValue(target.desired)?.generation ?? null, state, unhealthy };
   });
 }
 
 type Target = ReturnType<typeof targetsOfDeployment>[number];
+
+/** @param phase One of {@link DEPLOYMENT_PHASE_NAMES} */
+export function isCountedAs({ state, unhealthy }: Target, phase: string): boolean {
+  return phase === "targets" || phase === state || (phase === "unhealthy" && unhealthy);
+}
 
 export function deploymentDeviceColumns<T extends Target>(liveness: Column<T>[], nowMs: number): Column<T>[] {
   return [

@@ -29,6 +29,8 @@ export interface DeploymentSurvey {
   readonly counts: DeploymentFigures;
   /** The outcomes, as the history counts them. */
   readonly tally: RolloutCount["tally"];
+  /** Online targets that are not healthy. Nobody knows the health of an offline device. */
+  readonly unhealthy: number;
   readonly secretProblems?: SecretProblem[];
   readonly window?: WindowStatus | undefined;
   /** Whether an online target has started and not finished. */
@@ -59,6 +61,7 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
   return defined({
     counts: { targets, ready, failed, pending: targets - ready - failed, waiting, due },
     tally,
+    unhealthy: all.filter(({ isUnhealthy, version }) => isUnhealthy && version?.isOnline).length,
     secretProblems: secretProblems.length > 0 ? secretProblems : undefined,
     isUnderWay: all.some(({ version }) => version?.slot === "uses"),
     isRemoving: all.some(({ isLeaving }) => isLeaving),

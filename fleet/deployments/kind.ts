@@ -153,6 +153,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
     ["ready", status.ready, "good"],
     ["pending", status.pending, "busy"],
     ["failed", status.failed, "bad"],
+    ...status.unhealthy ? [["unhealthy", status.unhealthy, "bad"] as const] : [],
   ];
   return {
     data: { deployment, state },
@@ -184,6 +185,7 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
     ["State", stateCell(state)],
     ["Rolling out", deployment.status?.valueChange && secretText(deployment.status.valueChange)],
     ["Devices", counts],
+    ["Unhealthy", status?.unhealthy ? toned(counted(status.unhealthy, "device"), "bad") : undefined],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
     ...windowFields(deployment),
   ];
@@ -191,6 +193,20 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
 }
 
 export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): Advice[] {
+  return [...healthAdvice(deployment), ...progressAdvice(deployment, canUndo)];
+}
+
+/** Only for what the advice about failed devices would hide: devices that are down while they wait for a change. */
+function healthAdvice({ metadata: { name }, status }: FleetDeployment): Advice[] {
+  const { failed = 0, unhealthy = 0 } = status ?? {};
+  return unhealthy <= failed ? [] : [{
+    code: "DevicesUnhealthy",
+    problem: `The containers of ${counted(unhealthy, "device")} do not run, or fail their health checks`,
+    steps: [`list them: ${shell`fleetctl deployment devices ${name} --phase unhealthy`}`],
+  }];
+}
+
+function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[] {
   const { metadata: { name }, spec, status: { failed = 0, pending = 0, rollout, waiting = 0 } = {} } = deployment;
   const change = deployment.status?.valueChange;
   const isTroubled = failed > 0 || rollout?.hold !== undefined || Boolean(rollout?.dying);

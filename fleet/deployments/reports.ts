@@ -16,7 +16,7 @@ export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
 export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 
 /** A device's report on a deployment. */
-export interface Report extends Pick<DeploymentStatus, "download" | "missed"> {
+export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | "missed"> {
   /** Absent if the device cannot read its entry. */
   readonly generation?: number;
   /** Absent if the agent or its entry is older than these fields. */
@@ -40,7 +40,8 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
   const spell = Math.max(0, Date.parse(since));
   const failedForMs = phase === "failed" ? Math.max(0, Date.parse(status.updatedAt) - spell) : undefined;
   const times = { spell, failedForMs, receivedAtMs };
-  return defined({ generation, version, specRevision, values, phase, reason, error, download, missed, ...times });
+  const own = { healthy: status.healthy, download, missed, ...times };
+  return defined({ generation, version, specRevision, values, phase, reason, error, ...own });
 }
 
 /** The same, from what `fleetctl` reads. */

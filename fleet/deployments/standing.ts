@@ -24,6 +24,7 @@ import { isStable } from "../rollout/transitions.ts";
 import { sameJson } from "../same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
 import { reportedEntry } from "./entries.ts";
+import { isUnhealthy } from "./health.ts";
 import { areValuesHeld } from "./migration.ts";
 import {
   changedAtMs,
@@ -46,6 +47,8 @@ export interface DeploymentStanding {
   readonly isWaiting: boolean;
   /** How the present workload went there. */
   readonly outcome: Outcome | undefined;
+  /** By its last report, whichever workload that is about. */
+  readonly isUnhealthy?: boolean;
   /** In the rollout of the workload. Undefined for a device that is no target, but still has its entry. */
   readonly version?: Target | undefined;
   /** Set if such a device is about to lose its entry. */
@@ -123,7 +126,8 @@ export function workloadStanding(
   report: Report | undefined,
 ): DeploymentStanding {
   const isWaiting = entry?.identity !== deploymentChange(deployment).identity;
-  return { isWaiting, outcome: isWaiting ? undefined : deploymentOutcome(entry, report) };
+  const outcome = isWaiting ? undefined : deploymentOutcome(entry, report);
+  return { isWaiting, outcome, isUnhealthy: isUnhealthy(entry, report) };
 }
 
 function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Progress): Target {

@@ -33,6 +33,8 @@ export interface OverdueWork {
 export class DeploymentTally extends Tally {
   /** Devices that have had the deployment for long and are not ready, although nothing else is wrong with them. */
   readonly stuck: string[] = [];
+  /** The online devices that are not healthy, as failures, whichever workload they have. */
+  readonly unhealthy = new Tally();
 }
 
 export class FleetView {

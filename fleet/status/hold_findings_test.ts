@@ -2,6 +2,7 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
+  ago,
   FLEET_NOW_MS,
   MemoryFleet,
   sampleDeviceStatus,
@@ -12,10 +13,12 @@ import {
   addGoodRollout,
   conditionSince,
   heldRollout,
+  MINUTE_MS,
   silentFor,
   target,
 } from "../../testing/fleetctl/troubled_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { isUnhealthy } from "../deployments/health.ts";
 import { deploymentAdvice, deploymentState } from "../deployments/kind.ts";
 import { releaseAdvice } from "../releases/kind.ts";
 import { DeploymentTally } from "./fleet_view.ts";
@@ -33,7 +36,11 @@ async function reportOn(status: FleetDeploymentStatus, reason = "ContainerFailed
   const { view } = await readFleetView(fleet.access);
   const tally = new DeploymentTally();
   for (let index = 0; index < status.failed; index++) {
-    tally.add(`d${index}`, { outcome: { kind: "failed", atMs: 1, reason, error } });
+    const outcome = { kind: "failed", atMs: 1, reason, error } as const;
+    tally.add(`d${index}`, { outcome });
+    if (isUnhealthy(undefined, { phase: "failed", reason, error, receivedAtMs: 1 })) {
+      tally.unhealthy.add(`d${index}`, { outcome });
+    }
   }
   for (const { metadata } of view.deployments.values()) {
     view.deploymentTallies.set(resourceIdentity(metadata).uid, tally);
@@ -68,6 +75,17 @@ Deno.test("a held deployment is not urgent unless containers are down on many de
   const rollout = heldRollout("BrakeApplied");
   assertEquals((await reportOn({ ...FAILED, rollout }, "RolledBack")).codes, ["DeploymentHeld"]);
   assertEquals((await reportOn({ ...FAILED, rollout })).codes, ["DeploymentFailing!", "DeploymentHeld"]);
+});
+
+Deno.test("devices that are down stay urgent while they wait for a fix that has failed on the canary", async () => {
+  const counts = { targets: 20, ready: 0, failed: 1, pending: 19, waiting: 19, unhealthy: 20 };
+  const status = { ...READY, ...counts, rollout: heldRollout("CanaryFailed"), outageSince: ago(15 * MINUTE_MS) };
+  const { codes, findings: [finding] } = await reportOn(status);
+  assertEquals(codes, ["DeploymentFailing!", "DeploymentHeld"]);
+  assertEquals(finding?.what, "It is unhealthy on 20 of 20 devices");
+  assertEquals(finding?.command, "fleetctl deployment devices web --phase unhealthy");
+  assertEquals((await reportOn({ ...status, outageSince: ago(14 * MINUTE_MS) })).codes, ["DeploymentHeld"]);
+  assertEquals((await reportOn({ ...status, observedGeneration: 0 })).codes.at(0), "DeploymentFailing!");
 });
 
 Deno.test("status reports devices that have gone back to the previous workload, but not as urgent", async () => {

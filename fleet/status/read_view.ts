@@ -9,6 +9,7 @@ import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { REBOOT_V1 } from "../../contracts/reboot.ts";
+import { isUnhealthy } from "../deployments/health.ts";
 import { deploymentOutcome, foundReport } from "../deployments/reports.ts";
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { overdueLiveness, staleAtMs } from "../liveness.ts";
@@ -199,14 +200,18 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
   const identity = spec && workloadIdentity(spec);
   for (const { desired, deviceId, entry, status } of found) {
     if (entry === undefined) continue;
+    const [device, last] = [view.devices.get(deviceId), foundReport({ status })];
+    if (last !== undefined && device?.status?.liveness === "Online" && isUnhealthy(entry, last)) {
+      const { error, reason, receivedAtMs: atMs } = last;
+      tally.unhealthy.add(deviceId, { outcome: { kind: "failed", atMs, reason, error } });
+    }
     if (entry.identity !== identity) {
       // The device is waiting for its wave. Its report is about another workload, and says nothing about this workload.
-      tally.add(deviceId, { device: view.devices.get(deviceId) });
+      tally.add(deviceId, { device });
       continue;
     }
     const report = status.kind === "value" ? { ...status.value, receivedAtMs: status.receivedAtMs } : null;
-    const outcome = deploymentOutcome(entry, foundReport({ status }));
-    const device = view.devices.get(deviceId);
+    const outcome = deploymentOutcome(entry, last);
     tally.add(deviceId, { device, outcome });
     const isWaiting = outcome === undefined && desired.kind === "value" && device !== undefined;
     if (!isWaiting || report?.missed !== undefined) continue;

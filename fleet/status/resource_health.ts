@@ -117,7 +117,8 @@ function verdictOf(resource: JudgedResource): readonly [FindingCode | null, stat
     }
     case "FleetDeployment": {
       const state = deploymentState(resource);
-      return [DEPLOYMENT_VERDICTS[state], state];
+      const byHealth = resource.status?.unhealthy ? "DeploymentFailing" : null;
+      return [DEPLOYMENT_VERDICTS[state] ?? byHealth, state];
     }
     case "TaskRun": {
       const { failed = 0, incapable = 0, phase = "Planning", reason } = resource.status ?? {};

@@ -8,6 +8,7 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
+import { isOutage } from "../deployments/health.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { counted, kebab } from "../display/format.ts";
 import { logsCommand } from "../logs_command.ts";
@@ -26,10 +27,10 @@ import { deploymentObstacles, obstacles } from "./obstacle_findings.ts";
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
 /** Percentage of the attempts ended in that time above which failures are more than bad luck. */
 export const RELEASE_FAILING_PERCENT = 2;
-/** Percentage of a deployment's targets above which failures are urgent. */
-export const DEPLOYMENT_FAILING_PERCENT = 10;
-/** How long a deployment must be failing before it is urgent, in ms: devices retry by themselves. */
+/** How long a deployment's outage must last before it is urgent, in ms: devices retry by themselves. */
 export const DEPLOYMENT_FAILING_AFTER_MS = 15 * 60_000;
+
+const RETRIES = "Running containers stay up, and devices retry where that can help";
 
 export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   return [
@@ -92,57 +93,81 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
 
 function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs: number): Generator<Finding> {
   const { metadata: { creationTimestamp, name }, status } = deployment;
-  // Failures count while other devices are still being placed, as they do for the alert.
-  if (status === undefined || ["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return;
+  if (status === undefined) return;
   const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
-  const [logs] = (tally?.reasons() ?? [])
-    .flatMap(({ deviceId = "DEVICE", ...failure }) => logsCommand(deviceId, name, failure) ?? []);
-  const output = logs === undefined ? [] : [`See what it printed: ${logs}`];
-  const why = status.failed === 0 ? [] : [...failureLines(tally, status.lastError), ...output];
+  const failingSince = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
+  const outage = unhealthyFinding(deployment, view, failingSince, nowMs);
+  // The counts of progress are about another spec, or about none. Health does not depend on the spec.
+  if (["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return yield* outage ? [outage] : [];
+  const why = status.failed === 0 ? [] : causeLines(name, tally, status.lastError);
   const restored = restoredDevices(tally, view);
   const areAllRestored = restored > 0 && restored >= status.failed;
   // The operator counts a container that exits at its start as a crash, even if the previous container is back.
   const isOnlyRollback = areAllRestored && holdOn(deployment) === undefined && (status.rollout?.dying ?? 0) <= restored;
   const hold = isOnlyRollback ? undefined : holdFinding(deployment, view, why);
   if (hold !== undefined) yield hold;
-  const rolledBack = Math.min(status.failed, tally?.failedWith("RolledBack") ?? 0);
-  const failed = status.failed - rolledBack;
-  const since = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
-  const urgent = failed >= URGENT_DEVICES_MIN && 100 * failed > DEPLOYMENT_FAILING_PERCENT * status.targets &&
-    nowMs - Date.parse(since) >= DEPLOYMENT_FAILING_AFTER_MS;
-  // The hold's finding already gives the cause. But a hold does not restart containers, so urgent failures are still
-  // reported.
-  if (hold !== undefined && (hold.urgent || !urgent)) return;
+  // The hold's finding already gives the cause. But a hold does not restart containers, so an outage is still reported.
+  if (outage !== undefined && (hold === undefined || (outage.urgent && !hold.urgent))) yield outage;
+  if (hold !== undefined || outage !== undefined || status.failed === 0) return;
   const common = {
+    urgent: false,
     subject: `deployment/${name}`,
     why,
-    since,
+    since: failingSince,
     command: shell`fleetctl deployment devices ${name} --phase failed`,
   };
-  const targets = counted(status.targets, "device");
-  if (urgent || (failed > 0 && !areAllRestored)) {
-    // The count includes devices that were failing before the change, and devices that the change does not reach.
+  const devices = `${status.failed} of ${counted(status.targets, "device")}`;
+  const willRetry = status.failed > (tally?.failedWith("RolledBack") ?? 0);
+  if (willRetry && !areAllRestored) {
     const remedy = remedyHint(deployment, view, "unknown");
-    yield {
-      ...common,
-      code: "DeploymentFailing",
-      urgent,
-      what: `${status.failed} of ${targets} cannot run it`,
-      next: `Running containers stay up, and devices retry where that can help${remedy}`,
-    };
-  } else if (status.failed > 0) {
-    const remedy = remedyHint(deployment, view);
-    const retry = failed > 0 ? "try this one again after an hour at the earliest" : "do not try this one again";
-    yield {
-      ...common,
-      code: "DeploymentRolledBack",
-      urgent: false,
-      what: hasSucceeded(status.rollout)
-        ? `${status.failed} of ${targets} went back to an earlier workload`
-        : `${changeTitle(deployment)} was rolled back on ${status.failed} of ${targets}`,
-      next: `They run the previous workload, and ${retry}${remedy && `${remedy} everywhere`}`,
-    };
+    return yield { ...common, code: "DeploymentFailing", what: `${devices} cannot run it`, next: RETRIES + remedy };
   }
+  const remedy = remedyHint(deployment, view);
+  const retry = willRetry ? "try this one again after an hour at the earliest" : "do not try this one again";
+  yield {
+    ...common,
+    code: "DeploymentRolledBack",
+    what: hasSucceeded(status.rollout)
+      ? `${devices} went back to an earlier workload`
+      : `${changeTitle(deployment)} was rolled back on ${devices}`,
+    next: `They run the previous workload, and ${retry}${remedy && `${remedy} everywhere`}`,
+  };
+}
+
+/** @param failingSince Stands in for the start of an outage that an older operator has not recorded */
+function unhealthyFinding(
+  deployment: FleetDeployment,
+  view: FleetView,
+  failingSince: string,
+  nowMs: number,
+): Finding | undefined {
+  const { metadata, metadata: { name }, status } = deployment;
+  const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
+  // An older operator does not count health, so the reports are counted here. A failed device whose report could not be
+  // read is taken to be unhealthy.
+  const unread = Math.max(0, (status?.failed ?? 0) - (tally?.failed.size ?? 0));
+  const unhealthy = status?.unhealthy ?? (tally?.unhealthy.size ?? 0) + unread;
+  if (status === undefined || unhealthy === 0) return undefined;
+  const since = status.outageSince ?? (status.failed > 0 ? failingSince : instantOf(tally?.unhealthy.failed.firstMs));
+  // The change may have failed on the same devices, and then that tally knows what they have in common.
+  const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
+  return {
+    code: "DeploymentFailing",
+    urgent: isOutage(unhealthy, status.targets) && nowMs - Date.parse(since ?? "") >= DEPLOYMENT_FAILING_AFTER_MS,
+    subject: `deployment/${name}`,
+    what: `It is unhealthy on ${unhealthy} of ${counted(status.targets, "device")}`,
+    why: causeLines(name, causes, status.lastError),
+    since,
+    // The count includes devices that were failing before the change, and devices that the change has not reached.
+    next: RETRIES + remedyHint(deployment, view, "unknown"),
+    command: shell`fleetctl deployment devices ${name} --phase unhealthy`,
+  };
+}
+
+function causeLines(name: string, tally: Tally | undefined, fallback: string | undefined): string[] {
+  const [logs] = (tally?.reasons() ?? [])
+    .flatMap(({ deviceId = "DEVICE", ...failure }) => logsCommand(deviceId, name, failure) ?? []);
+  return [...failureLines(tally, fallback), ...logs === undefined ? [] : [`See what it printed: ${logs}`]];
 }
 
 /** How many of the failed devices are online, and have gone back to their previous containers. */

@@ -10,6 +10,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   DEPLOYMENT_PHASE_NAMES,
   deploymentDeviceColumns,
+  isCountedAs,
   targetsOfDeployment,
 } from "../../fleet/deployments/device_list.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
@@ -68,7 +69,7 @@ export async function deploymentDevicesCommand(options: DevicesOptions, context:
   }
   const targets = targetsOfDeployment(deployment, found, devices, await awaitedSecrets(deployment, fleet))
     .map((target) => ({ ...target, device: devices.get(target.deviceId) }))
-    .filter(({ device, state }) => isSelected(device, selector) && (phase === "targets" || phase === state));
+    .filter((target) => isSelected(target.device, selector) && isCountedAs(target, phase));
   return await printTargets(targets, options, context, {
     envelope: { deployment: name, generation },
     item: ({ deviceId, state, desiredGeneration, status }) => (

@@ -147,6 +147,16 @@ Deno.test("deployments are listed, described and watched", async () => {
   assertEquals(await watching, 0);
 });
 
+Deno.test("deployment devices lists the online devices that are unhealthy, whichever workload they have", async () => {
+  const fleet = await sampleFleet();
+  const uid = await fleet.uidOf("web");
+  await tell(fleet, "device-1", uid, 2);
+  await say(fleet, "device-1", uid, { phase: "failed", reason: "ContainerUnhealthy" });
+  await say(fleet, "device-2", uid, { phase: "failed", reason: "ImageUnavailable", healthy: true });
+  await say(fleet, "device-3", uid, { phase: "failed", reason: "ContainerUnhealthy" });
+  assertEquals((await devices(fleet, { phase: "unhealthy", output: "name" })).out, "device/device-1\n");
+});
+
 Deno.test("deployment devices lists the devices in a phase, with their reports", async () => {
   const fleet = await sampleFleet();
   const all = await devices(fleet);

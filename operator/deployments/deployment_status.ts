@@ -8,6 +8,7 @@ import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
+import { nextOutageSince } from "../../fleet/deployments/health.ts";
 import { removalConditions } from "../../fleet/removal_advice.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
@@ -29,12 +30,15 @@ export function nextDeploymentStatus(
   facts: DeploymentStatusFacts,
 ): FleetDeploymentStatus {
   const { counts: { targets, ready, failed, pending, waiting }, generation, nowMs } = facts;
+  const { isUnderWay = false, unhealthy = 0 } = facts;
   return defined({
     targets,
     ready,
     failed,
     pending,
     waiting: waiting || undefined,
+    unhealthy: unhealthy || undefined,
+    outageSince: nextOutageSince(previous, { unhealthy, targets, isUnderWay, nowMs }),
     lastError: facts.tally?.lastError,
     secretProblems: facts.secretProblems,
     window: facts.window,

@@ -148,7 +148,19 @@ function deployments({ deployments: { deployments, surveys } }: FleetState): str
     const states = { ready, failed: tally.count("failed"), rolled_back: tally.count("rolledBack"), pending };
     return targets === 0 ? [] : byState({ deployment: name }, states);
   });
-  return [gauge("deployment_devices", "A deployment's targets by state.", samples), ...rollouts("deployment", active)];
+  const unhealthy = known.flatMap(({ name }): Sample[] => {
+    const survey = surveys.get(name);
+    return survey?.counts.targets ? [[{ deployment: name }, survey.unhealthy]] : [];
+  });
+  return [
+    gauge("deployment_devices", "A deployment's targets by state.", samples),
+    gauge(
+      "deployment_unhealthy_devices",
+      "A deployment's online targets whose containers do not run or fail their checks, whichever workload they have.",
+      unhealthy,
+    ),
+    ...rollouts("deployment", active),
+  ];
 }
 
 function runs({ nowMs, tasks }: FleetState): string[] {

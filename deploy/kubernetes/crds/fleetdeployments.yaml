@@ -1027,6 +1027,20 @@ spec:
                   format: int64
                   minimum: 0
                   maximum: 9007199254740991
+                unhealthy:
+                  description: Online targets whose containers do not run or fail their checks, whichever workload they have.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                outageSince:
+                  description: Since when at least 3 targets, and over 10%, have been unhealthy. A UTC time such as
+                    2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
                 lastError:
                   description: Latest error of any target, with the device's id. Text, up to 1024 characters.
                   type: string

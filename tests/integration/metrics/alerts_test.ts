@@ -198,7 +198,7 @@ fires("DeploymentFailing", 16, "containers do not start", async (fleet) => {
   for (const { id } of await fleet.addIdleDevices(3)) fleet.world.workloads(id, { outcome: () => "failed" });
   await fleet.world.deployment("web");
   await fleet.startOperator();
-  await fleet.world.untilDeployment("web", { failed: 3 });
+  await fleet.world.untilDeployment("web", { failed: 3, unhealthy: 3 });
 });
 
 fires("RemovalPending", 2, "a misspelt group leaves a running deployment without targets", async (fleet) => {

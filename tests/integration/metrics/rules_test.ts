@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { DEPLOYMENT_FAILING_PERCENT } from "../../../fleet/deployments/health.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../../fleet/devices/advice.ts";
 import { URGENT_DEVICES_MIN } from "../../../fleet/rollout/tally.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "../../../fleet/status/control_plane_findings.ts";
@@ -9,11 +10,7 @@ import {
   QUARANTINED_URGENT_MIN,
 } from "../../../fleet/status/fleet_findings.ts";
 import { RELEASE_STUCK_AFTER_MS } from "../../../fleet/status/obstacle_findings.ts";
-import {
-  DEPLOYMENT_FAILING_AFTER_MS,
-  DEPLOYMENT_FAILING_PERCENT,
-  RELEASE_FAILING_PERCENT,
-} from "../../../fleet/status/rollout_findings.ts";
+import { DEPLOYMENT_FAILING_AFTER_MS, RELEASE_FAILING_PERCENT } from "../../../fleet/status/rollout_findings.ts";
 import { REBOOTS_OVERDUE_URGENT_MIN, SCHEDULE_LATE_AFTER_MS } from "../../../fleet/status/task_findings.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { DEPLOY, RULES, runTool } from "../../../testing/servers/prometheus/promtool.ts";
