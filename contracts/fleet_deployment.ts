@@ -46,6 +46,10 @@ export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
     "The digest of one workload that does not wait for the window, as 'fleetctl deployment skip-window' sets it.",
     optional(shortText),
   ),
+  skipWindowForValuesBefore: described(
+    "Secrets and labels that were edited up to this time do not wait for the window. 'skip-window' sets it too.",
+    optional(instant),
+  ),
   acknowledgedHold: described(
     "Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. " +
       "The id in the Stalled condition, such as removal-7, confirms a pending removal of its containers.",
@@ -70,8 +74,15 @@ export type FleetDeploymentSpec = {
     readonly timeZone?: string;
   };
   readonly skipWindowFor?: string;
+  readonly skipWindowForValuesBefore?: string;
   readonly acknowledgedHold?: string;
 };
+
+/**
+ * A `startBy` that has always passed. The operator writes it when it cannot tell whether the device's containers serve:
+ * the device may install the entry, but replaces containers for it only if they fail.
+ */
+export const EXPIRED_START_BY = "1970-01-01T00:00:00.000Z";
 
 /** Decodes the status of a deployment: counts and one bounded error, never a list of devices. */
 export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({

@@ -71,6 +71,7 @@ pure("FleetDeployment validates every field", () => {
     acknowledgedHold: "id",
     window: { days: ["Sat"], start: "22:00", end: "02:00", timeZone: "Europe/Berlin" },
     skipWindowFor: "0123456789ab",
+    skipWindowForValuesBefore: "2026-06-01T12:00:00.000Z",
   };
   assertStrictDecoder(
     fleetDeploymentSpec,

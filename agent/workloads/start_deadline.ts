@@ -4,12 +4,16 @@
  *
  * @module
  */
+import { EXPIRED_START_BY } from "../../contracts/fleet_deployment.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 import type { HeldEntry } from "./desired_state.ts";
 import type { DeploymentRecord } from "./kept_workloads.ts";
 import type { ChangePlan } from "./plan_change.ts";
 
-/** The device's own rollback, a switch that has begun, and a fix for containers that fail are never too late. */
+/**
+ * The device's own rollback and a switch that has begun are never too late. Failing containers lift no deadline that a
+ * window has set, or one spell of ill health would start the change at noon. The operator sends a fix without one.
+ */
 export function hasMissedWindow(
   change: ChangePlan,
   entry: HeldEntry | undefined,
@@ -17,7 +21,8 @@ export function hasMissedWindow(
   serverNowMs: number,
 ): boolean {
   if (entry?.startBy === undefined || change.isGoingBack || change.isResumed) return false;
-  return record?.current?.wasHealthy !== false && serverNowMs >= Date.parse(entry.startBy);
+  if (entry.startBy === EXPIRED_START_BY) return record?.current?.wasHealthy !== false;
+  return serverNowMs >= Date.parse(entry.startBy);
 }
 
 /** The status of a change that is too late. A failure of an earlier try stays in view. */

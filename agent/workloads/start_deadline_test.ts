@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
+import { EXPIRED_START_BY } from "../../contracts/fleet_deployment.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
 
@@ -46,4 +47,19 @@ Deno.test("a change whose download ends after the window waits for the next one,
     world.desire([{ ...NEW, startBy: inMs(world, 30_000) }]);
     await world.until("it has switched", () => viewOf(world)?.phase === "ready");
     assertEquals(viewOf(world)?.missed, undefined);
+  }));
+
+Deno.test("a crash starts no change that has missed its window, unless the operator has left that to the device", () =>
+  WorkloadWorld.use(async (world) => {
+    await install(world);
+    const [id = "", startBy] = [world.engine.all[0]?.id, inMs(world, -1)];
+    world.engine.registry.set(NEW_IMAGE, "image");
+    world.desire([{ ...NEW, startBy }]);
+    await world.until("it is too late", () => viewOf(world)?.missed === startBy);
+    world.engine.exit(id, 1);
+    await world.clock.advance(90_000);
+    assertEquals([viewOf(world)?.missed, world.engine.all.map(({ id }) => id)], [startBy, [id]]);
+
+    world.desire([{ ...NEW, startBy: EXPIRED_START_BY }]);
+    await world.until("it has switched", () => viewOf(world)?.phase === "ready", 60_000);
   }));

@@ -14,9 +14,11 @@ export function windowFields({ spec, status }: FleetDeployment): Field[] {
   if (spec.window === undefined) return [];
   const { days, end, start, timeZone = "each device's time zone" } = spec.window;
   const skipped = spec.skipWindowFor === workloadVersion(spec.podmanV0) ? "; skipped for this workload" : "";
+  const valuesBefore = status?.valueChange && spec.skipWindowForValuesBefore;
   const waits = status?.window;
   return [
     ["Window", `${days?.join(", ") ?? "daily"} ${start} to ${end} in ${timeZone}${skipped}`],
+    ["Skipped for", valuesBefore && `secrets and labels edited up to ${valuesBefore}`],
     ["Next window", waits && joined(openingLines(waits), "; ")],
     [
       "Downloaded",

@@ -17,19 +17,20 @@
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceEntry, StagedEntry } from "../../contracts/deployment_rollout.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
+import { EXPIRED_START_BY } from "../../contracts/fleet_deployment.ts";
 import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import { assignEntry, type Assignment } from "../deployments/assignment.ts";
 import { entryContent } from "../deployments/entries.ts";
 import { changedAtMs, entryState, hasAnswered } from "../deployments/reports.ts";
 import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
-import { isSuspectUnproven } from "../deployments/standing.ts";
+import { isSuspectUnproven, suspectOf } from "../deployments/standing.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins } from "../secrets/device_values.ts";
 import type { Opening } from "../../lib/window_times.ts";
+import { skipsWindowForValues } from "./skipping.ts";
 import {
   canStart,
-  EXPIRED,
   mayStillServe,
   missedPart,
   needsWindow,
@@ -113,10 +114,10 @@ function changed(given: Assignment, { deployment, missed, openUntil, view }: Sit
   }
   const mustWait = needsWindow(deployment, view, content);
   if (mustWait && openUntil === undefined) return undefined;
-  // An agent ignores the deadline unless it has containers that run well.
+  // An agent ignores the deadline if it has no containers, and an expired one also if its containers fail.
   const { skipWindowFor, window } = deployment.resource.spec;
   const mayReplace = mayStillServe(view) && window !== undefined && skipWindowFor !== content.version;
-  const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED : undefined;
+  const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED_START_BY : undefined;
   return { ...given, put: defined({ ...given.put, startBy }) };
 }
 
@@ -155,11 +156,14 @@ function nextDeadline(entry: DeviceEntry, situation: Situation): string | undefi
     return needsWindow(deployment, view, entry) ? openUntil ?? startBy : undefined;
   }
   if (state !== "open") return startBy;
-  if (spec.window === undefined || spec.skipWindowFor === entry.version) return undefined;
+  const isSkipped = suspectOf(deployment, entry) === "values"
+    ? skipsWindowForValues(deployment, view, entry.values)
+    : spec.skipWindowFor === entry.version;
+  if (spec.window === undefined || isSkipped) return undefined;
   const isClosed = (windowOf(spec, view.device, nowMs)?.opensMs ?? Infinity) > nowMs;
   // Somebody has moved the window while the device was downloading.
-  const wasCutShort = isClosed && Date.parse(startBy ?? EXPIRED) > nowMs;
-  return openUntil ?? (wasCutShort ? EXPIRED : startBy);
+  const wasCutShort = isClosed && Date.parse(startBy ?? EXPIRED_START_BY) > nowMs;
+  return openUntil ?? (wasCutShort ? EXPIRED_START_BY : startBy);
 }
 
 function hasTurnAgain({ deployment, missed: part = "version", standing, view }: Situation): boolean {

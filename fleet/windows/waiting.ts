@@ -8,7 +8,7 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import { EXPIRED_START_BY, type FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import { recover } from "../deployments/recovery.ts";
 import { isBroken, type Report, reportedVersion } from "../deployments/reports.ts";
@@ -16,7 +16,7 @@ import { deploymentChange, type Part, type StagedDeployment, type WorkloadView }
 import {
   contentName,
   type DeploymentStanding,
-  isFailing,
+  isBrokenByChange,
   ranWell,
   standingOf,
   suspectOf,
@@ -25,9 +25,7 @@ import { valuesFor, valuesWith } from "../deployments/values.ts";
 import { wasAbsentDuring } from "../devices/absences.ts";
 import { isCanary, SITE_LABEL, type Target } from "../rollout/target.ts";
 import { isTimeZone, type Opening, openingAt, openingBefore } from "../../lib/window_times.ts";
-
-/** A `startBy` that has always passed: the device may install the entry, but replaces no containers for it. */
-export const EXPIRED = new Date(0).toISOString();
+import { skipsWindowForValues } from "./skipping.ts";
 
 /** A device that may take a change only in its window. */
 export interface Wait {
@@ -67,7 +65,7 @@ export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadVi
   const view = recover(deployment, stored);
   const { entry, report } = view;
   if (entry === undefined || stored.entry !== undefined) return view;
-  const startBy = report?.missed ?? (deployment.resource.spec.window && EXPIRED);
+  const startBy = report?.missed ?? (deployment.resource.spec.window && EXPIRED_START_BY);
   if (startBy === undefined) return view;
   const limited = { document: { ...entry.document, startBy }, stored: { ...entry.stored, startBy } };
   return { ...view, entry: { ...entry, ...limited } };
@@ -83,8 +81,17 @@ function isFirstInstall({ entry, unknown }: WorkloadView): boolean {
   return entry === undefined && unknown === undefined;
 }
 
-function hasFailed(deployment: StagedDeployment, view: WorkloadView): boolean {
-  return view.report?.phase === "failed" || isFailing(deployment, view);
+/**
+ * Whether the device needs a fix at once: a change that is not stable has broken it, or it could not even try to run its
+ * containers. Trouble with a stable version does not count, or one spell of ill health would bring a change at noon.
+ */
+function needsFix(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return couldNotTry(view) || isBrokenByChange(deployment, view);
+}
+
+/** Such as for want of an image or a secret. */
+function couldNotTry({ report }: WorkloadView): boolean {
+  return report?.phase === "failed" && !isBroken(report);
 }
 
 /**
@@ -92,14 +99,14 @@ function hasFailed(deployment: StagedDeployment, view: WorkloadView): boolean {
  * first install may not be one. And a failed download hides whether the old containers serve or crash.
  */
 export function mayStillServe(view: WorkloadView): boolean {
-  return isFirstInstall(view) || (view.report?.phase === "failed" && !isBroken(view.report));
+  return isFirstInstall(view) || couldNotTry(view);
 }
 
 /** Whether the device may switch to this content only in its window. */
 export function needsWindow(deployment: StagedDeployment, view: WorkloadView, { values, version }: Content): boolean {
   const { skipWindowFor, window } = deployment.resource.spec;
   const { entry, report } = view;
-  if (window === undefined || isFirstInstall(view) || hasFailed(deployment, view)) return false;
+  if (window === undefined || isFirstInstall(view) || needsFix(deployment, view)) return false;
   const isRunning = report?.phase === "ready" && reportedVersion(report, [entry]) === version;
   if (isRunning && report.values === values) return false;
   const missed = missedPart(deployment, view);
@@ -107,7 +114,8 @@ export function needsWindow(deployment: StagedDeployment, view: WorkloadView, { 
     return skipWindowFor !== version && !isReturn(deployment, view, version);
   }
   if (missed === undefined && entry.values === values) return false;
-  return !ranWell(deployment, view).includes(contentName(version, values));
+  if (ranWell(deployment, view).includes(contentName(version, values))) return false;
+  return !skipsWindowForValues(deployment, view, values);
 }
 
 /** A version that has become stable in another time zone is still new to the devices that run an earlier one. */
@@ -146,7 +154,7 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   const isInside = canStart(deployment, view, nowMs);
   const hasZone = windowOf(spec, view.device, nowMs) !== undefined;
   // Closing the gate takes back an entry that an offline device never got. An older agent would start it at any hour.
-  const hasDeadline = (view.entry?.document.startBy ?? EXPIRED) !== EXPIRED;
+  const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
   const restated = (part: Part): Target | undefined => {
     const sent = standing[part];
@@ -157,7 +165,7 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
       return target.stage === "due" && hasDeadline && !isInside ? { ...target, isOutsideWindow: true } : target;
     }
     // The canaries may have to wait for their window, but the fix for a failed device must not wait with them.
-    if (hasFailed(deployment, view)) return { ...target, skipsCanaries: true };
+    if (needsFix(deployment, view)) return { ...target, skipsCanaries: true };
     if (!needs[part] || isInside) return target;
     const outside = { ...target, isOutsideWindow: true, slot: undefined };
     if (hasZone) return { ...outside, stage: "waiting" };

@@ -72,6 +72,7 @@ export const KIND_RULES: { readonly [K in ResourceKind]: KindRules<SpecOf[K]> } 
         paused: stored?.paused,
         acknowledgedHold: stored?.acknowledgedHold,
         skipWindowFor: stored?.skipWindowFor,
+        skipWindowForValuesBefore: stored?.skipWindowForValuesBefore,
       }),
     specProblems: ({ podmanV0, window }, path) =>
       [workloadProblems, packedFileProblems].flatMap((find) => find(podmanV0, `${path}.podmanV0`))

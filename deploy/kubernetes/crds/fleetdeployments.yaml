@@ -981,6 +981,14 @@ spec:
                   type: string
                   maxLength: 128
                   pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                skipWindowForValuesBefore:
+                  description: Secrets and labels that were edited up to this time do not wait for the window. 'skip-window' sets it too.
+                    A UTC time such as 2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
                 acknowledgedHold:
                   description: Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. The id
                     in the Stalled condition, such as removal-7, confirms a pending removal of its containers. One line

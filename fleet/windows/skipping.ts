@@ -1,0 +1,37 @@
+/**
+ * What `skip-window` lets through: one workload, and the secrets and labels that were edited before it was run.
+ *
+ * @module
+ */
+import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
+import { valuesDigest } from "../../contracts/secrets.ts";
+import type { StagedDeployment, WorkloadView } from "../deployments/rollout.ts";
+import { valuesFor } from "../deployments/values.ts";
+import { changesBetween, memberOf, type ValueSource } from "../secrets/device_values.ts";
+
+/** @param values The digest of the values that the device would switch to */
+export function skipsWindowForValues(
+  deployment: StagedDeployment,
+  { entry, source }: WorkloadView,
+  values: string | undefined,
+): boolean {
+  const { skipWindowForValuesBefore: before } = deployment.resource.spec;
+  if (before === undefined || entry === undefined || source === undefined) return false;
+  const { latest } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
+  if (valuesDigest(latest) !== values) return false;
+  const changes = changesBetween(entry.document.values, latest, source);
+  // The device was sent these values and has yet to start them. They are at least as old as the round that sent them.
+  if (changes.length === 0) return (entry.round ?? Infinity) <= Date.parse(before);
+  // Only a secret records when it was set. Any other edit is as old as the round that rolls it out.
+  const roundMs = deployment.records.values?.round?.id ?? Infinity;
+  return changes.every(({ name, version }) => (setAtMs(entry, source, name, version) ?? roundMs) <= Date.parse(before));
+}
+
+/** Undefined for a label or a removal, and if the device gets this version because it has joined another group. */
+function setAtMs({ document }: DeviceEntry, { catalog }: ValueSource, name: string, version = ""): number | undefined {
+  const record = catalog.ofVersion(version);
+  const held = catalog.ofVersion(memberOf(document.values?.secrets, name) ?? "");
+  const isOfOtherGroup = record?.group !== undefined && held !== undefined && held !== record;
+  const setAt = record?.versions[0]?.setAt;
+  return setAt === undefined || isOfOtherGroup ? undefined : Date.parse(setAt);
+}
