@@ -16,6 +16,7 @@ import type { FleetAccess, History } from "../../fleet/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind } from "../../fleet/resource_store.ts";
+import { readChangesOfSample } from "../../fleet/status/change_sample.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import {
   readControlPlaneState,
@@ -174,6 +175,7 @@ export class Visit {
       this.#check("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
       this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
       this.#check("deaths", (fleet) => readDeadlyRollouts(view, fleet)),
+      this.#check("changes", (fleet) => readChangesOfSample(view, fleet)),
       this.#check("images", (fleet) => readImages(view, fleet)),
       this.#check("undo", (fleet) => readUndoable(view, fleet)),
       this.#check("pauses", (fleet) => readPauses(view, fleet)),

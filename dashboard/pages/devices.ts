@@ -4,6 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
+import { usuallyBackByMs } from "../../fleet/devices/absences.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import { deviceSearch } from "../../fleet/devices/search.ts";
 import { type CellValue, type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
@@ -32,7 +33,7 @@ export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, 
   ["retired", "retired", "idle"],
 ];
 
-const CONTACTS = ["Online", "Silent", "Never seen"] as const;
+const CONTACTS = ["Online", "Off as usual", "Silent", "Never seen"] as const;
 
 const FILTERS = ["q", "state", "liveness", "containers", "unpatched", "finding"];
 /** The findings that a device's liveness or state shows. */
@@ -93,9 +94,11 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
 }
 
 /** Retired devices are in none of the fleet's liveness counts. */
-function contactOf({ spec, status }: Device): (typeof CONTACTS)[number] | undefined {
+function contactOf({ spec, status }: Device, nowMs: number): (typeof CONTACTS)[number] | undefined {
   if (spec.retired !== undefined) return undefined;
-  return status?.liveness === "Online" ? "Online" : status && isSilent(status) ? "Silent" : "Never seen";
+  if (status?.liveness === "Online") return "Online";
+  if (status === undefined || !isSilent(status)) return "Never seen";
+  return nowMs < (usuallyBackByMs(status) ?? 0) ? "Off as usual" : "Silent";
 }
 
 export async function devicesPage(visit: Visit): Promise<Page> {
@@ -112,7 +115,8 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const withImage = image === undefined ? undefined : await visit.imageUsers(image);
   const found = all.filter((device) =>
     (withImage?.has(device.metadata.name) ?? true) &&
-    (!state || agentState(device) === state) && (!liveness || contactOf(device) === liveness) && matches(device) &&
+    (!state || agentState(device) === state) && (!liveness || contactOf(device, visit.nowMs) === liveness) &&
+    matches(device) &&
     (!containers || containersOf(device, failed) === containers) &&
     (Number.isNaN(unpatchedSinceMs) || isUnpatchedSince(device, unpatchedSinceMs)) &&
     (!code || view.affectedBy(code).has(device.metadata.name))
@@ -156,14 +160,16 @@ function options(choices: readonly (readonly string[])[], chosen = ""): Content 
 }
 
 function sitesPage(visit: Visit): Page {
-  const sites = visit.live.view.counts.sites().sort((a, b) => b.silent + b.failed - a.silent - a.failed);
+  const trouble = ({ failed, offAsUsual, silent }: SiteCounts) => failed + silent - offAsUsual;
+  const sites = visit.live.view.counts.sites(visit.nowMs).sort((a, b) => trouble(b) - trouble(a));
   const { pager, rows } = paged(visit, sites);
   const list = table<SiteCounts>(
     "Sites",
     [
       { title: "SITE", cell: ({ site }) => site || '""' },
       numberColumn("DEVICES", ({ devices }) => devices),
-      numberColumn("SILENT", ({ silent }) => silent, "busy"),
+      numberColumn("OFF AS USUAL", ({ offAsUsual }) => offAsUsual),
+      numberColumn("SILENT", ({ offAsUsual, silent }) => silent - offAsUsual, "busy"),
       numberColumn("FAILED", ({ failed }) => failed, "bad"),
     ],
     rows,

@@ -45,9 +45,10 @@ export async function nowPage(visit: Visit): Promise<Page> {
     omitted(findings.length - SHOWN_MAX.findings),
   ];
   const title = titleOf(visit, report);
+  const off = report.offAsUsual === 0 ? "" : `, ${number(report.offAsUsual)} off at their usual hours`;
   const online = report.devices === 0
     ? `A device appears in the fleet when its agent first reports. ${IF_IT_HAD_DEVICES}.`
-    : `${number(report.liveness.Online)} of ${amount(report.devices, "device")} online.`;
+    : `${number(report.liveness.Online)} of ${amount(report.devices, "device")} online${off}.`;
   const lead = [
     later.length > 0 &&
     [
@@ -108,13 +109,18 @@ async function underWay(visit: Visit, { at, underWay }: Report): Promise<Content
 
 type Share = readonly [text: string, style: string, count: number, query: Record<string, string>];
 
-function fleetPanel({ live: { states, view } }: Visit, { devices, liveness }: Report, failing: number): Content {
+function fleetPanel(
+  { live: { states, view } }: Visit,
+  { devices, liveness, offAsUsual }: Report,
+  failing: number,
+): Content {
   return view.devices.size > 0 && panel(
     "The fleet",
     shares(AGENT_STATES.map(([state, text, style]) => [text, style, states.get(state) ?? 0, { state }])),
     shares([
       ["online", "good", liveness.Online, { liveness: "Online" }],
-      ["silent", "busy", view.counts.silent, { liveness: "Silent" }],
+      ["off as usual", "idle", offAsUsual, { liveness: "Off as usual" }],
+      ["silent", "busy", view.counts.silent - offAsUsual, { liveness: "Silent" }],
       ["never seen", "idle", devices - liveness.Online - view.counts.silent, { liveness: "Never seen" }],
     ]),
     view.deployments.size > 0 && shares([
@@ -141,9 +147,10 @@ function shares(all: readonly Share[]): Content {
 }
 
 function sitesPanel({ sites }: Report): Content {
-  const trouble = ({ devices, failed, silent }: SiteCounts) => Math.max(failed, silent) / devices;
-  const text = ({ devices, failed, silent }: SiteCounts) =>
-    `${number(silent)} silent, ${number(failed)} failed of ${number(devices)}`;
+  const trouble = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
+    Math.max(failed, silent - offAsUsual) / devices;
+  const text = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
+    `${number(silent - offAsUsual)} silent, ${number(failed)} failed of ${number(devices)}`;
   const worstFirst = sites.toSorted((a, b) => trouble(b) - trouble(a));
   const tiles = worstFirst.slice(0, SHOWN_MAX.siteTiles).map((site) => {
     const [style, sign] = trouble(site) > 0.5 ? ["bad", "✕"] : trouble(site) > 0.1 ? ["busy", "!"] : ["idle", ""];

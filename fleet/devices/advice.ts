@@ -15,6 +15,7 @@ import type { Advice } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, joined, withCause, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
+import { usuallyBackByMs } from "./absences.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
 import { extraSilenceMs } from "../liveness.ts";
 import { hostLogCommand } from "../logs_command.ts";
@@ -64,6 +65,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
       ])
     ),
     silence(status, details),
+    changedBeforeSilence(details),
     startup(status, name),
     restarting(status, name),
     failedUpgrade(status, details),
@@ -144,6 +146,13 @@ function silence(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Adv
     ]);
   }
   if (status.liveness !== "Stale") return undefined;
+  const backByMs = usuallyBackByMs(status);
+  if (backByMs !== undefined && nowMs < backByMs) {
+    return advise(
+      "OffAsUsual",
+      `The device is off at its usual hours, and should be back within ${age(backByMs - nowMs)}; ${seen}`,
+    );
+  }
   const what = extraSilenceMs(status) > 0
     ? "The device is overdue, even for a metered link"
     : `The device has missed more than ${STALE_AFTER_HEARTBEATS} heartbeats`;
@@ -152,6 +161,18 @@ function silence(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Adv
     "otherwise check its power and connection; containers keep running offline, and it catches up when it reconnects",
     "on the device: systemctl status fleet-agent",
   ]);
+}
+
+function changedBeforeSilence({ recentChanges = [] }: DeviceDetails): Advice | undefined {
+  if (recentChanges.length === 0) return undefined;
+  const changes = recentChanges.map(({ beforeMs, title }) => `${title} (${age(beforeMs)} before)`);
+  return advise(
+    "ChangedBeforeSilence",
+    `Before it fell silent, the device installed ${changes.join(", and earlier ")}`,
+    [
+      "see whether other devices fell silent after the same change: fleetctl status",
+    ],
+  );
 }
 
 const STARTUP_STEPS: Readonly<Partial<Record<ReadinessStep, readonly string[]>>> = {

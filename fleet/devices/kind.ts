@@ -34,13 +34,14 @@ import {
   deploymentFailures,
   RESTARTS_COLUMN,
 } from "./containers.ts";
-import { deviceProblems } from "./health.ts";
+import { deviceProblems, isSilent } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
 import { type Heard, overdueLiveness } from "../liveness.ts";
 import { isPlacedOn } from "../placement.ts";
 import { hostColumn, machineColumns, machineSection } from "./inventory.ts";
 import { meteringCell } from "./metering.ts";
 import { patchedColumn } from "./patching.ts";
+import { DeploymentPasts, readRecentChanges } from "./recent_changes.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
 
 export const DEVICE_KIND: KindDefinition<Device> = {
@@ -208,7 +209,10 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
   ]);
   const device = withCurrentLiveness(stored, heard.found.get(name), nowMs);
   const reports = { heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades };
-  const details = { device, ...reports, ...await readRollouts(stored, fleet), nowMs };
+  const recentChanges = device.status && isSilent(device.status)
+    ? await readRecentChanges(device, deployments.found, new DeploymentPasts(fleet), nowMs)
+    : [];
+  const details = { device, recentChanges, ...reports, ...await readRollouts(stored, fleet), nowMs };
   return {
     data: { device: stored, ...reportsData(details), restarts: restarts.found },
     blocks: [

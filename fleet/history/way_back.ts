@@ -6,8 +6,9 @@
  */
 import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { FleetAccess, Listing } from "../fleet_access.ts";
+import { type FleetAccess, type Listing, reportedValue } from "../fleet_access.ts";
 import type { StagedResource } from "../resource_store.ts";
+import { holdRule } from "../rollout/holds.ts";
 import { stableFromHistory } from "../rollout/migration.ts";
 import { type Content, contentOf, isSameVersion, versionOf } from "./content.ts";
 
@@ -78,12 +79,35 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
 export async function offersUndo(resource: StagedResource, fleet: FleetAccess): Promise<boolean> {
   // A secret or a label has changed, not the workload, so an undo of the deployment would not help.
   if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) return false;
-  const { rollout } = resource.status ?? {};
+  return await mayBeAtFault(resource, fleet) && (await readWayBack(resource, fleet)).lastGood !== undefined;
+}
+
+/** Whether devices have had trouble with the change that is being rolled out. */
+export async function mayBeAtFault(resource: StagedResource, fleet: FleetAccess): Promise<boolean> {
+  const { dying, hold, phase } = resource.status?.rollout ?? {};
   // The rollout has succeeded. Later problems are blamed on the devices, not on the version.
-  if (rollout?.phase === "Succeeded") return false;
+  if (phase === "Succeeded") return false;
   const failed = resource.kind === "AgentRelease"
     ? resource.status?.failed || resource.status?.rolledBack || resource.status?.lost
     : resource.status?.failed;
-  return Boolean(rollout?.hold || rollout?.dying || failed) &&
-    (await readWayBack(resource, fleet)).lastGood !== undefined;
+  if (dying || failed || holdRule(hold)?.isUrgent) return true;
+  // A rollout is also held if its devices are offline, or put the change off. An undo would not help those devices.
+  return hold?.device !== undefined && await hasStarted(hold.device, resource, fleet);
+}
+
+/** Whether a device's last report is about the change that is being rolled out. */
+async function hasStarted(deviceId: string, resource: StagedResource, fleet: FleetAccess): Promise<boolean> {
+  if (resource.kind === "AgentRelease") {
+    const upgrade = reportedValue(await fleet.upgradeStatus(deviceId));
+    return upgrade?.targetVersion === resource.spec.version && upgrade.phase !== "preparing";
+  }
+  const { uid } = resourceIdentity(resource.metadata);
+  const { entry, status } = (await fleet.deployments({ deviceId })).found.find((one) => one.deploymentId === uid) ?? {};
+  if (status?.kind !== "value") return false;
+  const { rollout, valueChange, workloadGeneration = Infinity } = resource.status ?? {};
+  const { generation = 0, values, version } = status.value;
+  if (valueChange !== undefined) {
+    return values === entry?.values && status.receivedAtMs >= Date.parse(rollout?.startedAt ?? "");
+  }
+  return version === undefined ? generation >= workloadGeneration : version === versionOf(resource.spec);
 }

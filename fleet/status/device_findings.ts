@@ -23,12 +23,8 @@ interface Wording {
   readonly unless?: readonly FindingCode[];
 }
 
-const WORDING: Readonly<Record<DeviceProblemCode, Wording>> = {
-  DevicesSilent: {
-    what: "No heartbeat from",
-    next: "Each device catches up by itself when it reconnects",
-    unless: ["DevicesSilent", "SiteSilent"],
-  },
+/** Silent devices are left to `fleet_findings.ts`, which knows about sites and usual hours. */
+const WORDING: Readonly<Record<Exclude<DeviceProblemCode, "DevicesSilent">, Wording>> = {
   ReportsUnreadable: {
     what: "The operator cannot read the reports of",
     next: "What is shown about them may be out of date; if their agent is newer, upgrade fleet-operator",
@@ -115,7 +111,7 @@ const WORDING: Readonly<Record<DeviceProblemCode, Wording>> = {
 
 /** @param others Every other finding, so that no cause is reported twice */
 export function deviceFindings(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
-  const findings = DEVICE_PROBLEMS.flatMap((code): Finding[] => {
+  const findings = DEVICE_PROBLEMS.filter((code) => code !== "DevicesSilent").flatMap((code): Finding[] => {
     const { next, unless = [], what, why } = WORDING[code];
     const devices = view.affectedBy(code);
     if (devices.size === 0 || others.some((other) => unless.includes(other.code))) return [];

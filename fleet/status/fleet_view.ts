@@ -14,13 +14,14 @@ import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "../alarms.ts";
 import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
+import type { DeviceChange } from "../devices/recent_changes.ts";
 import { NAMED_DEVICES_MAX } from "../display/format.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";
 import type { StagedKind } from "../resource_store.ts";
 import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
 import { type Finding, silenceStanding } from "./finding.ts";
-import { FleetCounts } from "./fleet_counts.ts";
+import { FleetCounts, silentFromMs } from "./fleet_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 
 /** Something that a running operator would have done by now. */
@@ -55,7 +56,7 @@ export class FleetView {
   /** The UIDs of the tasks and schedules that the operator is too old to read. */
   tooNewForOperator: ReadonlySet<string> = new Set();
   controlPlane: ControlPlane = {};
-  /** The UIDs of the releases and deployments that are in trouble and have a rollback target. */
+  /** The UIDs of the releases and deployments whose change may be the cause of trouble, and can be undone. */
   undoable: ReadonlySet<string> = new Set();
   /** When each paused release or deployment was paused, by UID, if its history says so. */
   pausedAt: ReadonlyMap<string, string> = new Map();
@@ -64,6 +65,9 @@ export class FleetView {
    * resources.
    */
   deadly: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
+
+  /** What a sample of the silent and crashing devices installed shortly before, by device. */
+  recentChanges: ReadonlyMap<string, readonly DeviceChange[]> = new Map();
 
   /** Findings about tags that stand for several images. They are cached, because finding them needs every status. */
   imageFindings: readonly Finding[] = [];
@@ -77,6 +81,8 @@ export class FleetView {
   readonly #upgradingSinceMs = new Map<string, number>();
   /** Online devices, by when their credentials expire. */
   readonly #expiring = new Map<number, Set<string>>();
+  /** Silent devices, by {@link silentFromMs}. */
+  readonly #silent = new Map<number, Set<string>>();
 
   get devices(): ReadonlyMap<string, Device> {
     return this.#devices;
@@ -111,6 +117,17 @@ export class FleetView {
     return this.#expiring.get(this.counts.credentialsExpireAtMs ?? NaN)?.values().next().value;
   }
 
+  /** The devices whose silence counts from a time in this period, latest first. The caller takes as many as it needs. */
+  *silentBetween(fromMs: number, toMs: number): Generator<Device> {
+    const times = this.#silent.keys().filter((atMs) => atMs >= fromMs && atMs <= toMs).toArray();
+    for (const atMs of times.sort((a, b) => b - a)) {
+      for (const name of this.#silent.get(atMs) ?? []) {
+        const device = this.#devices.get(name);
+        if (device !== undefined) yield device;
+      }
+    }
+  }
+
   #count(device: Device, by: 1 | -1): void {
     const { metadata: { name }, spec, status } = device;
     const problems = deviceProblems(device);
@@ -120,15 +137,21 @@ export class FleetView {
     if (upgradingMs !== undefined && by > 0) this.#upgradingSinceMs.set(name, upgradingMs);
     else this.#upgradingSinceMs.delete(name);
     if (status === undefined || spec.retired !== undefined) return;
-    const change = by > 0 ? "add" : "delete";
     if (status.liveness === "Online" && status.credentialsExpireAt !== undefined) {
-      const atMs = new Date(status.credentialsExpireAt).setUTCMilliseconds(0);
-      const names = this.#expiring.get(atMs) ?? new Set();
-      names[change](name);
-      if (names.size === 0) this.#expiring.delete(atMs);
-      else this.#expiring.set(atMs, names);
+      listBySecond(this.#expiring, Date.parse(status.credentialsExpireAt), name, by);
     }
+    const fromMs = silentFromMs(status);
+    if (fromMs !== undefined) listBySecond(this.#silent, fromMs, name, by);
   }
+}
+
+/** Rounds as a `Timeline` does, so that a time from the counts finds its devices. */
+function listBySecond(lists: Map<number, Set<string>>, exactMs: number, name: string, by: 1 | -1): void {
+  const atMs = Math.floor(exactMs / 1_000) * 1_000;
+  const names = lists.get(atMs) ?? new Set();
+  names[by > 0 ? "add" : "delete"](name);
+  if (names.size === 0) lists.delete(atMs);
+  else lists.set(atMs, names);
 }
 
 /** The devices that share a problem. A report shows the first few by name, and gets them without sorting the rest. */

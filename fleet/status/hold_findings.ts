@@ -23,6 +23,7 @@ import { Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { setSecretCommand, wayBackOf } from "../secrets/advice.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
 import { namedBy } from "../secrets/device_values.ts";
+import { otherChangeLines } from "./change_lines.ts";
 import { areDownloadsFailing, type Finding, haveMostFailedWith, silenceLines, silenceStanding } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
@@ -90,11 +91,14 @@ export function remedyHint(resource: StagedResource, view: FleetView, cause: "ch
 /** Empty if there is no rollback target, or the change is not to blame. */
 function undoHint(resource: StagedResource, { undoable }: FleetView): string {
   const [{ kind, metadata, status }, wayBack] = [resource, valueWayBack(resource)];
-  if (hasSucceeded(status?.rollout)) return "";
-  if (wayBack !== undefined) return `; ${wayBack.text}`;
-  return undoable.has(metadata.uid)
-    ? `; '${shell`fleetctl ${WORDS[kind].noun} undo ${metadata.name}`}' rolls it back`
-    : "";
+  if (hasSucceeded(status?.rollout) || !undoable.has(metadata.uid)) return "";
+  return `; ${wayBack?.text ?? `'${shell`fleetctl ${WORDS[kind].noun} undo ${metadata.name}`}' rolls it back`}`;
+}
+
+export function isTarget(resource: StagedResource, device: Device): boolean {
+  return resource.kind === "AgentRelease"
+    ? device.status?.desiredRelease === resource.metadata.name
+    : isPlacedOn(resource, device);
 }
 
 /**
@@ -107,10 +111,7 @@ function silentTargetLines(resource: StagedResource, { devices }: FleetView): st
   for (const [name, device] of devices) {
     const { status } = device;
     if (status === undefined || (isSilent(status) && Date.parse(status.livenessSince) < startedMs)) continue;
-    const isTarget = resource.kind === "AgentRelease"
-      ? status.desiredRelease === resource.metadata.name
-      : isPlacedOn(resource, device);
-    if (isTarget) silence.add(name, silenceStanding(device));
+    if (isTarget(resource, device)) silence.add(name, silenceStanding(device));
   }
   return silenceLines(silence);
 }
@@ -126,6 +127,10 @@ export function holdFinding(
   const [hold, title, subject] = [holdOn(resource), changeTitle(resource), `${noun}/${name}`];
   const [proceed, undo] = [shell`fleetctl ${noun} proceed ${name}`, undoHint(resource, view)];
   const describe = shell`fleetctl describe ${noun} ${name}`;
+  // A crash counts against a workload or its values even after the container has recovered.
+  const staysHeld = resource.kind === "FleetDeployment"
+    ? `. A crash counts even after recovery; if its cause lay elsewhere, run '${shell`fleetctl deployment retry ${name}`}'`
+    : "";
   if (hold === undefined) {
     return !status?.rollout?.dying || hasSucceeded(status.rollout) ? undefined : {
       code: dying,
@@ -133,14 +138,20 @@ export function holdFinding(
       urgent: false,
       subject,
       what: `${title} may not work`,
-      why: [dyingText(status.rollout.dying), ...silentTargetLines(resource, view), ...failures],
+      why: [
+        dyingText(status.rollout.dying),
+        ...otherChangeLines(view, subject),
+        ...silentTargetLines(resource, view),
+        ...failures,
+      ],
       since: undefined,
-      next: `It does not count as a success until they recover${undo}`,
+      next: `It does not count as a success until they recover${undo}${staysHeld}`,
       command: shell`fleetctl ${noun} devices ${name}`,
     };
   }
   const common = { subject, since: conditionOf(resource, "Held")?.lastTransitionTime };
-  const why = [`${hold.reason}: ${hold.message}`, ...failures];
+  const changes = hasSucceeded(status?.rollout) ? [] : otherChangeLines(view, subject, hold.device);
+  const why = [`${hold.reason}: ${hold.message}`, ...changes, ...failures];
   const remedy = remedyHint(resource, view);
   const next = (forWaiting: string) => {
     const ending = `, or someone runs '${proceed}'${remedy}`;
@@ -180,7 +191,7 @@ export function holdFinding(
     why: why.toSpliced(1, 0, `One of them is ${hold.device}`, ...areSilent ? silentTargetLines(resource, view) : []),
     next: areSilent
       ? `No more devices get it until the silent devices report again; if they were only switched off, run '${proceed}'`
-      : "No more devices get it, but devices that have it keep it until you roll it back",
+      : "No more devices get it, but devices that have it keep it until you roll it back or apply a fix" + staysHeld,
     command: valueWayBack(resource)?.command ?? (undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`),
   };
 }
@@ -209,7 +220,7 @@ export function leftForDead(view: FleetView, nowMs: number, others: readonly Fin
       urgent,
       subject,
       what: `${content} ${version} has left ${devices} down`,
-      why: [`Still down since they installed it: ${someNames(dead)}`],
+      why: [`Still down since they installed it: ${someNames(dead)}`, ...otherChangeLines(view, subject, dead[0])],
       since: died.at,
       next: "No undo or other change reaches a device until it connects. Restart those that stay down, or repair " +
         `the ${kind === "AgentRelease" ? "agent" : "containers"} on site; hold or retire those that must wait`,

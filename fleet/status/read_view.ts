@@ -16,10 +16,11 @@ import { overdueLiveness, staleAtMs } from "../liveness.ts";
 import { isReportOutdated } from "../devices/sections.ts";
 import { type FleetAccess } from "../fleet_access.ts";
 import { explainChanges } from "../history/changes.ts";
-import { offersUndo } from "../history/way_back.ts";
+import { mayBeAtFault, offersUndo } from "../history/way_back.ts";
 import { STAGED } from "../kinds/staged.ts";
 import { lateFromMs } from "../tasks/history.ts";
 import { hasOperatorCapability, isUnseenReboot } from "../old_operator.ts";
+import { readChangesOfSample } from "./change_sample.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { imageFindings, mayImagesDiffer } from "./image_findings.ts";
 import { DEPLOYMENT_STUCK_AFTER_MS } from "./obstacle_findings.ts";
@@ -65,6 +66,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
     }
     problems.push(await readDeploymentTally(view, fleet, uid));
   }
+  problems.push(await readChangesOfSample(view, fleet));
   return { view, unchecked: [...new Set(problems)].filter((problem) => problem !== undefined) };
 }
 
@@ -90,7 +92,8 @@ async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): P
 export async function readUndoable(view: FleetView, fleet: FleetAccess): Promise<undefined> {
   const undoable = new Set<string>();
   for (const resource of [...view.releases.values(), ...view.deployments.values()]) {
-    if (await offersUndo(resource, fleet)) undoable.add(resource.metadata.uid);
+    const isOfValues = resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined;
+    if (await (isOfValues ? mayBeAtFault : offersUndo)(resource, fleet)) undoable.add(resource.metadata.uid);
   }
   view.undoable = undoable;
 }

@@ -17,6 +17,7 @@ import { releaseState } from "../releases/kind.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { isWithCanaries, unprovenState } from "../rollout/conditions.ts";
 import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
+import { installedBeforeMs } from "./change_lines.ts";
 import { withControlPlane } from "./control_plane_findings.ts";
 import { deviceFindings } from "./device_findings.ts";
 import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";
@@ -64,6 +65,8 @@ export interface StatusReport {
   readonly upcoming: readonly Upcoming[];
   readonly devices: number;
   readonly liveness: Readonly<Record<Liveness, number>>;
+  /** The devices that are not online because they are off at their usual hours. No finding reports them. */
+  readonly offAsUsual: number;
   readonly sites: readonly SiteCounts[];
 }
 
@@ -95,15 +98,15 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
       )
     ),
   ].filter(({ at }) => Date.parse(at) > nowMs);
-  const rank = ({ code, urgent }: Finding) => FINDING_CODES.indexOf(code) - (urgent ? FINDING_CODES.length : 0);
   return {
     at: new Date(nowMs).toISOString(),
-    findings: findings.sort((a, b) => rank(a) - rank(b) || bySubject(a, b)),
+    findings: inOrder(findings, view),
     underWay,
     upcoming: upcoming.sort((a, b) => Date.parse(a.at) - Date.parse(b.at) || bySubject(a, b)),
     devices: view.counts.devices,
     liveness: view.counts.byLiveness,
-    sites: view.counts.sites(),
+    offAsUsual: view.counts.offAsUsual(nowMs),
+    sites: view.counts.sites(nowMs),
   };
 }
 
@@ -113,6 +116,18 @@ function allFindings(view: FleetView, nowMs: number): Finding[] {
   // These two report whatever is not known to be healthy and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
   return [...withoutEchoedSilence(findings, view, nowMs), ...view.imageFindings];
+}
+
+/** Where several changes are held for the same devices, the latest comes first, and with it the undo to try first. */
+function inOrder(findings: readonly Finding[], view: FleetView): Finding[] {
+  const rank = ({ code, urgent }: Finding) => FINDING_CODES.indexOf(code) - (urgent ? FINDING_CODES.length : 0);
+  const sorted = findings.toSorted((a, b) => rank(a) - rank(b) || bySubject(a, b));
+  const isDying = ({ code }: Finding) => code === "ReleaseDying" || code === "DeploymentDying";
+  // The two codes are neighbours, so their findings stand together, and only change places with each other.
+  const latestFirst = sorted.filter(isDying).sort((a, b) =>
+    Number(b.urgent) - Number(a.urgent) || installedBeforeMs(view, a.subject) - installedBeforeMs(view, b.subject)
+  );
+  return sorted.map((finding) => isDying(finding) ? latestFirst.shift() ?? finding : finding);
 }
 
 function bySubject(a: { readonly subject: string }, b: { readonly subject: string }): number {
@@ -195,14 +210,14 @@ export const IF_IT_HAD_DEVICES = "If the fleet had devices, its data is lost or 
  * @param hasGaps Whether something that may hide a finding could not be read
  */
 export function headline(
-  { devices, findings, liveness }: Pick<StatusReport, "devices" | "findings" | "liveness">,
+  { devices, findings, liveness, offAsUsual }: Pick<StatusReport, "devices" | "findings" | "liveness" | "offAsUsual">,
   hasGaps: boolean,
 ): { readonly text: string; readonly tone: Tone } {
   const urgent = findings.filter((finding) => finding.urgent).length;
   if (urgent > 0) {
     return { text: `${counted(urgent, "thing")} ${urgent === 1 ? "needs" : "need"} you now`, tone: "bad" };
   }
-  if (devices > 0 && liveness.Online === 0) return { text: "No device is online", tone: "busy" };
+  if (devices > 0 && liveness.Online + offAsUsual === 0) return { text: "No device is online", tone: "busy" };
   if (hasGaps) return { text: "Nothing urgent in what could be read", tone: "busy" };
   if (devices === 0) return { text: "The fleet has no devices", tone: "busy" };
   return { text: findings.length === 0 ? "Nothing needs you now" : "Nothing is urgent", tone: "good" };

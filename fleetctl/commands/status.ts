@@ -57,7 +57,7 @@ async function statusCommand(
 }
 
 function render(report: StatusReport, hasGaps: boolean, paint: Paint): string {
-  const { at, devices, findings, liveness, underWay, upcoming } = report;
+  const { at, devices, findings, liveness, offAsUsual, underWay, upcoming } = report;
   const nowMs = Date.parse(at);
   const { now = [], later = [] } = Object.groupBy(findings, ({ urgent }) => urgent ? "now" : "later");
   const { text, tone } = headline(report, hasGaps);
@@ -82,7 +82,9 @@ function render(report: StatusReport, hasGaps: boolean, paint: Paint): string {
       lines: upcoming.map(({ at, event, subject }) => `${at} (${fromNow(at)}) ${event} of ${subject}`),
     }),
   ];
-  const online = `${liveness.Online} of ${counted(devices, "device")} online`;
+  const online = `${liveness.Online} of ${counted(devices, "device")} online${
+    offAsUsual === 0 ? "" : `, ${offAsUsual} off at their usual hours`
+  }`;
   const isEmpty = devices === 0 && now.length === 0 && !hasGaps;
   return `${paint(`${text}.`, tone)}${isEmpty ? ` ${IF_IT_HAD_DEVICES}.${waiting}` : `${waiting} ${online}.`}\n` +
     group("Now:", now) + group("Can wait until morning:", later) +

@@ -22,7 +22,7 @@ Deno.test("status explains a bad night, and exits with its own code", async () =
   await assertGolden("fleetctl/status.txt", shown.out);
   assertEquals(await runLine(fleet, "status --quiet"), shown);
   const { findings, sites, urgent } = JSON.parse((await runLine(fleet, "status -o json")).out);
-  assertEquals([urgent, sites], [true, [{ site: "harbour", devices: 6, silent: 6, failed: 0 }]]);
+  assertEquals([urgent, sites], [true, [{ site: "harbour", devices: 6, silent: 6, offAsUsual: 0, failed: 0 }]]);
   for (const { command } of findings) assertEquals((await parseLine(command.replace("fleetctl", ""))).kind, "run");
 });
 

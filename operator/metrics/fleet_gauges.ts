@@ -9,7 +9,7 @@ import type { BucketName } from "../../contracts/buckets.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
-import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
+import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../../fleet/devices/health.ts";
 import { UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import type { Timeline } from "../../fleet/rollout/timeline.ts";
 import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
@@ -56,6 +56,7 @@ function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[
       "Devices that recently fell silent together, beyond those of one site.",
       Math.max(0, scattered),
     ),
+    gauge("off_as_usual_devices", "Silent devices that are off at their usual hours.", counts.offAsUsual(nowMs)),
     gauge("all_devices_silent", "Whether every device has been silent for 10 minutes.", isTotal),
     gauge("silent_sites", "Sites where most devices recently fell silent together.", recent.length),
     gauge(
@@ -241,9 +242,11 @@ function health({ deployments, fleet, nowMs, schedules, tasks, unreadable }: Fle
       (resource.status?.incapable ?? 0) <= counts.held;
     return finding === undefined || isExcused ? [] : [[{ resource: subjectOf(resource), finding }, 1]];
   });
+  const withProblem = (finding: DeviceProblemCode) =>
+    counts.withProblem(finding) - (finding === "DevicesSilent" ? counts.offAsUsual(nowMs) : 0);
   return [
     gauge("unhealthy_devices", "Devices that are not known to be healthy, by the finding that reports them.", [
-      ...DEVICE_PROBLEMS.map((finding): Sample => [{ finding }, counts.withProblem(finding)]),
+      ...DEVICE_PROBLEMS.map((finding): Sample => [{ finding }, withProblem(finding)]),
       [{ finding: "UpgradesStalled" }, counts.stalledUpgrades(nowMs)],
     ]),
     gauge("unhealthy_resource", "1 for a resource that is not known to be healthy.", unhealthy),

@@ -1,0 +1,154 @@
+/**
+ * What a device installed shortly before it fell silent or began to crash: its agent, its workloads, and their secrets
+ * and labels. It goes by the device's last reports, so it also finds a change that has been replaced or undone since.
+ *
+ * @module
+ */
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
+import { changedAtMs, foundReport } from "../deployments/reports.ts";
+import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
+import { extraSilenceMs } from "../liveness.ts";
+import { agentChangedAtMs, SOON_AFTER_MS } from "../rollout/target.ts";
+import { valueChangeText } from "../secrets/catalog.ts";
+import { usuallyBackByMs } from "./absences.ts";
+import { isSilent } from "./health.ts";
+
+export interface DeviceChange {
+  /** As in a finding: `deployment/web`. */
+  readonly subject: string;
+  /** Such as `version 1.2.0 of release/agent`. */
+  readonly title: string;
+  /** Of an agent or a workload. Undefined for a secret or a label. */
+  readonly version?: string | undefined;
+  readonly atMs: number;
+  /** How long before the trouble that was. */
+  readonly beforeMs: number;
+}
+
+type Installed = Omit<DeviceChange, "beforeMs">;
+
+/** What the history says about one deployment. */
+interface DeploymentPast {
+  /** Newest first. */
+  readonly rollouts: readonly RolloutHistoryRecord[];
+  readonly edits: readonly DeploymentChangeRecord[];
+}
+
+/** Reads each deployment's history once, however many devices ask for it. Without a history, no secret is named. */
+export class DeploymentPasts {
+  readonly #fleet: FleetAccess;
+  readonly #read = new Map<string, DeploymentPast>();
+
+  constructor(fleet: FleetAccess) {
+    this.#fleet = fleet;
+  }
+
+  async of(name: string): Promise<DeploymentPast> {
+    const past = this.#read.get(name) ?? {
+      rollouts: (await this.#fleet.deploymentRollouts(name)).found,
+      edits: (await this.#fleet.deploymentChanges(name)).found,
+    };
+    this.#read.set(name, past);
+    return past;
+  }
+}
+
+/**
+ * Latest first. Empty for a device that is off at its usual hours. If such a device has not come back, a change of any
+ * age may have broken its boot, so its last change is always among them.
+ *
+ * @param crashedAtMs When its containers crashed, if it is online
+ */
+export async function readRecentChanges(
+  device: Device,
+  deployments: readonly DeploymentOnDevice[],
+  pasts: Pick<DeploymentPasts, "of">,
+  nowMs: number,
+  crashedAtMs = nowMs,
+): Promise<DeviceChange[]> {
+  const { status } = device;
+  const backByMs = usuallyBackByMs(status);
+  if (status === undefined || nowMs < (backByMs ?? 0)) return [];
+  const troubleAtMs = isSilent(status) ? Date.parse(status.livenessSince) : crashedAtMs;
+  const agent = agentChange(status);
+  const switches = deployments.map((onDevice) => ({ onDevice, atMs: switchedAtMs(onDevice, status) ?? -Infinity }));
+  const lastMs = Math.max(agent?.atMs ?? 0, ...switches.map(({ atMs }) => atMs));
+  const soonMs = troubleAtMs - SOON_AFTER_MS - extraSilenceMs(status);
+  const fromMs = backByMs === undefined ? soonMs : Math.min(soonMs, lastMs - SOON_AFTER_MS);
+  const installed = agent === undefined || agent.atMs < fromMs ? [] : [agent];
+  for (const { atMs, onDevice } of switches.filter(({ atMs }) => atMs >= fromMs)) {
+    const name = reportedValue(onDevice.status)?.name;
+    if (name === undefined) continue;
+    installed.push(...deploymentChanges(device, onDevice, await pasts.of(name), { fromMs, atMs }));
+  }
+  // What an online device installed after the crash is a remedy, and no cause.
+  return installed.filter(({ atMs }) => isSilent(status) || atMs <= troubleAtMs)
+    .map((change) => ({ ...change, beforeMs: Math.max(0, troubleAtMs - change.atMs) }))
+    .sort((a, b) => b.atMs - a.atMs);
+}
+
+function agentChange(status: DeviceStatus): Installed | undefined {
+  const [atMs, { releaseName, targetVersion: version } = {}] = [agentChangedAtMs(status), status.upgrade];
+  if (atMs === undefined || releaseName === undefined || version === undefined) return undefined;
+  const subject = `release/${releaseName}`;
+  return { subject, title: `version ${version} of ${subject}`, version, atMs };
+}
+
+/** When the device last changed the containers of a deployment. */
+function switchedAtMs({ entry, status }: DeploymentOnDevice, { absences = [] }: DeviceStatus): number | undefined {
+  const report = foundReport({ status });
+  const sentAtMs = report && changedAtMs(entry, report);
+  if (status.kind !== "value" || sentAtMs === undefined) return undefined;
+  if (status.value.reason === "Pulling") return sentAtMs;
+  // A device that was off when its entry was written installed it after its return.
+  const absence = absences.find(({ from, until }) => Date.parse(from) <= sentAtMs && sentAtMs < Date.parse(until));
+  // An entry or a report may have been written again since. But each change begins a new phase, whose age the device's
+  // clock measures even if it is wrong.
+  const phaseAgeMs = Math.max(0, Date.parse(status.value.updatedAt) - Date.parse(status.value.since));
+  return Math.min(absence ? Date.parse(absence.until) : sentAtMs, status.receivedAtMs - phaseAgeMs);
+}
+
+/**
+ * A report names a workload and a digest of values, but not which of them is new. What the device ran before shows that,
+ * and the history has the names of the secrets and labels.
+ *
+ * @param period From when a change is recent, and when the device last switched its containers
+ */
+function deploymentChanges(
+  { metadata, spec: { groups } }: Device,
+  { deploymentId, entry, status }: DeploymentOnDevice,
+  past: DeploymentPast,
+  period: { readonly fromMs: number; readonly atMs: number },
+): Installed[] {
+  const { generation = 0, name, values, version: reported } = reportedValue(status) ?? {};
+  const subject = `deployment/${name}`;
+  // An older agent reports only the generation.
+  const rollout = past.rollouts.find((record) => record.uid === deploymentId && record.generation <= generation);
+  const version = reported ?? (entry?.generation === generation ? entry.version : rollout?.version);
+  const earlier = (entry?.ranWell ?? []).map((content) => content.split("."))
+    .filter(([ownVersion, ownValues]) => ownVersion !== version || ownValues !== values);
+  const areOnlyValuesNew = earlier.length > 0 && earlier[0]?.[0] === version;
+  const hasOtherValues = earlier.length === 0 || earlier.some(([, ownValues]) => ownValues !== values);
+
+  const edits = past.edits.flatMap(({ at, valueChange: edit }): Installed[] => {
+    const [atMs, isOwn] = [Date.parse(at), (edit?.device ?? metadata.name) === metadata.name];
+    // A device whose groups come from an issuer has none in its spec.
+    const isOfGroup = edit?.group === undefined || groups.length === 0 || groups.includes(edit.group);
+    if (edit === undefined || !isOwn || !isOfGroup || !hasOtherValues || atMs > period.atMs) return [];
+    return [{ subject, title: `the ${valueChangeText(edit)} in ${subject}`, atMs }];
+  }).sort((a, b) => b.atMs - a.atMs);
+  const changes = edits.filter(({ atMs }, index) => atMs >= period.fromMs || (areOnlyValuesNew && index === 0));
+  if (areOnlyValuesNew && changes.length === 0) {
+    changes.push({ subject, title: `a new secret or label in ${subject}`, atMs: period.atMs });
+  }
+  const startedMs = Math.min(period.atMs, rollout === undefined ? Infinity : Date.parse(rollout.startedAt));
+  if (!areOnlyValuesNew || (rollout !== undefined && startedMs >= period.fromMs)) {
+    const title = `${version === undefined ? `generation ${generation}` : `workload ${version}`} of ${subject}`;
+    changes.push({ subject, title, version, atMs: startedMs });
+  }
+  // Only the last switch has a time of its own. The start of its rollout stands in for that of an earlier change.
+  return changes.sort((a, b) => b.atMs - a.atMs)
+    .filter(({ title }, index, all) => all.findIndex((other) => other.title === title) === index)
+    .map((change, index) => index === 0 ? { ...change, atMs: period.atMs } : change);
+}

@@ -1,0 +1,65 @@
+/**
+ * The lines in which a finding about silent or crashing devices names what they installed shortly before.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { DeviceChange } from "../devices/recent_changes.ts";
+import { age, counted } from "../display/format.ts";
+import { versionOf } from "../history/content.ts";
+import type { FleetView } from "./fleet_view.ts";
+
+/**
+ * One line for each change, latest first.
+ *
+ * @param isMeant Picks the devices of the finding from the sample
+ */
+export function changeLines(
+  view: FleetView,
+  isMeant: (device: Device, changes: readonly DeviceChange[]) => boolean,
+): string[] {
+  const sample = view.recentChanges.entries().filter(([name, changes]) => {
+    const device = view.devices.get(name);
+    return device !== undefined && isMeant(device, changes);
+  }).map(([, changes]) => changes).toArray();
+  // A device's own order counts, because a rollout reaches its devices at different times.
+  const byTitle = Map.groupBy(sample.flat(), ({ title }) => title).values().flatMap((same) => {
+    const median = same.toSorted((a, b) => a.beforeMs - b.beforeMs)[Math.floor(same.length / 2)];
+    return median === undefined ? [] : [{ ...median, devices: same.length }];
+  });
+  return [...byTitle].sort((a, b) => a.beforeMs - b.beforeMs || b.devices - a.devices).map((change, index) => {
+    const what = `${change.title}${isReplaced(change, view) ? " (since replaced)" : ""}`;
+    const where = `${change.devices} of ${counted(sample.length, "device")} checked`;
+    return `${index === 0 ? "Last" : "Earlier"} change: ${what}, ${age(change.beforeMs)} before, on ${where}`;
+  });
+}
+
+/**
+ * For the finding about one release or deployment: the changes of the devices in trouble that have installed something of
+ * it. Empty if its own change is the only one, which the finding names anyway.
+ *
+ * @param example A device that the finding names, which may not have installed anything of it
+ */
+export function otherChangeLines(view: FleetView, subject: string, example?: string): string[] {
+  const titles = new Map<string, DeviceChange>();
+  const lines = changeLines(view, ({ metadata }, changes) => {
+    const isMeant = metadata.name === example || changes.some((change) => change.subject === subject);
+    for (const change of isMeant ? changes : []) titles.set(change.title, change);
+    return isMeant;
+  });
+  const isOwn = (change: DeviceChange) => change.subject === subject && !isReplaced(change, view);
+  return titles.size === 1 && titles.values().every(isOwn) ? [] : lines;
+}
+
+/** How long before their trouble the sampled devices typically installed something of a release or deployment, in ms. */
+export function installedBeforeMs({ recentChanges }: FleetView, subject: string): number {
+  const times = [...recentChanges.values()]
+    .flatMap((changes) => changes.find((change) => change.subject === subject)?.beforeMs ?? []);
+  return times.sort((a, b) => a - b)[Math.floor(times.length / 2)] ?? Number.MAX_SAFE_INTEGER;
+}
+
+function isReplaced({ subject, version }: DeviceChange, { deployments, releases }: FleetView): boolean {
+  const [kind, name = ""] = subject.split("/");
+  const resource = (kind === "release" ? releases : deployments).get(name);
+  return resource === undefined || (version !== undefined && version !== versionOf(resource.spec));
+}
