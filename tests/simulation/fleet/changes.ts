@@ -6,7 +6,9 @@
  */
 import { sha256Hex } from "../../../contracts/digest.ts";
 
-export const KINDS = ["release", "deployment"] as const;
+export const DEPLOYMENTS = ["deployment"] as const;
+export type Deployment = (typeof DEPLOYMENTS)[number];
+export const KINDS = ["release", ...DEPLOYMENTS] as const;
 export type Kind = (typeof KINDS)[number];
 
 /** What can change on a device, and so be blamed for its trouble. */
@@ -70,10 +72,19 @@ export function contentIn(text: string): number {
   return Number(/(?:^1\.|app:)(\d+)/.exec(text)?.[1]);
 }
 
+export function deploymentOfImage(_image: string): Deployment {
+  return "deployment";
+}
+
 /** The members of a spec that hold its content. */
 export function specOf(kind: Kind, content: number) {
   if (kind === "deployment") {
-    const container = { name: "app", image: `registry.example/app:${content}`, secrets: [{ name: "key" }] };
+    const container = {
+      name: "app",
+      image: `registry.example/app:${content}`,
+      secrets: [{ name: "key" }],
+      healthCheck: { command: ["true"] },
+    };
     return { podmanV0: { containers: [container] } };
   }
   const artifacts = BUILDS.map((build) => ({

@@ -260,8 +260,9 @@ export class HarmReferee {
   async judgeTypoStatus(): Promise<void> {
     const truth = this.#truth;
     const typo = this.#world.secrets.get(GROUP);
-    const victims = truth.failing("deployment").filter(({ isOnline, secret, workload }) =>
-      isOnline && secret === typo && !workload.wasFailingBeforeSecret
+    // A device that has joined with the typo has never run well, so it says nothing about the secret.
+    const victims = truth.failing("deployment").filter(({ isOnline, runs, secret, workload }) =>
+      isOnline && runs.deployment && secret === typo && !workload.wasFailingBeforeSecret
     );
     // The status shows one rollout of a deployment, which may be that of a bad workload.
     if (victims.length < HARMED_MIN || truth.flawOf("deployment") !== undefined) return;

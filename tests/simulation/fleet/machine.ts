@@ -1,6 +1,6 @@
 /**
- * A scripted device: its power and network, its agent and its system upgrades. It knows only what the broker tells it,
- * and keeps the truth about what it took and how that went.
+ * A device. Its power and network, heartbeats and upgrades are scripted, and its containers are run by the agent's real
+ * loop. It knows only what the broker tells it, and keeps the truth about what it took and how that went.
  *
  * @module
  */
@@ -11,10 +11,20 @@ import type { SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts"
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { statusOf } from "../../../testing/samples/agent_samples.ts";
-import { contentIn, type Flaw, harms, type Kind, KINDS, type Subject, type Traits, versionOf } from "./changes.ts";
+import { AgentLoop, type Mailbox, type Program } from "./agent_loop.ts";
+import {
+  contentIn,
+  type Deployment,
+  type Flaw,
+  harms,
+  type Kind,
+  KINDS,
+  type Subject,
+  type Traits,
+  versionOf,
+} from "./changes.ts";
 import { Pace } from "./pace.ts";
 import { bootId, infoOf, type TaskPhase, taskStatusOf } from "./reports.ts";
-import { type Mailbox, type Program, Workload } from "./workload.ts";
 
 const REBOOT_MS = 40_000;
 
@@ -45,10 +55,10 @@ export class Machine {
   /** Whether it puts off agent upgrades, as with a full disk. */
   defers = false;
   /** Set when the broker has news for it. */
-  hasMail = false;
+  hasMail = true;
   readonly pace = new Pace();
   contact = { isOnline: false, sinceMs: 0 };
-  readonly runs: { release: Program; deployment?: Program | undefined };
+  readonly runs: { release: Program } & Partial<Record<Deployment, Program | undefined>>;
   /** Since when a change has made it crash or kept it silent. */
   readonly harmedSinceMs: Partial<Record<Kind, number | undefined>> = {};
   /** When it last began and ended a change of each subject. */
@@ -58,7 +68,7 @@ export class Machine {
   /** How its last upgrade failed, until the next one begins. */
   upgradeFailure: { readonly content: number; readonly reason: string } | undefined;
   readonly bootedAtMs: number[] = [];
-  readonly workload: Workload;
+  readonly workload: AgentLoop;
   readonly #world: Surroundings;
   /** The last word on each key, and the keys that the broker has yet to get. */
   readonly #said = new Map<string, readonly [BucketName, string, Uint8Array | null]>();
@@ -66,7 +76,7 @@ export class Machine {
   readonly #attempts = new Set<string>();
   #boot = 1;
   #bootsAtMs: number | undefined;
-  #startedAt = "";
+  #startedAt: string;
   #deferred: { attemptId: string; reason: string; since: string } | undefined;
   #upgrade: { readonly attempt: AgentUpgradeAttempt; readonly endsAtMs: number } | undefined;
   #task: { readonly attempt: SystemUpgradeAttempt; readonly rebootsAtMs: number } | undefined;
@@ -74,15 +84,20 @@ export class Machine {
   constructor(readonly id: string, readonly traits: Traits, world: Surroundings, firstBeatMs: number) {
     this.#world = world;
     this.canDownload = !traits.isBroken;
-    this.workload = new Workload(this, world);
+    this.workload = new AgentLoop(this, world);
     this.runs = { release: this.#started(0) };
-    this.#announce();
+    this.#startedAt = this.#now;
+    this.#sayInfo();
     this.pace.restart(world.nowMs() + firstBeatMs);
   }
 
   /** The delivered secret that it was last told to use. */
   get secret(): string | undefined {
     return this.workload.secret;
+  }
+
+  get bootId(): string {
+    return bootId(this.#boot);
   }
 
   get isSilenced(): boolean {
@@ -112,6 +127,7 @@ export class Machine {
       this.#failUpgrade(this.#upgrade.attempt, failure);
       this.#upgrade = undefined;
     }
+    this.workload.powerOff();
     this.#bootsAtMs = this.#world.nowMs() + REBOOT_MS;
   }
 
@@ -134,16 +150,16 @@ export class Machine {
     }
     if (this.isRebooting) return;
     this.#continueUpgrade();
-    this.workload.tick();
     if (this.#task !== undefined && nowMs >= this.#task.rebootsAtMs) {
       this.#reportTask(this.#task.attempt, "rebooting");
-      this.#flush();
+      this.flush();
       return this.reboot();
     }
     this.#suffer();
+    this.workload.tick();
     if (!this.isOnline) return;
     if (this.hasMail) this.#readMail();
-    this.#flush();
+    this.flush();
     if (this.#upgrade || this.#task || this.workload.isPulling) this.pace.onChange(nowMs);
     if (this.pace.beats(nowMs)) this.#sendHeartbeat();
   }
@@ -174,12 +190,12 @@ export class Machine {
       const program = this.runs[kind];
       const crashes = this.#isDue(kind, "crashes");
       if (crashes || this.#isDue(kind, "silences")) this.harmedSinceMs[kind] ??= this.#world.nowMs();
-      if (program === undefined || !crashes) continue;
+      if (program === undefined || !crashes || kind !== "release" && !this.workload.isRunning(kind)) continue;
       program.startedAtMs = this.#world.nowMs();
       program.restarts++;
       this.failedAtMs[kind] = this.#world.nowMs();
       if (kind === "release") this.#announce();
-      else this.workload.onCrash(program);
+      else this.workload.crash(kind);
     }
   }
 
@@ -187,7 +203,8 @@ export class Machine {
     this.#bootsAtMs = undefined;
     this.#boot++;
     this.bootedAtMs.push(this.#world.nowMs());
-    for (const program of Object.values(this.runs)) if (program) program.startedAtMs = this.#world.nowMs();
+    this.runs.release.startedAtMs = this.#world.nowMs();
+    this.workload.boot();
     this.#announce();
     if (this.#task !== undefined) this.#reportTask(this.#task.attempt, "succeeded");
     this.#task = undefined;
@@ -204,7 +221,7 @@ export class Machine {
     this.say(BUCKETS.deviceInfo, this.id, {
       ...infoOf(this.traits, this.runs.release.content, this.pace.isMetered),
       deviceId: this.id,
-      bootId: bootId(this.#boot),
+      bootId: this.bootId,
       startedAt: this.#startedAt,
       updatedAt: this.#now,
     });
@@ -216,7 +233,7 @@ export class Machine {
     const [{ intervalMs, sequence }, deferred] = [this.pace, this.#deferred];
     const beat = sampleHeartbeat(this.id, {
       agentVersion: versionOf(content),
-      bootId: bootId(this.#boot),
+      bootId: this.bootId,
       sequence,
       at: this.#now,
       uptimeMs: nowMs - startedAtMs,
@@ -326,8 +343,9 @@ export class Machine {
     this.#unsent.add(`${bucket} ${key}`);
   }
 
-  #flush(): void {
-    if (!this.isOnline) return;
+  /** Call it also once the loop has acted on a tick. */
+  flush(): void {
+    if (this.#unsent.size === 0 || !this.isOnline) return;
     for (const key of this.#unsent) {
       const said = this.#said.get(key);
       if (said !== undefined) this.#world.publish(...said);

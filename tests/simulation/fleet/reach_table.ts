@@ -1,6 +1,6 @@
 /**
  * Measures the manual's table: how many devices each kind of bad change reaches before its rollout stops by itself. It
- * runs the real operator on scripted devices of one architecture, without canaries, and takes some minutes.
+ * runs the real operator on simulated devices of one architecture, without canaries, and takes some minutes.
  *
  *     ./dev deno run -A tests/simulation/fleet/reach_table.ts [DEVICES [release|deployment [ROWS]]]
  *

@@ -31,7 +31,7 @@ export class WindowReferee {
       const { lastSwitch } = machine.workload;
       if (lastSwitch === undefined || this.#judged.get(machine) === lastSwitch.atMs) continue;
       this.#judged.set(machine, lastSwitch.atMs);
-      if (lastSwitch.isFix || this.exempt.has(machine.runs.deployment?.content ?? 0)) continue;
+      if (lastSwitch.isFix || this.exempt.has(lastSwitch.content)) continue;
       const time = localTime(machine, lastSwitch.atMs).toPlainTime().toString();
       assert(time >= WINDOW.start && time < WINDOW.end, `${machine.id} switches at ${time}, outside its window`);
     }

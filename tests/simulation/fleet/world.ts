@@ -1,5 +1,5 @@
 /**
- * A fleet in memory with the product's real timings: real operators, real `fleetctl` commands, and scripted devices.
+ * A fleet in memory with the product's real timings: real operators, real `fleetctl` commands, and the devices of `machine.ts`.
  *
  * @module
  */
@@ -82,9 +82,9 @@ export class World implements Surroundings, AsyncDisposable {
     this.broker.stream(bucket)?.write(key, value ?? new Uint8Array(), null, value === null);
   }
 
-  secret(deviceId: string, version: string): string | undefined {
+  delivered(deviceId: string, version: string): Uint8Array | null {
     const entry = this.broker.stream(BUCKETS.deviceSecrets)?.newest(deviceSecretKey(deviceId, version));
-    return entry?.deleted === false ? atob(JSON.parse(new TextDecoder().decode(entry.value)).base64) : undefined;
+    return entry?.deleted === false ? entry.value : null;
   }
 
   /** @param scope Such as `--group edge` */
@@ -125,6 +125,8 @@ export class World implements Surroundings, AsyncDisposable {
   async tick(): Promise<void> {
     await this.clock.advance(TICK_S * 1_000);
     for (const machine of this.machines.values()) machine.tick();
+    await settle();
+    for (const machine of this.machines.values()) machine.flush();
     await settle();
   }
 

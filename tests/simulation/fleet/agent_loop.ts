@@ -1,0 +1,289 @@
+/**
+ * The agent's real workload loop on one device of the model. This file gives the loop its desired state, publishes its
+ * statuses, and tells the machine what the containers really do.
+ *
+ * @module
+ */
+import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../../agent/config.ts";
+import { Blockers } from "../../../agent/reporting/heartbeat.ts";
+import type { DeploymentView } from "../../../agent/workloads/deployment_view.ts";
+import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
+import { NOTHING_KEPT } from "../../../agent/workloads/kept_workloads.ts";
+import { MutationGate } from "../../../agent/workloads/mutation_gate.ts";
+import { plainState } from "../../../agent/workloads/plain_workload.ts";
+import { WorkloadLoop } from "../../../agent/workloads/workload_loop.ts";
+import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
+import { defined } from "../../../contracts/defined.ts";
+import { sameJson } from "../../../fleet/same_json.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { contentIn, type Deployment, DEPLOYMENTS, type Kind, RESOURCES, type Subject } from "./changes.ts";
+import type { Pace } from "./pace.ts";
+import { type Container, type Hardware, Podman } from "./podman.ts";
+import { TickClock } from "./tick_clock.ts";
+
+/** An agent or a container. */
+export interface Program {
+  readonly content: number;
+  startedAtMs: number;
+  restarts: number;
+}
+
+/** What a device reads from the broker. */
+export interface Mailbox {
+  nowMs(): number;
+  /** The values that the bucket holds for this device. */
+  inbox(bucket: BucketName, deviceId: string): ReadonlyMap<string, Uint8Array>;
+  /** The document that `device-secrets` holds for a device. */
+  delivered(deviceId: string, version: string): Uint8Array | null;
+}
+
+/** What the loop needs of its device. `machine.ts` describes each member. */
+interface Host extends Hardware {
+  readonly id: string;
+  readonly bootId: string;
+  readonly pace: Pace;
+  readonly runs: { readonly release: Program } & Partial<Record<Deployment, Program | undefined>>;
+  readonly harmedSinceMs: Partial<Record<Kind, number | undefined>>;
+  readonly failedAtMs: Partial<Record<Kind, number>>;
+  readonly changed: Partial<Record<Subject, { readonly fromMs: number; readonly untilMs: number }>>;
+  begin(kind: Kind, content: number, revision?: number): number;
+  run(kind: Kind, content: number): void;
+  say(bucket: BucketName, key: string, document: object | null): void;
+}
+
+/** What a deployment's entry asks for. Only another content, revision or secret makes it another order. */
+interface Order {
+  readonly content: number;
+  readonly revision: number | undefined;
+  readonly secretVersion: string | undefined;
+  /** Whether an earlier change had failed on the device when the order came. */
+  readonly isFix: boolean;
+  hasBegun: boolean;
+}
+
+export class AgentLoop {
+  /** The delivered secret that it was last told to use. */
+  secret: string | undefined;
+  /** Whether the container was failing when that secret came. */
+  wasFailingBeforeSecret = false;
+  /** When it last stopped a running container for one that it was told to run. */
+  lastSwitch: { readonly atMs: number; readonly content: number; readonly isFix: boolean } | undefined;
+  readonly #machine: Host;
+  readonly #world: Mailbox;
+  readonly #podman: Podman;
+  readonly #orders = new Map<Deployment, Order>();
+  /** The ID of each deployment's last container that survived its start. */
+  readonly #containerIds = new Map<Deployment, string>();
+  /** By deployment ID. */
+  readonly #statuses = new Map<string, { readonly view: DeploymentView; readonly since: string }>();
+  #loop: WorkloadLoop | undefined;
+  #processStartedAtMs = 0;
+  #held = NOTHING_HELD;
+  #plain = NOTHING_HELD;
+  #kept = NOTHING_KEPT;
+
+  constructor(machine: Host, world: Mailbox) {
+    this.#machine = machine;
+    this.#world = world;
+    this.#podman = new Podman(machine, {
+      nowMs: () => world.nowMs(),
+      onPull: (kind, content) => this.#noteBeginning(kind, content),
+      onStart: (container, survives) => this.#noteStart(container, survives),
+    });
+  }
+
+  /** What the agent last said about a deployment. */
+  statusOf(kind: Deployment): DeploymentView | undefined {
+    for (const { view } of this.#statuses.values()) if (view.name === RESOURCES[kind].name) return view;
+    return undefined;
+  }
+
+  /** Whether any deployment is on its way to another container. */
+  get isPulling(): boolean {
+    return this.#statuses.values().some(({ view }) => view.phase === "progressing");
+  }
+
+  /** This and the next two are about the first deployment. */
+  get isFailing(): boolean {
+    return this.statusOf("deployment")?.phase === "failed";
+  }
+
+  get lacksImage(): boolean {
+    return this.statusOf("deployment")?.reason === "ImageUnavailable";
+  }
+
+  /** The images that it has downloaded before a window, or is downloading. */
+  get download(): DeploymentView["download"] {
+    return this.statusOf("deployment")?.download;
+  }
+
+  isRunning(kind: Deployment): boolean {
+    return this.#podman.running(kind) !== undefined;
+  }
+
+  tick(): void {
+    // A device that has never had a deployment needs no loop, which keeps the stories of releases quick.
+    if (this.#held === NOTHING_HELD) return;
+    const { harmedSinceMs, runs } = this.#machine;
+    for (const kind of DEPLOYMENTS) {
+      if (runs[kind] && !this.#podman.has(kind)) runs[kind] = harmedSinceMs[kind] = undefined;
+    }
+    if (runs.release.startedAtMs !== this.#processStartedAtMs) this.#kill();
+    this.#podman.checkHealth();
+    this.#loop ??= this.#startLoop();
+    this.#podman.clock.tick();
+  }
+
+  /** Podman restarts a container that has crashed. */
+  crash(kind: Deployment): void {
+    const container = this.#podman.running(kind);
+    if (container !== undefined) this.#podman.restart(container.id);
+  }
+
+  /** The loop ends with the agent's process, wherever it is. */
+  #kill(): void {
+    this.#loop = undefined;
+    this.#podman.clock = new TickClock(() => this.#world.nowMs());
+  }
+
+  powerOff(): void {
+    this.#kill();
+    this.#podman.powerCut();
+  }
+
+  boot(): void {
+    this.#podman.boot();
+  }
+
+  followDesiredState(): void {
+    const { id, pace, traits: { isOld } } = this.#machine;
+    const values = [...this.#world.inbox(BUCKETS.desiredState, id)].map(([key, value]) => ({ key, value }));
+    if (values.length === 0 && this.#held === NOTHING_HELD) return;
+    const before = this.#held;
+    const { added, changed, held, removed } = applySnapshot(before, readSnapshot(id, values));
+    this.#held = held;
+    const hasNews = added.length + changed.length + removed.length > 0;
+    if (!hasNews && held.whole === before.whole && sameJson([...held.entries], [...before.entries])) return;
+    pace.onChange(this.#world.nowMs());
+    const entries = [...held.entries].map(([token, entry]) => [token, isOld ? asOldAgentReads(entry) : entry] as const);
+    this.#plain = plainState({ ...held, entries: new Map(entries) }, id);
+    for (const kind of DEPLOYMENTS) {
+      this.#noteOrder(kind, [...held.entries.values()].findLast(({ name }) => name === RESOURCES[kind].name));
+    }
+    this.#loop ??= this.#startLoop();
+    this.#loop.wake();
+  }
+
+  #startLoop(): WorkloadLoop {
+    const { bootId, id, runs } = this.#machine;
+    this.#processStartedAtMs = runs.release.startedAtMs;
+    const gate = new MutationGate();
+    gate.open();
+    const loop = new WorkloadLoop({
+      deviceId: id,
+      bootId,
+      engine: this.#podman,
+      exposedBinds: () => Promise.resolve(undefined),
+      gate,
+      held: () => this.#plain,
+      readDelivered: (version) => Promise.resolve(this.#world.delivered(id, version)),
+      statuses: { show: (views, isWhole) => this.#show(views, isWhole) },
+      blockers: new Blockers(),
+      clock: this.#podman.clock,
+      log: silentLogger,
+      backoff: { random: () => 0.99 },
+      resyncMs: WORKLOAD_RESYNC_MS,
+      kept: {
+        read: () => Promise.resolve(this.#kept),
+        write: (kept) => {
+          this.#kept = kept;
+          return Promise.resolve(true);
+        },
+      },
+      unusedImages: UNUSED_IMAGES_KEPT,
+      provenMs: CONTAINER_PROVEN_MS,
+      onProgress: () => {},
+    });
+    // Nobody catches this, so a defect of the loop ends the test.
+    loop.run(new AbortController().signal);
+    return loop;
+  }
+
+  #noteOrder(kind: Deployment, entry: HeldEntry | undefined): void {
+    if (entry?.workload.kind !== "containers") return void this.#orders.delete(kind);
+    const [machine, before, nowMs] = [this.#machine, this.#orders.get(kind), this.#world.nowMs()];
+    const content = contentIn(entry.workload.containers[0]?.image ?? "");
+    const [revision, secretVersion] = [entry.revision, entry.values?.secrets?.key];
+    if (before?.content === content && before.revision === revision && before.secretVersion === secretVersion) return;
+    if (before?.content !== content) machine.changed[kind] = { fromMs: nowMs, untilMs: nowMs };
+    if (before?.secretVersion !== secretVersion) this.#noteSecret(secretVersion);
+    const isFix = this.isFailing && !this.lacksImage && !machine.isUnhealthy;
+    const isUnderWay = before?.content === content && before.hasBegun && this.statusOf(kind)?.phase === "progressing";
+    const hasBegun = isUnderWay || machine.runs[kind]?.content === content;
+    this.#orders.set(kind, { content, revision, secretVersion, isFix, hasBegun });
+  }
+
+  #noteSecret(version: string | undefined): void {
+    const nowMs = this.#world.nowMs();
+    const document = version === undefined ? null : this.#world.delivered(this.#machine.id, version);
+    const value = document === null ? "undelivered" : atob(JSON.parse(new TextDecoder().decode(document)).base64);
+    this.secret = version && value;
+    this.wasFailingBeforeSecret = this.isFailing;
+    this.#machine.changed.secret = { fromMs: nowMs, untilMs: nowMs };
+  }
+
+  /** A change begins with its download, or with its container if the image is there already. */
+  #noteBeginning(kind: Deployment, content: number): void {
+    const order = this.#orders.get(kind);
+    if (order?.content !== content || order.hasBegun) return;
+    order.hasBegun = true;
+    this.#machine.begin(kind, content, order.revision);
+  }
+
+  #noteStart({ content, id, kind }: Container, survives: boolean): void {
+    const [machine, order, atMs] = [this.#machine, this.#orders.get(kind), this.#world.nowMs()];
+    const program = machine.runs[kind];
+    this.#noteBeginning(kind, content);
+    if (program !== undefined && this.#containerIds.get(kind) === id) return void (program.startedAtMs = atMs);
+    if (program !== undefined && order?.content === content) this.lastSwitch = { atMs, content, isFix: order.isFix };
+    if (!survives) return;
+    this.#containerIds.set(kind, id);
+    machine.run(kind, content);
+  }
+
+  /** Does the work of the agent's `StatusPublisher`, which needs a real connection. */
+  #show(views: readonly DeploymentView[], isWhole: boolean): void {
+    const machine = this.#machine;
+    const now = new Date(this.#world.nowMs()).toISOString();
+    for (const whole of views) {
+      const view = machine.traits.isOld ? asOldAgentReports(whole) : whole;
+      const before = this.#statuses.get(view.deploymentId);
+      if (JSON.stringify(view) === JSON.stringify(before?.view)) continue;
+      const since = before !== undefined && isSameSpell(before.view, view) ? before.since : now;
+      this.#statuses.set(view.deploymentId, { view, since });
+      const status = { schema: 1, deviceId: machine.id, ...view, since, updatedAt: now };
+      machine.say(BUCKETS.deploymentStatus, deploymentStatusKey(machine.id, view.deploymentId), status);
+      const kind = DEPLOYMENTS.find((kind) => RESOURCES[kind].name === view.name);
+      if (kind !== undefined && view.phase === "failed") machine.failedAtMs[kind] = this.#world.nowMs();
+    }
+    for (const id of this.#statuses.keys()) {
+      if (!isWhole || views.some(({ deploymentId }) => deploymentId === id)) continue;
+      this.#statuses.delete(id);
+      machine.say(BUCKETS.deploymentStatus, deploymentStatusKey(machine.id, id), null);
+    }
+  }
+}
+
+function isSameSpell(before: DeploymentView, view: DeploymentView): boolean {
+  return (["phase", "generation", "values", "version", "revision"] as const).every((key) => before[key] === view[key]);
+}
+
+/** An older agent knows no windows, and keeps a container that crashes after its trial. */
+function asOldAgentReads(entry: HeldEntry): HeldEntry {
+  return defined({ ...entry, rollBack: false, startBy: undefined, next: undefined });
+}
+
+function asOldAgentReports(view: DeploymentView): DeploymentView {
+  const containers = view.containers.map(({ name, state }) => ({ name, state }));
+  return defined({ ...view, version: undefined, revision: undefined, containers });
+}
