@@ -30,6 +30,8 @@ export const RELEASE_FAILING_PERCENT = 2;
 /** How long a deployment's outage must last before it is urgent, in ms: devices retry by themselves. */
 export const DEPLOYMENT_FAILING_AFTER_MS = 15 * 60_000;
 
+/** A report gives only the reason of the failed change, which by itself makes no device unhealthy. */
+const NONE_SERVE = "Their previous containers are failing too, or they have none";
 const RETRIES = "Running containers stay up, and devices retry where that can help";
 
 export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
@@ -156,7 +158,7 @@ function unhealthyFinding(
     urgent: isOutage(unhealthy, status.targets) && nowMs - Date.parse(since ?? "") >= DEPLOYMENT_FAILING_AFTER_MS,
     subject: `deployment/${name}`,
     what: `It is unhealthy on ${unhealthy} of ${counted(status.targets, "device")}`,
-    why: causeLines(name, causes, status.lastError),
+    why: [...causeLines(name, causes, status.lastError), ...areDownloadsFailing(causes) ? [NONE_SERVE] : []],
     since,
     // The count includes devices that were failing before the change, and devices that the change has not reached.
     next: RETRIES + remedyHint(deployment, view, "unknown"),

@@ -113,6 +113,22 @@ fires("SiteSilent", 11, "the devices of one site do", async (fleet) => {
   await fleet.until({ 'devices{liveness="stale"}': 3 });
 });
 
+testWith("promtool", "no alert fires while the whole fleet is off at its usual hours", async (promtool) => {
+  await using fleet = await ScrapedFleet.open();
+  const devices = await fleet.addIdleDevices(3, { site: "harbour" });
+  await fleet.startOperator(IMPATIENT);
+  await fleet.until({ 'devices{liveness="stale"}': 3 });
+  const absences = [{ from: inDays(-1), until: inDays(-0.5) }];
+  const { store } = fleet.world;
+  for (const { id } of devices) {
+    const { metadata, status } = await store.get("Device", id) ?? {};
+    assert(metadata !== undefined && status !== undefined);
+    assert((await store.replaceStatus("Device", id, { ...status, absences }, metadata.resourceVersion)).ok);
+  }
+  await fleet.until({ off_as_usual_devices: 3 });
+  await assertFiring(promtool, Date.now(), await fleet.scrapeEachMinute(61), []);
+});
+
 fires("ReleaseDying", 0, "devices fall silent after they took a release", async (fleet) => {
   await fleet.addDevices(3);
   await fleet.world.release("stable", { soakSeconds: 0 });
