@@ -104,7 +104,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const why = status.failed === 0 ? [] : causeLines(name, tally, status.lastError);
   const restored = restoredDevices(tally, view);
   const areAllRestored = restored > 0 && restored >= status.failed;
-  // The operator counts a container that exits at its start as a crash, even if the previous container is back.
+  // An older operator counts a container that exits at its start as a crash, even if the previous container is back.
   const isOnlyRollback = areAllRestored && holdOn(deployment) === undefined && (status.rollout?.dying ?? 0) <= restored;
   const hold = isOnlyRollback ? undefined : holdFinding(deployment, view, why);
   if (hold !== undefined) yield hold;
