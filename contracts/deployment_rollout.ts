@@ -72,8 +72,9 @@ const devicePast = object({
   retried: optional(integer(1)),
   round: optional(integer(1)),
   suspect: optional(suspect),
-  priorSuspect: optional(suspect),
+  wasFailing: optional(flag),
   changedAtMs: optional(integer(0)),
+  priorSuspect: optional(suspect),
   priorChangedAtMs: optional(integer(0)),
 });
 
@@ -98,14 +99,15 @@ export type StagedEntry = DesiredDeployment & {
   readonly round?: number;
   /** Default `values` if it belongs to the latest rounds, and else `version`. */
   readonly suspect?: Suspect;
-  /** The suspect until the device has reported on this entry. Default `version`. */
-  readonly priorSuspect?: Suspect;
+  /** Whether the device was failing when it got this content. */
+  readonly wasFailing?: boolean;
   /**
    * When the device applied this content, if that was before this entry was written: the entry was rebuilt, or a retry
    * changed nothing.
    */
   readonly changedAtMs?: number;
-  /** The `changedAtMs` of the entry before, which applies until the device has reported on this entry. */
+  /** Only earlier operators use these two: the suspect and the time of the entry before. */
+  readonly priorSuspect?: Suspect;
   readonly priorChangedAtMs?: number;
 };
 
@@ -132,7 +134,7 @@ export function workloadIdentity(
 
 /** What all entries with the same bytes have in common. */
 export interface EntryContent
-  extends Pick<StagedEntry, "changedAtMs" | "priorChangedAtMs" | "priorSuspect" | "retried" | "round" | "suspect"> {
+  extends Pick<StagedEntry, "changedAtMs" | "retried" | "round" | "suspect" | "wasFailing"> {
   readonly stored: StagedEntry;
   /** The entry without the device's history. */
   readonly document: DesiredDeployment;

@@ -9,7 +9,7 @@ import { IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX } from "./l
 import { described } from "./schema.ts";
 import { secretVersion } from "./secrets.ts";
 import { type ValueChange, valueChange } from "./value_change.ts";
-import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "./wave_limits.ts";
+import { COHORTS_MAX, CRASHES_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "./wave_limits.ts";
 
 /** Newest schema version of {@link rolloutRecord}. */
 export const ROLLOUT_SCHEMA = 1;
@@ -191,6 +191,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   content: optional(object({ name: shortText, since: optional(instant) })),
   inheritedHold: optional(shortText),
   stableAt: optional(instant),
+  crashes: optional(list(object({ id: deviceId, at: instant }), CRASHES_MAX)),
   churnPercent: optional(integer(0, 100)),
   round: optional(object({
     id: integer(1),
@@ -239,7 +240,9 @@ export type RolloutRecord = {
   readonly inheritedHold?: string;
   /** When its observation period began. */
   readonly stableAt?: string;
-  /** How many of the targets had fallen silent in the hour before it began. */
+  /** The devices whose containers have crashed since they took the change, until the observation ends. */
+  readonly crashes?: { readonly id: string; readonly at: string }[];
+  /** Only earlier operators use it: how many of the targets had fallen silent in the hour before it began. */
   readonly churnPercent?: number;
   /** Set in the record of a deployment's secrets and labels: the edit that it rolls out. */
   readonly round?: {

@@ -97,14 +97,14 @@ export class Operator {
       queue: (what, reconcile) => this.#addQueue(what, reconcile, sliceMs),
     };
     this.#unreadable = new UnreadableResources(context);
+    const deployments = this.#deploymentCache = new DeploymentCache(clock);
     // Their sources are first listed in this order.
-    const releases = new Releases(context, () => this.#devices);
+    const releases = new Releases(context, () => this.#devices, (id) => deployments.changesOn(id));
     const onPlacement = (id: string) => {
       this.#deployments.enqueueDevice(id);
       this.#tasks.onDevice(id);
     };
     const onPresence = (id: string) => this.#deployments.onPresence(id);
-    const deployments = this.#deploymentCache = new DeploymentCache(clock);
     // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
     const isLost = (id: string) =>
       shared.store.namespace !== undefined && deployments.held(id).entries.size > 0 && !context.fleet.isDeleted(id);
@@ -120,7 +120,6 @@ export class Operator {
       onPresence,
       isLost,
       requireGroupsNotLost: (device) => requireGroupsNotLost(context.groups, deployments, device),
-      workloadChangedAtMs: (id) => deployments.changedAtMs(id),
       otherFacts: (id) => ({
         entryAtMs: deployments.unansweredAtMs(id),
         systemUpgradedAtMs: upgradeTimes.of(id),

@@ -8,14 +8,20 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { type EntryContent, RAN_WELL_MAX, type StagedEntry, type Suspect } from "../../contracts/deployment_rollout.ts";
+import {
+  type DeviceEntry,
+  type EntryContent,
+  RAN_WELL_MAX,
+  type StagedEntry,
+  type Suspect,
+} from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, entrySchemaOf } from "../../contracts/fleet_deployment.ts";
 import { type DeviceValues, VALUES_ENTRY_SCHEMA, valuesDigest } from "../../contracts/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
-import { changedAtMs, hasAnswered, rememberedAtMs, type Report, reportedVersion, valuesMayFix } from "./reports.ts";
+import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import {
   canTakeBack,
@@ -26,7 +32,6 @@ import {
   ranWell,
   standingOf,
   suspectOf,
-  takenSuspect,
 } from "./standing.ts";
 import { valuesFor, valuesWith } from "./values.ts";
 
@@ -90,7 +95,9 @@ function takeBack(deployment: StagedDeployment, view: Assignee): Move {
   if (!needsPlace || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  if (running) return { put: withPast(deployment, view, running, takenSuspect(deployment, view)), reliesOn };
+  if (running) {
+    return { put: withPast(deployment, view, running, entry.wasFailing ? blameOf(deployment, entry) : {}), reliesOn };
+  }
   const stable = stableEntry(deployment);
   return stable ? { put: withWorkload(deployment, view, stable), reliesOn } : { withdraw: true, reliesOn };
 }
@@ -124,28 +131,26 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   if (entry === undefined || !isOnline || target?.stage !== "due" || target.toldAtMs !== undefined) return undefined;
   const { latest: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const round = deployment.records.values?.round?.id;
-  const next = defined({ ...withValues(entry, report, values), round });
+  const next = defined({ ...withValues(entry, values), round });
   // The new value may be the fix, and can do no more harm here.
   if (valuesMayFix(report) && isSuspectUnproven(deployment, view)) {
     const suspect = suspectOf(deployment, entry);
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
-    return { put: withPast(deployment, view, fixed, suspect) };
+    return { put: withPast(deployment, view, fixed, { suspect, wasFailing: true }) };
   }
   if (turns.values !== "open") return undefined;
-  const suspect = nextSuspect(deployment, view, "values");
-  return { put: withPast(deployment, view, next, suspect), reliesOn: ["values", "open"] };
+  return { put: withPast(deployment, view, next, nextBlame(deployment, view, "values")), reliesOn: ["values", "open"] };
 }
 
 function stableValues(deployment: StagedDeployment, view: Assignee): Move {
-  const { entry, isOnline, report, source } = view;
+  const { entry, isOnline, source } = view;
   if (entry === undefined || deployment.resource.spec.paused) return undefined;
   const { stable: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (sameJson(values, entry.document.values)) return undefined;
   // A device that is away keeps an unproven change in its entry, so that its silence still counts against that.
   if (!isOnline && isSuspectUnproven(deployment, view)) return undefined;
-  const next = withValues(entry, report, values);
-  const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
-  return { put: withPast(deployment, view, next, suspect), reliesOn: ["values", "open"] };
+  const blame = nextBlame(deployment, view, suspectOf(deployment, entry));
+  return { put: withPast(deployment, view, withValues(entry, values), blame), reliesOn: ["values", "open"] };
 }
 
 /** `rollBack` and registry logins restart nothing, so they do not wait for a wave. */
@@ -164,10 +169,8 @@ function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefine
   return workloadEntry(deployment.resource, { ...stable, podmanV0: stable.podmanV0 }, stable.generation);
 }
 
-function withValues(entry: EntryContent, report: Report | undefined, values: DeviceValues | undefined): StagedEntry {
-  const priorChangedAtMs = rememberedAtMs(entry, report);
-  const changedAtMs = valuesDigest(values) === report?.values ? priorChangedAtMs : undefined;
-  return defined({ ...entry.stored, values, changedAtMs, priorChangedAtMs });
+function withValues(entry: EntryContent, values: DeviceValues | undefined): StagedEntry {
+  return defined({ ...entry.stored, values, changedAtMs: undefined });
 }
 
 /** The entry with another workload. The device keeps its values. */
@@ -182,31 +185,43 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   // A retry changes nothing on a device that has not failed, so it is not that device's latest change.
   const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
   if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
-    const times = hasAnswered(entry, report)
-      ? { changedAtMs: changedAtMs(entry, report) }
-      : { changedAtMs: entry.changedAtMs ?? entry.receivedAtMs, priorChangedAtMs: entry.priorChangedAtMs };
-    return withPast(deployment, view, defined({ ...next, ...times }), suspectOf(deployment, entry));
+    const atMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
+    return withPast(deployment, view, defined({ ...next, changedAtMs: atMs }), blameOf(deployment, entry));
   }
-  const suspect = nextSuspect(deployment, view, "version");
+  const blame = nextBlame(deployment, view, "version");
   // If a failing device gets a stable version and still fails, the fault is the device's.
-  const isCleared = suspect === "version" && isFailing(deployment, view) &&
-    isStableVersion(deployment, document.version);
-  return withPast(deployment, view, next, isCleared ? "device" : suspect);
+  const isCleared = blame.suspect === "version" && blame.wasFailing && isStableVersion(deployment, document.version);
+  return withPast(deployment, view, next, isCleared ? { ...blame, suspect: "device" } : blame);
 }
 
-/** Trouble belongs to the latest change, unless it was there before. */
-function nextSuspect(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Suspect {
-  if (view.entry === undefined || !isFailing(deployment, view)) return changed;
-  return isSuspectUnproven(deployment, view) ? suspectOf(deployment, view.entry) : "device";
+/** What an entry says about whose fault a failure would be. */
+interface Blame {
+  readonly suspect?: Suspect;
+  readonly wasFailing?: boolean | undefined;
+}
+
+function blameOf(deployment: StagedDeployment, entry: DeviceEntry): Blame {
+  return { suspect: suspectOf(deployment, entry), wasFailing: entry.wasFailing };
+}
+
+/** A device that is well gets the changed part as its suspect. A failing device keeps a suspect that is not stable. */
+function nextBlame(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Blame {
+  if (view.entry === undefined || !isFailing(deployment, view)) return { suspect: changed };
+  return {
+    suspect: isSuspectUnproven(deployment, view) ? suspectOf(deployment, view.entry) : "device",
+    wasFailing: true,
+  };
 }
 
 /** Leaves out what is the default, so that the devices of a fleet without secrets get the same bytes. */
-function withPast(deployment: StagedDeployment, view: WorkloadView, entry: StagedEntry, changed: Suspect): StagedEntry {
+function withPast(deployment: StagedDeployment, view: WorkloadView, entry: StagedEntry, blame: Blame): StagedEntry {
+  const { suspect = "version", wasFailing } = blame;
   const past = ranWell(deployment, view).slice(0, RAN_WELL_MAX);
-  const prior = takenSuspect(deployment, view);
-  // If a value is set and taken back before the device has got it, nothing changes on the device.
-  const suspect = hasAnswered(entryContent(entry), view.report) ? prior : changed;
   const isDefault = suspect === "version" && entry.round === undefined;
-  const suspects = { suspect: isDefault ? undefined : suspect, priorSuspect: prior === "version" ? undefined : prior };
-  return defined({ ...entry, ranWell: past.length > 0 ? past : undefined, ...suspects });
+  return defined({
+    ...entry,
+    ranWell: past.length > 0 ? past : undefined,
+    suspect: isDefault ? undefined : suspect,
+    wasFailing,
+  });
 }

@@ -83,55 +83,20 @@ Deno.test("a retry is the latest change only on a device that has failed", () =>
   assertEquals(after({ phase: "failed", reason: "ContainerRestarts" }), [4, "device", undefined]);
 });
 
-Deno.test("a retry keeps the time of a device's earlier change only until the device has taken the later one", () => {
-  const retried = { ...RESOURCE, spec: { ...RESOURCE.spec, revision: 2 } };
-  const after = (changes: Partial<Report>) => {
-    const view = { entry: entry("new", { priorChangedAtMs: 300 }), report: report("new", changes) };
-    const { put } = assigned(TAKEN, view, retried);
-    return [put?.generation, put?.changedAtMs, put?.priorChangedAtMs];
-  };
-  assertEquals([after({ values: "earlier" }), after({})], [[4, 5_000, 300], [4, 5_000, undefined]]);
-});
-
 Deno.test("an offline device without a report gets no unproven workload if it may have taken its entry", () => {
   const unreported = { device: device("Stale"), entry: { ...entry("stable"), receivedAtMs: 100 } };
   assertEquals(assigned(ADMITTED, unreported), {});
   assertEquals(imageFor(ADMITTED, { ...unreported, heartbeatAtMs: 50 }), "app:new");
 });
 
-Deno.test("a value that is taken back before the device has got it does not count as a change on that device", () => {
-  const deviceEnv = { A: { from: "label" as const, label: "a" } };
-  const spec = { podmanV0: { containers: [{ name: "app", image: "app:stable", deviceEnv }] } };
-  const resource = deployment({ name: "web", ...spec });
-  const document = workloadEntry(resource, spec, 1);
-  const runs = entryContent({ ...document, values: { labels: { a: "1" } } });
-  const edited = entryContent({
-    ...document,
-    values: { labels: { a: "2" } },
-    suspect: "values",
-    priorChangedAtMs: 300,
-  });
-  const change = { type: "label", name: "a", device: "d" } as const;
-  const round = { id: 5, since: 5, revision: 1, change, versions: [], earlier: [] };
-  const records = { version: ADMITTED, values: { ...ADMITTED, round } };
-  const { put } = assignEntry({ resource, workloadGeneration: 1, stable: [stableVersionOf(document)], records }, {
-    device: device("Online"),
-    entry: { ...edited, receivedAtMs: 5_000 },
-    report: report("old", { version: runs.version ?? "", values: runs.values ?? "" }),
-    source: { id: "d", groups: [], labels: { a: "1" }, status: undefined, catalog: new SecretCatalog() },
-    isOnHold: false,
-    isUncounted: false,
-    heartbeatAtMs: 500,
-  });
-  assertEquals([put?.values, put?.changedAtMs], [{ labels: { a: "1" } }, 300]);
-});
-
-Deno.test("a new entry remembers which change the device took last, also if it replaces an unanswered entry", () => {
-  const priorSuspect = (view: Partial<WorkloadView>) => assigned(ADMITTED, view).put?.priorSuspect;
-  assertEquals(priorSuspect(running("stable")), undefined);
-  assertEquals(priorSuspect({ entry: entry("stable", { suspect: "values" }), report: report("stable") }), "values");
-  assertEquals(priorSuspect({ entry: entry("stable", { suspect: "values" }), report: report("old") }), undefined);
-  assertEquals(priorSuspect({ entry: entry("stable", { priorSuspect: "values" }), report: report("old") }), "values");
+Deno.test("a new workload is the suspect on a device that is well, and a failing device keeps an unstable suspect", () => {
+  const blame = (tag: Tag, changes: Partial<Report>) => {
+    const { put } = assigned(ADMITTED, { entry: entry(tag), report: report(tag, changes) });
+    return [put?.suspect ?? "version", put?.wasFailing];
+  };
+  const crashing = { phase: "failed", reason: "ContainerRestarts" } as const;
+  assertEquals(blame("stable", {}), ["version", undefined]);
+  assertEquals([blame("stable", crashing), blame("gone", crashing)], [["device", true], ["version", true]]);
 });
 
 Deno.test("an offline device gets an unproven workload only if the new entry still names the values that it runs", () => {

@@ -25,7 +25,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import { isPastWaves, listedIn } from "../rollout/gate.ts";
 import { cohortName } from "../rollout/target.ts";
-import { rememberedAtMs, type Report, reportedVersion } from "./reports.ts";
+import { type Report, reportedVersion } from "./reports.ts";
 import { isStableVersion, presentVersion, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import { valuesFor } from "./values.ts";
 
@@ -41,8 +41,9 @@ export function workloadEntry(
 }
 
 export function entryContent(stored: StagedEntry): EntryContent {
-  const { ranWell = [], changedAtMs, priorChangedAtMs, priorSuspect, retried, round, suspect, ...document } = stored;
-  const past = { ranWell, retried, round, suspect, priorSuspect, changedAtMs, priorChangedAtMs };
+  const { priorChangedAtMs: _time, priorSuspect: _suspect, ...current } = stored;
+  const { ranWell = [], changedAtMs, retried, round, suspect, wasFailing, ...document } = current;
+  const past = { ranWell, retried, round, suspect, wasFailing, changedAtMs };
   const [version, identity] = [workloadVersion(document.podmanV0), workloadIdentity(document)];
   const values = valuesDigest(document.values);
   return defined({ stored, document, generation: document.generation, version, identity, values, ...past });
@@ -82,7 +83,7 @@ export function reportedEntry(
   const revision = report.version === undefined ? found.revision : specRevision;
   const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
   // The report may have been published again, so only the entry or the device's clock tells when it took this.
-  const changedAtMs = rememberedAtMs(held, report) ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
+  const changedAtMs = held?.changedAtMs ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
   const entry = { ...document, changedAtMs };
 
   if (report.values === undefined) return entry;

@@ -10,6 +10,7 @@ import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/value_c
 import type { RolloutCount } from "../rollout/history.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { Tally } from "../rollout/tally.ts";
+import { hasFailedByChange } from "../rollout/target.ts";
 import { addCount } from "../rollout/timeline.ts";
 import { isStable } from "../rollout/transitions.ts";
 import type { DeploymentTargetState } from "./reports.ts";
@@ -72,7 +73,13 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
 export function showsValues({ records }: StagedDeployment, standings: readonly DeploymentStanding[]): boolean {
   const { values, version } = records;
   if (values === undefined || standings.every((standing) => standing.values === undefined)) return false;
-  if (troubleOf(values) + troubleOf(version) > 0) return troubleOf(values) >= troubleOf(version);
+  if (troubleOf(values) !== troubleOf(version)) return troubleOf(values) > troubleOf(version);
+  if (troubleOf(values) > 0) {
+    // One failure can hold both rollouts. Failures that are only one part's fault decide, and else the later change does.
+    const failed = (part: Part) => standings.filter(({ [part]: target }) => target && hasFailedByChange(target)).length;
+    return (failed("values") - failed("version") ||
+      Date.parse(values.startedAt) - Date.parse(version?.startedAt ?? "")) >= 0;
+  }
   const isVersionDue = standings.some((one) => one.version?.slot !== undefined && one.values?.slot !== "uses");
   const isVersionAtWork = !isStable(version) && (isVersionDue || version?.soaking !== undefined);
   return !isStable(values) && !isVersionAtWork;

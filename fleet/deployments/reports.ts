@@ -8,6 +8,7 @@ import { defined } from "../../contracts/defined.ts";
 import type { DeviceEntry, EntryContent } from "../../contracts/deployment_rollout.ts";
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { DeploymentOnDevice } from "../fleet_access.ts";
+import { isRolledBack } from "../rolled_back.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { SOON_AFTER_MS } from "../rollout/target.ts";
 
@@ -112,9 +113,9 @@ export function valuesMayFix(report: Report | undefined): boolean {
   return isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
 }
 
-/** Whether they failed after they had started. */
+/** Whether they have started, and are down or unhealthy now. A device that has rolled back serves again. */
 export function hasCrashed(report: Report | undefined): boolean {
-  return report?.phase === "failed" &&
+  return report?.phase === "failed" && !isRolledBack(report.error) &&
     ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
 }
 
@@ -130,10 +131,6 @@ export function changedAtMs(entry: DeviceEntry | undefined, report: Report): num
   if (missed !== undefined || (phase === "failed" && !isBroken(report))) return undefined;
   // A container can take the network down before the device has reported that its download is over.
   if (reason === "Pulling") return receivedAtMs;
-  return Math.min(receivedAtMs, rememberedAtMs(entry, report) ?? entry?.receivedAtMs ?? Infinity);
-}
-
-/** A device publishes its report again after a retry, so its entry remembers when it took what it reports. */
-export function rememberedAtMs(entry: EntryContent | undefined, report: Report | undefined): number | undefined {
-  return entry && hasAnswered(entry, report) ? entry.changedAtMs : entry?.priorChangedAtMs ?? entry?.changedAtMs;
+  // A device publishes its report again after a retry, so its entry remembers when it took what it reports.
+  return Math.min(receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

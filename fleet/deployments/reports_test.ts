@@ -34,11 +34,6 @@ Deno.test("a device's clock does not decide when it took a change, even if it ha
   assertEquals(changedAtMs(entry, report({ values: "old", spell: 1 })), 1_000);
 });
 
-Deno.test("a device took what it reports when its entry remembers, until it has answered that entry", () => {
-  const entry = { generation: 2, values: "new", priorChangedAtMs: 300, receivedAtMs: 800 } as DeviceEntry;
-  assertEquals(["old", "new"].map((values) => changedAtMs(entry, report({ values }))), [300, 800]);
-});
-
 Deno.test("a failure is an old one only if it soon follows an entry that found the device failing", () => {
   const entry = { suspect: "device", receivedAtMs: 0 } as DeviceEntry;
   const since = (receivedAtMs: number) => failingSinceMs(entry, report({ phase: "failed", receivedAtMs }));

@@ -52,8 +52,6 @@ export interface WorkloadView {
   readonly heartbeatAtMs: number | undefined;
   /** Identifies the device's present boot, which began before `receivedAtMs`. */
   readonly info?: { readonly boot?: number | undefined; readonly receivedAtMs: number } | null | undefined;
-  /** When the device last changed the containers of another deployment. */
-  readonly otherChangeAtMs?: () => number;
 }
 
 /** @param before The deployment as it was last seen, which tells more than a status that is yet to be written */
@@ -71,6 +69,11 @@ export function workloadGenerationOf(
   return status?.rollout?.identity === identity ? status.workloadGeneration ?? generation : generation;
 }
 
+/** See `TakenChange`. */
+export function subjectOf(uid: string, part: Part): string {
+  return `${part} of ${uid}`;
+}
+
 /** Every device's plan asks for the change, and its digests are costly. */
 export const deploymentChange = memoized(({ metadata, spec, status }: FleetDeployment): Change => ({
   noun: "deployment",
@@ -78,6 +81,7 @@ export const deploymentChange = memoized(({ metadata, spec, status }: FleetDeplo
   title: `workload ${workloadVersion(spec.podmanV0)}`,
   processText: "a container during its soak",
   uid: resourceIdentity(metadata).uid,
+  subject: subjectOf(resourceIdentity(metadata).uid, "version"),
   identity: workloadIdentity(spec),
   content: workloadVersion(spec.podmanV0),
   settings: spec,

@@ -1,14 +1,18 @@
 /**
  * Where a device stands with a deployment. Gates, counts, device lists and previews all read it from here.
  *
+ * The operator writes an *entry* for each device, and the device answers with a *report*. An entry has two *parts*, each
+ * with a rollout of its own: the version of the workload, and the device's values, which are its secrets and labels.
+ *
  * | An entry is | if |
  * |---|---|
  * | answered | the device's report is about its workload and its values |
  * | untaken | it is not answered, and the device has been offline since before it was written |
- * | unproven | its workload or its values, whichever is asked about, are not stable |
+ * | unproven | the part that is asked about is not stable |
  * | failing | its containers have failed, or did so under the entry before and have not been ready since |
  *
- * Its *suspect* gets the blame for a failure: the part that changed last, or the device if it was failing before.
+ * An entry's *suspect* is the part that changed last while the device was well. It is `device` if the device was failing
+ * on something stable.
  *
  * @module
  */
@@ -18,8 +22,9 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
 import type { ValueChange } from "../../contracts/value_change.ts";
 import { joined } from "../display/format.ts";
+import { hasSucceeded } from "../rollout/conditions.ts";
 import type { Outcome } from "../rollout/tally.ts";
-import { agentChangedAtMs, cohortName, type PriorState, silenceOf, type Target } from "../rollout/target.ts";
+import { cohortName, type PriorState, silenceOf, type Target } from "../rollout/target.ts";
 import { isStable } from "../rollout/transitions.ts";
 import { sameJson } from "../same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
@@ -75,6 +80,7 @@ interface Progress {
   readonly cohort: string;
 }
 
+const OTHER_PART = { version: "values", values: "version" } as const;
 const SLOTS: Partial<Record<Target["stage"], Target["slot"]>> = { due: "wants", underWay: "uses" };
 
 export function standingOf(deployment: StagedDeployment, view: WorkloadView): DeploymentStanding {
@@ -137,9 +143,6 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const isOnline = status?.liveness === "Online";
   const stage = stageOf(deployment, view, progress);
   const silence = silenceOf(metadata, status);
-  // A device that comes back reports its download before its status shows that it is online.
-  const isBack = report?.reason === "Pulling" && report.receivedAtMs > (silence.silentSinceMs ?? Infinity);
-  const tookAtMs = isRunning && entry && report && !isBack ? changedAtMs(entry, report) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   const isFailingAlone = hasCrashed(report) && !isSuspectUnproven(deployment, view);
   // A device may be at work on the same entry again long after it got it, as after a reboot. A failed device only repeats its report.
@@ -147,7 +150,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   return {
     stage,
     problem: stage === "failed" ? joined([what, report?.error ?? report?.reason], ": ") : undefined,
-    fault: stage === "failed" ? failureFault(deployment, view, part) : silenceFault(deployment, view, part, tookAtMs),
+    fault: stage === "failed" ? faultOf(deployment, view, part) : undefined,
+    hasRestarted: report?.reason === "ContainerRestarts",
     prior: priorOf(deployment, view, progress),
     cohort,
     // Each group may have another secret, so the first wave of values must try each.
@@ -157,7 +161,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     toldAtMs: isSent && entry !== undefined
       ? Math.max(entry.receivedAtMs, workedAtMs, Date.parse(status?.livenessSince ?? "") || 0)
       : undefined,
-    tookAtMs,
+    tookAtMs: isRunning ? tookAt(deployment, view, part, silence.silentSinceMs) : undefined,
     failingSinceMs: isFailingAlone && report ? failingSinceMs(entry, report) : undefined,
     ...silence,
     heartbeatAtMs,
@@ -167,7 +171,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
       id: report.spell ?? 0,
       boot: info?.boot,
       sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0),
-      order: joined([`${entry?.generation}`, entry?.values, status?.rebootOrderedAt], "."),
+      order: joined([`${entry?.generation}`, entry?.values, entry?.round?.toString(36), status?.rebootOrderedAt], "."),
     },
     deferral: undefined,
     slot: isOnline && !isOnHold ? SLOTS[stage] : undefined,
@@ -185,21 +189,21 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   return progress.isAnswered || isBeyondRecall ? "underWay" : "due";
 }
 
-/** The latest change gets the blame, unless it has become stable and this part has not. */
-function failureFault(deployment: StagedDeployment, view: WorkloadView, part: Part): Target["fault"] {
-  const suspect = takenSuspect(deployment, view);
-  if (!isBroken(view.report) || suspect === "device") return "device";
-  const isCleared = !isUnproven(deployment, view, suspect) && isUnproven(deployment, view, part);
-  if (suspect !== part && !isCleared) return "laterChange";
-  return hasCrashed(view.report) ? "crash" : "change";
+/** When the device took this part. The other part restarts the containers too, so until success it renews that time. */
+function tookAt(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part, silentSinceMs = Infinity) {
+  if (entry === undefined || report === undefined) return undefined;
+  // A device that comes back reports its download before its status shows that it is online.
+  if (report.reason === "Pulling" && report.receivedAtMs > silentSinceMs) return undefined;
+  const isLongAgo = hasSucceeded(deployment.records[part]) && suspectOf(deployment, entry) === OTHER_PART[part];
+  return isLongAgo ? 0 : changedAtMs(entry, report);
 }
 
-function silenceFault(deployment: StagedDeployment, view: WorkloadView, part: Part, tookAtMs: number | undefined) {
-  const { device: { status }, otherChangeAtMs } = view;
-  if (tookAtMs === undefined || status?.liveness === "Online") return undefined;
-  const suspect = takenSuspect(deployment, view);
-  const otherAtMs = Math.max(agentChangedAtMs(status) ?? 0, otherChangeAtMs?.() ?? 0);
-  return (suspect !== part && suspect !== "device") || otherAtMs > tookAtMs ? "laterChange" : undefined;
+/** A failure to start belongs to the suspect. A crash can come long after its cause, so it counts against both parts. */
+function faultOf(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part): Target["fault"] {
+  if (entry === undefined || !isBroken(report)) return "device";
+  const suspect = suspectOf(deployment, entry);
+  if (!hasCrashed(report)) return suspect === part ? "change" : "device";
+  return suspect === part || (suspect !== "device" && !entry.wasFailing) ? "crash" : "device";
 }
 
 function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {
@@ -216,19 +220,11 @@ function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, is
   const suspect = suspectOf(deployment, entry);
   if (isOwn) return suspect === "device" ? "failing" : "healthy";
   if (isFailing(deployment, view)) return suspect === part && isUnproven(deployment, view, part) ? "broken" : "failing";
-  if (isUnproven(deployment, view, part)) return "unproven";
-  return isUnproven(deployment, view, part === "version" ? "values" : "version") ? "busy" : "healthy";
+  return isUnproven(deployment, view, part) ? "unproven" : "healthy";
 }
 
 export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Suspect {
   return entry.suspect ?? (isInRound(deployment, entry) ? "values" : "version");
-}
-
-/** The suspect of the last entry that the device has reported on. A silent device may not have got the present one. */
-export function takenSuspect(deployment: StagedDeployment, view: WorkloadView): Suspect {
-  const { entry, report } = view;
-  const hasTaken = entry !== undefined && (hasAnswered(entry, report) || (isBroken(report) && !isUntaken(view)));
-  return hasTaken ? suspectOf(deployment, entry) : entry?.priorSuspect ?? "version";
 }
 
 /** A device that was failing before counts as such until it has been ready, or has lost its entry and so its containers. */

@@ -17,7 +17,7 @@ import { listedIn } from "../rollout/gate.ts";
 import { isStable } from "../rollout/transitions.ts";
 import { type SecretCatalog, valueChangeText } from "../secrets/catalog.ts";
 import { changesBetween, interimValues, latestValues, namedBy, type ValueSource } from "../secrets/device_values.ts";
-import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import { deploymentChange, isStableVersion, type StagedDeployment, subjectOf, type WorkloadView } from "./rollout.ts";
 
 /** Every device asks, and a secret may be set for thousands of groups. */
 const setOf = memoized((versions: readonly string[]) => new Set(versions));
@@ -119,6 +119,7 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
   const hasWorked = record?.cohorts?.some(({ succeeded, wave }) => wave > 1 || succeeded.length > 0) ?? false;
   return {
     ...deploymentChange(resource),
+    subject: subjectOf(deploymentChange(resource).uid, "values"),
     title: `the ${valueChangeText(round.change)}`,
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,

@@ -12,13 +12,16 @@ import type { StableVersion } from "../../contracts/stable_versions.ts";
 import { memoized } from "../../lib/memoized.ts";
 import { conditionOf } from "../conditions.ts";
 import { joined } from "../display/format.ts";
-import type { Change } from "../rollout/change.ts";
+import type { Change, TakenChange } from "../rollout/change.ts";
 import type { Candidate } from "../rollout/gate.ts";
 import { summaryIn } from "../rollout/migration.ts";
 import { agentChangedAtMs, cohortName, silenceOf, SOON_AFTER_MS, type Target } from "../rollout/target.ts";
 import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
 import { releaseTarget } from "./desired_release.ts";
+
+/** See `TakenChange`. A device has one agent, whichever release it comes from. */
+const SUBJECT = "agent";
 
 /** Leaves out the URLs: renewing a signed one must not restart the canaries or release the brake. */
 function binariesOf(artifacts: AgentReleaseSpec["artifacts"]): string[] {
@@ -45,11 +48,18 @@ export const releaseChange = memoized(({ metadata, spec, spec: { version }, stat
   title: `version ${version}`,
   processText: "its agent after the upgrade",
   uid: resourceIdentity(metadata).uid,
+  subject: SUBJECT,
   identity: rolloutIdentity(spec),
   content: version,
   settings: spec,
   summary: summaryIn({ metadata, status }),
 }));
+
+/** The device's last upgrade, if it has got as far as switching its agent. */
+export function takenUpgrade(status: DeviceStatus | undefined): TakenChange[] {
+  const atMs = agentChangedAtMs(status);
+  return atMs === undefined ? [] : [{ subject: SUBJECT, content: status?.upgrade?.targetVersion ?? "", atMs }];
+}
 
 /** Whether a target can start an upgrade now. */
 export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReason"> | undefined): boolean {
@@ -62,8 +72,6 @@ export interface DeviceView extends Pick<Target, "heartbeatAtMs" | "process" | "
   /** The status that it would have if no rollout held it back: `Pending` means that it needs an attempt. */
   readonly status: DeviceStatus;
   readonly intent?: { readonly identity: string | undefined; readonly receivedAtMs: number } | undefined;
-  /** When it last changed the containers of a deployment. */
-  readonly otherChangeAtMs?: () => number;
 }
 
 export function candidateOf(
@@ -84,15 +92,14 @@ export function targetOf(
   view: DeviceView | undefined,
 ): Target | undefined {
   if (view?.status.desiredRelease !== release.metadata.name) return undefined;
-  const { heartbeatAtMs, metadata, otherChangeAtMs, process, reportRevision, status } = view;
+  const { heartbeatAtMs, metadata, process, reportRevision, status } = view;
   const candidate = candidateOf(release, status);
   const prior = candidate.prior === "ranWell" ? candidate.prior : priorOf(release, stable, status);
   const deferred = conditionOf({ status }, "UpgradeDeferred");
   const { problem, stage } = stageOf(release, status);
   const tookAtMs = tookAt(release, status, stage);
-  const isOvertaken = tookAtMs !== undefined && status.liveness !== "Online" && (otherChangeAtMs?.() ?? 0) > tookAtMs;
   const restartingSinceMs = status.restartingSince === undefined ? undefined : Date.parse(status.restartingSince);
-  const fault = faultOf(status, stage, tookAtMs) ?? (isOvertaken ? "laterChange" : undefined);
+  const fault = faultOf(status, stage, tookAtMs);
   return {
     stage,
     problem,

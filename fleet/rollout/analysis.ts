@@ -1,29 +1,29 @@
 /**
- * Compares the devices that have a change with the baseline, which are those that do not. Devices also fail because of
+ * Compares the devices that have a change with the *baseline*, which are those that do not. Devices also fail because of
  * power cuts, carriers and closing time, and people switch off a guard that raises false alarms.
  *
  * @module
  */
+import { instantAt } from "../../contracts/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
 import type { RolloutFacts } from "./change.ts";
+import { type Crashes, nextCrashes, sampleOf } from "./crashes.ts";
+import {
+  areMany,
+  areMost,
+  blamedGroups,
+  BRAKE_FAILURES_MIN,
+  countOf,
+  type Group,
+  type Share,
+  shareOf,
+} from "./groups.ts";
 import { holdRule, type Problem } from "./holds.ts";
-import { kindLabels, type Member, traitOf } from "./sample.ts";
-import { fellSilent, type Silence, SITE_LABEL, SOON_AFTER_MS, type Target, type Targets } from "./target.ts";
-import { Timeline } from "./timeline.ts";
+import type { Member } from "./sample.ts";
+import { fellSilent, hasFailedByChange, isOffAsUsual, type Silence, type Target } from "./target.ts";
 
-/** Fewest devices in trouble that hold a rollout: one or two may simply be broken. */
-export const BRAKE_FAILURES_MIN = 3;
-/** They must be more than one in this many. */
-const BRAKE_ONE_IN = 10;
 /** The change is to blame if the share of its devices in trouble is more than this many times that of the baseline. */
 const UNLIKE_FACTOR = 2;
-/** Where devices come and go, silence must also exceed what chance gives by this many standard deviations. */
-const CHANCE_DEVIATIONS = 3;
-/** If more devices than this fell silent before a rollout, that was an outage. No churn excuses losing every changed device. */
-const CHURN_MAX_PERCENT = 40;
-/** The most devices that fell silent within this time, in ms, were in an outage, unless they are only two. */
-const OUTAGE_SPREAD_MS = 45_000;
 /** How far back attempts count when no record says since when, and once a rollout has succeeded, in ms. */
 export const LOOK_BACK_MS = 86_400_000;
 
@@ -32,28 +32,19 @@ export interface Analysis {
   /** See `RolloutRecord`. */
   readonly dying?: number | undefined;
   readonly doubtedAt?: string | undefined;
+  readonly crashes?: Crashes | undefined;
   /** Whether devices crash with and without the change alike. */
   readonly isOutage: boolean;
 }
 
-/** How many devices can be compared, and how many of them are in trouble. */
-interface Share {
-  readonly size: number;
-  readonly hit: number;
-}
+type Verdict = Pick<Analysis, "doubtedAt" | "dying" | "problem">;
 
-/** Devices with the change that are judged together, so that healthy devices of one kind cannot hide the failures of another. */
-interface Group {
-  /** A cohort, or a label's value. Both are undefined for all devices. */
-  readonly cohort?: string;
-  readonly trait?: string;
-  readonly includes: (target: Target) => boolean;
-  readonly size: number;
-  readonly hit: readonly Member[];
-}
-
-export function areMany({ hit, size }: Share): boolean {
-  return hit >= BRAKE_FAILURES_MIN && hit * BRAKE_ONE_IN > size;
+/** The devices that one step compares. Devices on hold are in neither list. */
+interface Comparison {
+  readonly changed: readonly Member[];
+  readonly baseline: readonly Target[];
+  /** The devices of the baseline that were well when the first device took the change, and those that crash now. */
+  readonly baselineCrashes: Share & { readonly sinceMs: number };
 }
 
 /** Attempts from before this time do not count. A hold keeps its evidence, however old that gets. */
@@ -62,90 +53,106 @@ export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutReco
   return Math.max(oldestMs, ...[content?.since, proceededAt].map((at) => at === undefined ? 0 : Date.parse(at)));
 }
 
-/** The percentage of the targets that have fallen silent in the last hour, if several have. It is the baseline once all have the change. */
-export function churnOf(targets: Targets, nowMs: number): number {
-  // This content may have silenced the devices that have it already, so they do not count as normal churn.
-  const unchanged = targets.values().filter(({ tookAtMs }) => tookAtMs === undefined).toArray();
-  const recent = silenceAmong(unchanged, nowMs - SOON_AFTER_MS, Infinity);
-  const silences = new Timeline();
-  for (const { silentSinceMs = 0 } of unchanged) silences.add(silentSinceMs, 1);
-  const outage = silences.largestBurst(OUTAGE_SPREAD_MS, nowMs - SOON_AFTER_MS)?.count ?? 1;
-  const habit = { size: recent.size, hit: recent.hit - (outage >= BRAKE_FAILURES_MIN ? outage : 0) };
-  return habit.hit > 1 ? Math.min(Math.ceil(100 * shareOf(habit)), CHURN_MAX_PERCENT) : 0;
-}
-
 export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   if (record.rule === "Unguarded") return { isOutage: false };
-  const sinceMs = judgedSinceMs(record, facts.nowMs);
-  const changed: Member[] = [];
-  const baseline: Target[] = [];
-  for (const member of facts.targets) {
-    const { fault, isOnHold, stage, tookAtMs } = member[1];
-    if (isOnHold || fault === "laterChange") continue;
-    if (tookAtMs !== undefined && tookAtMs >= sinceMs) changed.push(member);
-    // A device that was last heard from in the middle of its download may have installed the change since.
-    else if (tookAtMs === undefined && stage !== "underWay") baseline.push(member[1]);
+  const comparison = compare(record, facts);
+  const { baselineCrashes, changed } = comparison;
+  if (record.phase === "Succeeded") {
+    // Only the devices that join are protected now. Many of them are switched off for shipping once they are ready.
+    const lost = silentAmong(changed, facts).filter(([, { stage }]) => stage === "underWay");
+    const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
+    return { problem: problem ?? brakeProblem(changed, record, facts), doubtedAt, isOutage: false };
   }
-  // After success, only the devices that join are protected. Many are switched off for shipping once they are ready.
-  const isFinal = record.phase === "Succeeded";
-  const crashed = isFinal ? [] : changed.filter(([, { fault }]) => fault === "crash");
-  const silent = changed.filter(([, target]) =>
-    fellSilent(target, sinceMs) && !(isFinal && target.stage !== "underWay")
+
+  const failed = changed.filter(([, target]) => hasFailedByChange(target));
+  const isOutage = areMany(baselineCrashes) &&
+    failed.length <= UNLIKE_FACTOR * shareOf(baselineCrashes) * changed.length;
+  const crashes = nextCrashes(
+    record.crashes ?? [],
+    changed,
+    isOutage ? baselineCrashes.sinceMs : undefined,
+    facts.nowMs,
   );
-  const crashing = crashesAmong(baseline, crashed.length === 0 ? Infinity : earliestOf(changed));
-  const isOutage = !isFinal && areMany(crashing) &&
-    crashed.length <= UNLIKE_FACTOR * shareOf(crashing) * changed.length;
-  const [restarting] = isOutage ? [] : groupsInTrouble(changed, crashed, facts.targets);
-  if (restarting !== undefined) {
-    const message = `${countText(restarting)} keep restarting or failing on ${facts.change.title}; ` +
-      baselineText(crashing, "do");
-    return { problem: problemOf("DevicesRestarting", message, restarting), dying: restarting.hit.length, isOutage };
-  }
-  const silence = judgeSilence(groupsInTrouble(changed, silent, facts.targets), baseline, record, facts);
-  const problem = silence?.problem ?? brakeProblem(changed, record, facts, isOutage);
-  const dying = silence?.dying ?? fewDying(new Set(isOutage ? silent : [...crashed, ...silent]).size, changed.length);
-  return { problem, dying: isFinal ? undefined : dying, doubtedAt: silence?.doubtedAt, isOutage };
+  const remembered = new Set(crashes.map(({ id }) => id));
+  // A device that has rolled back serves again. The brake counts it.
+  const crashed = changed.filter(([id, { fault }]) =>
+    (fault === "crash" && !isOutage) || (remembered.has(id) && fault !== "change")
+  );
+  const silent = silentAmong(changed, facts);
+  const verdict = judgeCrashes(crashed, sampleOf(crashes, changed), comparison, facts) ??
+    judgeSilence(silent, comparison, record, facts);
+  return {
+    problem: verdict?.problem ?? (isOutage ? undefined : brakeProblem(changed, record, facts)),
+    dying: verdict?.dying ?? fewDying(new Set([...crashed, ...silent]).size, changed.length),
+    doubtedAt: verdict?.doubtedAt,
+    crashes: crashes.length === 0 ? undefined : crashes,
+    isOutage,
+  };
 }
 
-/** The groups in which too many devices are in trouble, widest first. */
-function* groupsInTrouble(changed: readonly Member[], troubled: readonly Member[], targets: Targets): Generator<Group> {
-  if (troubled.length < BRAKE_FAILURES_MIN) return;
-  const groupOf = (includes: Group["includes"]): Group => ({
-    includes,
-    size: changed.filter(([, target]) => includes(target)).length,
-    hit: troubled.filter(([, target]) => includes(target)),
-  });
-  const cohorts = [...new Set(troubled.map(([, { cohort }]) => cohort))].sort();
-  const byCohort = cohorts.map((cohort) => ({ ...groupOf((one) => one.cohort === cohort), cohort }));
-  yield* [groupOf(() => true), ...byCohort].filter(({ hit, size }) => areMany({ hit: hit.length, size }));
-  // A site goes dark as a whole for reasons of its own, and has a finding for that.
-  for (const key of kindLabels(targets.values()).filter((key) => key !== SITE_LABEL)) {
-    for (const trait of new Set(troubled.map(([, target]) => traitOf(target, key)))) {
-      const group = groupOf((target) => traitOf(target, key) === trait);
-      if (group.hit.length >= BRAKE_FAILURES_MIN && 2 * group.hit.length > group.size) yield { ...group, trait };
-    }
+function compare(record: RolloutRecord, { nowMs, targets }: RolloutFacts): Comparison {
+  const sinceMs = judgedSinceMs(record, nowMs);
+  const changed: Member[] = [];
+  const baseline: Target[] = [];
+  let firstMs = Infinity;
+  for (const member of targets) {
+    const { isOnHold, stage, tookAtMs } = member[1];
+    if (isOnHold) continue;
+    // A device that was last heard from in the middle of its download may have installed the change since.
+    if (tookAtMs === undefined && stage !== "underWay") baseline.push(member[1]);
+    if (tookAtMs === undefined || tookAtMs < sinceMs) continue;
+    changed.push(member);
+    firstMs = Math.min(firstMs, tookAtMs);
   }
+  return { changed, baseline, baselineCrashes: crashesAmong(baseline, firstMs) };
+}
+
+/** @param sample The changed devices whose crashes are all remembered */
+function judgeCrashes(
+  crashed: readonly Member[],
+  sample: readonly Member[],
+  { baselineCrashes, changed }: Comparison,
+  facts: RolloutFacts,
+): Verdict | undefined {
+  const verdictOn = (group: Group, devices: string): Verdict => {
+    const message = `${countText(group, devices)} have restarted or keep failing on ${facts.change.title}; ` +
+      baselineText(baselineCrashes, "do");
+    return { problem: problemOf("DevicesRestarting", message, group), dying: group.hit.length };
+  };
+  const [group] = blamedGroups(changed, crashed, facts);
+  if (group !== undefined) return verdictOn(group, "devices");
+  if (sample.length === changed.length) return undefined;
+  const sampled = new Set(sample);
+  const [sampledGroup] = blamedGroups(sample, crashed.filter((member) => sampled.has(member)), facts);
+  return sampledGroup && verdictOn(sampledGroup, "sampled devices");
+}
+
+/** The devices that fell silent soon after they took the change, outside their usual hours. */
+function silentAmong(changed: readonly Member[], { nowMs }: RolloutFacts): Member[] {
+  return changed.filter(([, target]) => fellSilent(target, 0) && !isOffAsUsual(target, nowMs));
 }
 
 function judgeSilence(
-  groups: Iterable<Group>,
-  baseline: readonly Target[],
+  silent: readonly Member[],
+  { baseline, changed }: Comparison,
   record: RolloutRecord,
   facts: RolloutFacts,
-): Omit<Analysis, "isOutage"> | undefined {
+): Verdict | undefined {
+  if (silent.length === 0) return undefined;
   const { change: { title }, nowMs, overdueMs } = facts;
-  for (const group of Iterator.from(groups).flatMap((all) => [all, ...afterOutages(all, baseline, facts)])) {
+  const expected = changed.filter(([, target]) => !isOffAsUsual(target, nowMs));
+  // Once nearly all devices have the change, no baseline shows how many come and go anyway.
+  const limit = record.phase === "Observing" ? areMost : areMany;
+  for (const group of blamedGroups(expected, silent, facts, limit)) {
     // An outage excuses only silence that began at the same time. Otherwise shops that close later would lift a hold.
     const times = group.hit.map(([, { silentSinceMs = 0 }]) => silentSinceMs).sort((a, b) => a - b);
-    const [firstMs = 0, lastMs = 0] = [times[0], times.at(-1)];
-    const among = (devices: Iterable<Silence>) => silenceAmong(devices, firstMs - overdueMs, lastMs + overdueMs);
+    const [fromMs, toMs] = [(times[0] ?? 0) - overdueMs, (times.at(-1) ?? 0) + overdueMs];
+    const among = (devices: Iterable<Silence>) => silenceAmong(devices, fromMs, toMs, nowMs);
     const targets = among(baseline);
-    const mayBeHabit = targets.size < FIRST_WAVE_SIZE && (group.hit.length < group.size || group.trait !== undefined);
-    const churn = mayBeHabit ? (record.churnPercent ?? 0) / 100 : 0;
     const baselines = [targets, among(baseline.filter(group.includes)), among(facts.others())];
-    if (isLikely(group, Math.max(churn, ...baselines.map(shareOf)))) continue;
+    if (baselines.some((one) => shareOf(countOf(group)) <= UNLIKE_FACTOR * shareOf(one))) continue;
     // Changed devices may show an outage before the baseline does, so the rollout pauses briefly before it is held.
-    const { doubtedAt = new Date(nowMs).toISOString() } = record;
+    const { doubtedAt = instantAt(nowMs) } = record;
     const mayBeOutage = baselines.some(({ size }) => size > 0) && !holdRule(record.hold)?.isUrgent;
     if (mayBeOutage && nowMs - Date.parse(doubtedAt) < overdueMs) return { dying: group.hit.length, doubtedAt };
     const message = `${countText(group)} fell silent soon after installing ${title}; ${baselineText(targets, "did")}`;
@@ -154,36 +161,21 @@ function judgeSilence(
   return undefined;
 }
 
-/** The group without the devices that fell silent up to the last outage, if many others have fallen silent since. */
-function afterOutages(group: Group, baseline: readonly Target[], { others, overdueMs }: RolloutFacts): Group[] {
-  const endMs = [...baseline, ...others()].reduce((last, { silentSinceMs = 0 }) => Math.max(last, silentSinceMs), 0);
-  const hit = group.hit.filter(([, one]) => (one.silentSinceMs ?? 0) - one.extraSilenceMs > endMs + overdueMs);
-  const size = group.size - (group.hit.length - hit.length);
-  return hit.length < group.hit.length && areMany({ hit: hit.length, size }) ? [{ ...group, hit, size }] : [];
-}
-
-/** Whether a group could lose that many devices without the change, if each falls silent with this probability. */
-function isLikely({ hit, size }: Group, probability: number): boolean {
-  const expected = probability * size;
-  const deviation = Math.sqrt(expected * (1 - probability));
-  return hit.length <= Math.max(UNLIKE_FACTOR * expected, expected + CHANCE_DEVIATIONS * deviation);
-}
-
 /** A failed canary has its own hold reason, so the brake counts only the other devices until the canaries have passed. */
 function brakeProblem(
   changed: readonly Member[],
   { members }: RolloutRecord,
-  { change: { attemptNoun, title }, targets }: RolloutFacts,
-  isOutage: boolean,
+  facts: RolloutFacts,
 ): Problem | undefined {
   const canaries = new Set(members.map(({ id }) => id));
   const finished = changed.filter(([id, { stage }]) => (stage === "done" || stage === "failed") && !canaries.has(id));
-  const failed = finished.filter(([, { fault }]) => fault === "change" || (fault === "crash" && !isOutage));
-  const [group] = groupsInTrouble(finished, failed, targets);
+  const [group] = blamedGroups(finished, finished.filter(([, target]) => hasFailedByChange(target)), facts);
   if (group === undefined) return undefined;
-  const { cohort, hit, size, trait } = group;
+  const { cohort, trait } = group;
+  const { attemptNoun, title } = facts.change;
+  const { hit, size } = countOf(group);
   const where = (cohort && ` on ${cohort}`) ?? (trait && ` with ${trait}`) ?? "";
-  const message = `${hit.length} of ${size} finished ${attemptNoun}s${where} failed because of ${title}`;
+  const message = `${hit} of ${size} finished ${attemptNoun}s${where} failed because of ${title}`;
   return problemOf("BrakeApplied", message, group);
 }
 
@@ -192,37 +184,36 @@ function fewDying(dying: number, changed: number): number | undefined {
   return dying < BRAKE_FAILURES_MIN && 2 * dying > changed ? dying : undefined;
 }
 
-/** Counts the devices that were online at `fromMs`. A device that fell silent after `toMs` counts as unaffected. */
-function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number): Share {
+/** Counts the devices that were online at `fromMs`, and should be now. One that fell silent after `toMs` is unaffected. */
+function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number, nowMs: number): Share {
   const share = { size: 0, hit: 0 };
-  for (const { extraSilenceMs, silentSinceMs = Infinity } of devices) {
-    if (silentSinceMs < fromMs) continue;
+  for (const device of devices) {
+    const { extraSilenceMs, silentSinceMs = Infinity } = device;
+    if (silentSinceMs < fromMs || isOffAsUsual(device, nowMs)) continue;
     share.size++;
-    if (silentSinceMs < Infinity && silentSinceMs - extraSilenceMs <= toMs) share.hit++;
+    if (silentSinceMs - extraSilenceMs <= toMs) share.hit++;
   }
   return share;
 }
 
 /** Counts the online devices that were well at `fromMs`. */
-function crashesAmong(baseline: readonly Target[], fromMs: number): Share {
-  const compared = baseline.filter(({ failingSinceMs = Infinity, isOnline }) => isOnline && failingSinceMs >= fromMs);
-  return { size: compared.length, hit: compared.filter(({ failingSinceMs }) => failingSinceMs !== undefined).length };
-}
-
-function shareOf({ hit, size }: Share): number {
-  return size === 0 ? 0 : hit / size;
-}
-
-function earliestOf(members: readonly Member[]): number {
-  return members.reduce((earliest, [, { tookAtMs = Infinity }]) => Math.min(earliest, tookAtMs), Infinity);
+function crashesAmong(baseline: readonly Target[], fromMs: number): Comparison["baselineCrashes"] {
+  const crashes = { size: 0, hit: 0, sinceMs: Infinity };
+  for (const { failingSinceMs = Infinity, isOnline } of baseline) {
+    if (!isOnline || failingSinceMs < fromMs) continue;
+    crashes.size++;
+    if (failingSinceMs < Infinity) crashes.hit++;
+    crashes.sinceMs = Math.min(crashes.sinceMs, failingSinceMs);
+  }
+  return crashes;
 }
 
 function problemOf(reason: Problem["reason"], message: string, { hit }: Group): Problem {
   return { reason, message, devices: hit.map(([id]) => id).sort() };
 }
 
-function countText({ cohort, hit, size, trait }: Group): string {
-  return [`${hit.length} of ${size}`, cohort, "devices", trait && `with ${trait}`].filter(Boolean).join(" ");
+function countText({ cohort, hit, members, trait }: Group, devices = "devices"): string {
+  return [`${hit.length} of ${members.length}`, cohort, devices, trait && `with ${trait}`].filter(Boolean).join(" ");
 }
 
 function baselineText({ hit, size }: Share, verb: string): string {

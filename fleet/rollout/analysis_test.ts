@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { CRASHES_MAX } from "../../contracts/wave_limits.ts";
 import {
   CRASHED,
   DONE,
@@ -13,15 +14,16 @@ import {
   OVERDUE_MS,
   silentAfter,
   START_MS,
-  targetsOf,
 } from "../../testing/samples/rollout_samples.ts";
-import { analyze, churnOf, LOOK_BACK_MS } from "./analysis.ts";
-import { SOON_AFTER_MS } from "./target.ts";
+import { type Analysis, analyze, LOOK_BACK_MS } from "./analysis.ts";
+import type { TakenChange } from "./change.ts";
+import { SOON_AFTER_MS, type Target, UNNOTICED_MS } from "./target.ts";
 
 const silent = (minutes: number) => silentAfter(minutes * MINUTE_MS);
 const DEAD = { ...DONE, ...silent(5) };
 const ARM = { cohort: "aarch64" };
 const OLD_MODEL = { labels: { model: "old" } };
+const USUAL = { backByMs: START_MS + 10 * HOUR_MS };
 const SHOP = { labels: { site: "shop" } };
 
 /** By default, long after silence was first in doubt. */
@@ -38,11 +40,12 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "they are switched off after the hour": [undefined, [3, DONE, silentAfter(SOON_AFTER_MS + 1)]],
   "nobody knows when they took it": [undefined, [3, DEAD, { tookAtMs: 0 }]],
   "they are on hold": [undefined, [3, DEAD, { isOnHold: true }]],
-  "they took another change after this one": [undefined, [3, DEAD, { fault: "laterChange" }]],
+  "they are off as usual": [undefined, [10, DEAD, USUAL]],
+  "they are not back at their usual hour": ["DevicesSilent", [10, DEAD, { backByMs: START_MS + 2 * HOUR_MS }]],
+  "all fall silent that are not off as usual": ["DevicesSilent", [3, DEAD], [100, DEAD, USUAL]],
+  "the others are merely off as usual": ["DevicesSilent", [10, DEAD], [90, silent(5), USUAL]],
   "an outage hits both groups": [undefined, [6, DEAD], [4, DONE], [30, silent(5.5)], [70]],
-  "they die after an outage of both groups": ["DevicesSilent", [3, DEAD], [7, DONE, silent(15)], [5, silent(5)]],
   "the others suffer far less": ["DevicesSilent", [6, DEAD], [4, DONE], [20, silent(5)], [80]],
-  "the others suffer less, but within chance": [undefined, [6, DEAD], [4, DONE], [22, silent(5)], [78]],
   "many die, and the others half as often": [undefined, [60, DEAD], [40, DONE], [30, silent(5)], [70]],
   "many die, and the others less than half as often": ["DevicesSilent", [60, DEAD], [40, DONE], [29, silent(5)], [71]],
   "the others were off before": ["DevicesSilent", [5, DEAD], [5, silent(1)]],
@@ -52,7 +55,10 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "an outage hits both groups of one cohort": [undefined, [3, DEAD, ARM], [9, silent(5), ARM], [100, DONE], [100]],
   "most of one model die": ["DevicesSilent", [3, DEAD, OLD_MODEL], [2, DONE, OLD_MODEL], [100, DONE]],
   "half of one model die": [undefined, [3, DEAD, OLD_MODEL], [3, DONE, OLD_MODEL], [100, DONE]],
-  "one site goes dark": [undefined, [3, DEAD, SHOP], [100, DONE]],
+  "one site goes dark": [undefined, [5, DEAD, SHOP], [5, DONE]],
+  "the only site goes dark": ["DevicesSilent", [5, DEAD, SHOP]],
+  "two sites go dark": ["DevicesSilent", [5, DEAD, SHOP], [5, DEAD, { labels: { site: "other" } }], [10, DONE]],
+  "a site loses only the devices with the change": ["DevicesSilent", [5, DEAD, SHOP], [1, SHOP], [5, DONE]],
   "three keep restarting": ["DevicesRestarting", [3, CRASHED], [7, DONE], [90]],
   "two keep restarting": [undefined, [2, CRASHED], [8, DONE], [90]],
   "they restart and then fall silent": ["DevicesRestarting", [3, CRASHED, silent(90)]],
@@ -99,24 +105,85 @@ Deno.test("the doubt lasts until a heartbeat is overdue", () => {
   assertEquals([reasonAfter(OVERDUE_MS - 1), reasonAfter(OVERDUE_MS)], [undefined, "DevicesSilent"]);
 });
 
-Deno.test("no habit of coming and going excuses the silence of every device that has the change", () => {
-  for (const size of [3, 4, 5, 6]) {
-    assertEquals(analysisOf([[size, DEAD]], { churnPercent: 40 }).problem?.reason, "DevicesSilent");
+Deno.test("silence costs a stable version its standing only if it hits most of a group", () => {
+  const reason = (...groups: Group[]) => analysisOf(groups, { phase: "Observing" }).problem?.reason;
+  assertEquals([reason([10, DEAD], [10, DONE]), reason([11, DEAD], [10, DONE])], [undefined, "DevicesSilent"]);
+  assertEquals([reason([3, DEAD, ARM], [50, DONE]), reason([3, DEAD, OLD_MODEL], [50, DONE])], [
+    "DevicesSilent",
+    "DevicesSilent",
+  ]);
+});
+
+/** The first `exposed` devices have taken another change too. */
+function reasonBeside(exposed: number, groups: Group[], other: Partial<TakenChange> = {}, afterMs = HOUR_MS) {
+  const change = { subject: "workload", content: "2", atMs: START_MS, ...other };
+  const changesOn = (id: string) => Number(id.slice(1)) < exposed ? [change] : [];
+  const facts = factsOf(groups, { nowMs: START_MS + afterMs, changesOn });
+  return analyze(openRecord({ doubtedAt: instantAfter(-HOUR_MS) }), facts).problem?.reason;
+}
+
+Deno.test("another change clears this one only if this one runs well on enough devices without the other", () => {
+  for (
+    const [trouble, reason] of [[DEAD, "DevicesSilent"], [CRASHED, "DevicesRestarting"], [
+      FAILED,
+      "BrakeApplied",
+    ]] as const
+  ) {
+    assertEquals(reasonBeside(4, [[4, trouble], [1, DONE]]), undefined);
+    assertEquals(reasonBeside(4, [[4, trouble], [30]]), reason);
+    assertEquals(reasonBeside(4, [[6, trouble], [4, DONE]]), reason);
+    // One in three of the exposed devices is in trouble, so it takes three others to expect one.
+    assertEquals([2, 3].map((others) => reasonBeside(9, [[3, trouble], [6 + others, DONE]])), [reason, undefined]);
   }
 });
 
-Deno.test("a habit of coming and going may explain the silence of a few devices that share a label", () => {
-  const groups: Group[] = [[3, { ...DEAD, ...OLD_MODEL }], [30, DEAD], [67, DONE]];
-  assertEquals(analysisOf(groups, { churnPercent: 40 }).problem, undefined);
+Deno.test("a change from long before, another round of this one, or a device that has just started clears nothing", () => {
+  const groups: Group[] = [[4, CRASHED], [4, DONE]];
+  const before = (ms: number) => reasonBeside(4, groups, { atMs: START_MS - ms });
+  assertEquals([before(SOON_AFTER_MS), before(SOON_AFTER_MS + 1)], [undefined, "DevicesRestarting"]);
+  assertEquals(reasonBeside(4, groups, { subject: "agent" }), "DevicesRestarting");
+  const runFor = (ms: number) => reasonBeside(4, [[4, CRASHED], [4, DONE, { tookAtMs: START_MS + 1 }]], {}, 1 + ms);
+  assertEquals([runFor(UNNOTICED_MS - 1), runFor(UNNOTICED_MS)], ["DevicesRestarting", undefined]);
 });
 
-Deno.test("a fleet in which devices come and go is its own baseline once all have the change", () => {
-  const oneByOne = (gone: number) => Array.from({ length: gone }, (_, index): Group => [1, silent(-1 - index)]);
-  const churn = (gone: number) => churnOf(targetsOf(...oneByOne(gone), [20 - gone]), START_MS);
-  assertEquals(churnOf(targetsOf([8, silent(-30)], [1, silent(-20)], [11]), START_MS), 0, "one outage is no habit");
-  assertEquals([churn(1), churn(2), churn(3), churn(8), churn(9)], [0, 10, 15, 40, 40]);
-  const reason = (churnPercent: number) => analysisOf([[4, DEAD], [16, DONE]], { churnPercent }).problem?.reason;
-  assertEquals([reason(0), reason(15)], ["DevicesSilent", undefined]);
+const RESTARTED = { ...CRASHED, hasRestarted: true };
+
+/** The analysis after each of these fleets, ten minutes apart. */
+function analysisAfter(...fleets: Group[][]) {
+  let analysis: Analysis = { isOutage: false };
+  for (const [step, groups] of fleets.entries()) {
+    analysis = analysisOf(groups, { crashes: analysis.crashes ?? [] }, 10 * MINUTE_MS * (step + 1));
+  }
+  return analysis;
+}
+
+Deno.test("restarts add up although their containers run again, and failed health checks do not", () => {
+  const oneByOne = (trouble: Partial<Target>) =>
+    analysisAfter(...[0, 1, 2].map((at): Group[] => [[at, DONE], [1, trouble], [9 - at, DONE]]), [[10, DONE]]);
+  assertEquals(oneByOne(RESTARTED).problem?.devices, ["d0", "d1", "d2"]);
+  assertEquals(oneByOne(CRASHED).problem, undefined);
+  assertEquals(oneByOne({ ...RESTARTED, fault: "device" }).problem, undefined);
+});
+
+Deno.test("a crash is forgotten when its device takes another change, and left to the brake when it rolls back", () => {
+  const reasonThen = (group: Group) => analysisAfter([[5, RESTARTED]], [group]).problem?.reason;
+  assertEquals(reasonThen([5, DONE]), "DevicesRestarting");
+  assertEquals(reasonThen([5, DONE, { tookAtMs: START_MS + 15 * MINUTE_MS }]), undefined);
+  assertEquals(reasonThen([5, FAILED]), "BrakeApplied");
+});
+
+Deno.test("an outage excuses the crashes that came with it, and no earlier ones", () => {
+  const reasonWithOutageAt = (minutes: number) => {
+    const outage: Group[] = [[5, RESTARTED], [20, { failingSinceMs: START_MS + minutes * MINUTE_MS }]];
+    return analysisAfter([[5, RESTARTED], [20]], outage, [[25, DONE]]).problem?.reason;
+  };
+  assertEquals([reasonWithOutageAt(11), reasonWithOutageAt(15)], [undefined, "DevicesRestarting"]);
+});
+
+Deno.test("the threshold for crashes stays a tenth in a fleet whose crashes do not fit the record", () => {
+  const after = (crashed: number) => analysisAfter([[crashed, RESTARTED], [20_000 - crashed, DONE]], [[20_000, DONE]]);
+  assertEquals([after(1_600).problem, after(1_600).crashes?.length], [undefined, CRASHES_MAX]);
+  assertEquals(after(2_400).problem?.reason, "DevicesRestarting");
 });
 
 Deno.test("proceeding accepts the attempts so far, and no later ones", () => {

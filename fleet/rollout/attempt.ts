@@ -5,7 +5,7 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import type { Canary } from "../../contracts/rollout.ts";
-import type { Process, Target } from "./target.ts";
+import { hasFailedByChange, isOffAsUsual, type Process, type Target } from "./target.ts";
 
 /** Default soak, in heartbeats after the change: one could have been sent at the very start. */
 const SOAK_DEFAULT_HEARTBEATS = 2;
@@ -20,7 +20,7 @@ export function defaultSoakMs(heartbeatIntervalMs: number): number {
 type Soak = NonNullable<Canary["soak"]>;
 
 /**
- * * `underWay`, `paused`: no result yet. A paused attempt waits for the end of an outage, or of another change's trouble.
+ * * `underWay`, `paused`: no result yet. An attempt is paused while its device is offline, or fails in an outage.
  * * `failed`, `restarted`: the attempt has failed, the second during the soak.
  * * `rebooted`: the device keeps rebooting. That counts as a failure until it has stayed up for a whole soak.
  * * `inconclusive`, `withdrawn`: it says nothing about the change. A withdrawn device is on hold, or no target any more.
@@ -54,23 +54,37 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   if (target === undefined) return { result: "withdrawn", soak: stored && { ...stored, order: "withdrawn" } };
   const { fault, heartbeatAtMs, prior, process, stage } = target;
   if (stage === "failed") {
-    if (fault === "laterChange" || (fault === "crash" && facts.isOutage)) return { result: "paused" };
+    if (facts.isOutage && hasFailedByChange(target)) return { result: "paused" };
     return fault === "device" || prior === "failing" ? { result: "inconclusive" } : { result: "failed", soak: stored };
   }
   // Whoever holds a device may restart it or switch it off, so its soak starts over.
   if (target.isOnHold) return { result: "withdrawn" };
 
   const runs = stage === "done" && process !== undefined;
-  const soak = runs ? continuedSoak(stored, process, facts.nowMs) : undefined;
-  // A restart remains the attempt's result, even if the device goes offline afterwards.
-  if (runs && soak === undefined && prior !== "failing") return { result: "restarted", soak: stored };
+  let soak = runs ? continuedSoak(stored, process, facts.nowMs) : undefined;
+  if (runs && soak === undefined) {
+    // A restart remains the attempt's result, even if the device goes offline afterwards.
+    if (prior !== "failing") return { result: "restarted", soak: stored };
+    soak = continuedSoak(undefined, process, facts.nowMs);
+  }
   if (!target.isOnline) return { result: "paused", soak: stored && pausedAt(stored, heartbeatAtMs ?? facts.nowMs) };
-  if (soak === undefined) return { result: runs ? "inconclusive" : "underWay", soak: stored };
+  if (soak === undefined) return { result: "underWay", soak: stored };
   // Time alone proves nothing: the process must have been heard from after the soak.
   const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
   if (hasPassed) return { result: "passed", soak };
   // A power cut or a system upgrade may reboot any device, but a change that crashes the machine does so again.
   return { result: (soak.reboots ?? 0) > 1 ? "rebooted" : "underWay", soak };
+}
+
+/**
+ * Whether nothing has happened to an attempt for an hour. A soak may be as long as the spec says, and a device may be off
+ * for as long as it usually is.
+ */
+export function isLate(target: Target, nowMs: number): boolean {
+  const { isOnline, silentSinceMs, stage, toldAtMs } = target;
+  if ((isOnline && stage === "done") || isOffAsUsual(target, nowMs)) return false;
+  // A device that took the change before a retry has not been told again.
+  return nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
 }
 
 function pausedAt(soak: Soak, atMs: number): Soak {

@@ -33,7 +33,6 @@ const RESULTS: Readonly<Record<string, readonly [Result, Partial<Target>]>> = {
   "could not start the change": ["failed", FAILED],
   "crashes": ["failed", CRASHED],
   "fails for a reason of its own": ["inconclusive", { ...FAILED, fault: "device" }],
-  "fails after a later change": ["paused", { ...FAILED, fault: "laterChange" }],
   "is silent": ["paused", { ...DONE, isOnline: false }],
   "is on hold": ["withdrawn", { ...DONE, isOnHold: true }],
 };
@@ -53,10 +52,10 @@ Deno.test("a device that becomes a target again starts its soak over, and has no
   assertEquals(judgeAttempt(back, withdrawn.soak, FACTS).result, "underWay");
 });
 
-Deno.test("an outage excuses a crash, but not a change that does not start", () => {
+Deno.test("an outage excuses a crash, and a change that does not start", () => {
   const result = (state: Partial<Target>) =>
     judgeAttempt(target(state), undefined, { ...FACTS, isOutage: true }).result;
-  assertEquals([result(CRASHED), result(FAILED)], ["paused", "failed"]);
+  assertEquals([result(CRASHED), result(FAILED)], ["paused", "paused"]);
 });
 
 Deno.test("a device passes with a heartbeat at the end of the soak or later", () => {
@@ -93,7 +92,8 @@ Deno.test("silence pauses the soak at the last heartbeat", () => {
 Deno.test("a restart during the soak fails the attempt for good, unless the device was failing before", () => {
   const restarted = heard(2 * SOAK_MS, { id: 2 });
   assertEquals(resultsOf(heard(0), restarted, restarted), ["underWay", "restarted", "restarted"]);
-  assertEquals(resultsOf(heard(0), { ...restarted, prior: "failing" }), ["underWay", "inconclusive"]);
+  const again = (ms: number) => ({ ...heard(ms, { id: 2, sinceMs: START_MS + SOAK_MS }), prior: "failing" } as const);
+  assertEquals(resultsOf(heard(0), again(SOAK_MS), again(2 * SOAK_MS)), ["underWay", "underWay", "passed"]);
 });
 
 Deno.test("one reboot starts the soak over, and after a second the device has failed until it stays up", () => {

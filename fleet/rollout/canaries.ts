@@ -7,16 +7,13 @@ import { defined } from "../../contracts/defined.ts";
 import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
 import { type Canary, HOLD_REASONS, type HoldReason, type RolloutRecord } from "../../contracts/rollout.ts";
-import { someNames } from "../display/format.ts";
-import { judgeAttempt, LATE_AFTER_MS, type Result, type SoakFacts } from "./attempt.ts";
+import { joined, someNames } from "../display/format.ts";
+import { isLate, judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";
 import { isReturn, type RolloutFacts } from "./change.ts";
 import { listedIn } from "./gate.ts";
 import type { Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
-import { isCanary, isImpaired, type Target, type Targets } from "./target.ts";
-
-/** How long a canary may defer its attempt before the rollout is held, in ms. A busy updater is usually free by then. */
-export const CANARY_DEFERRAL_MAX_MS = 600_000;
+import { isCanary, isImpaired, isOffAsUsual, type Target, type Targets } from "./target.ts";
 
 /** Completes "canary NAME …". */
 export function retirementText(retired: DeviceSpec["retired"]): string | undefined {
@@ -70,18 +67,16 @@ export function judgeCanaries(record: RolloutRecord, facts: RolloutFacts & SoakF
 }
 
 function holdOf(result: Result, target: Target, { change, nowMs }: RolloutFacts): JudgedCanary["hold"] {
-  const { deferral, heartbeatAtMs = 0, isOnline, problem, stage, tookAtMs = 0 } = target;
+  const { deferral, isOnline, problem, stage } = target;
   if (result === "failed" || result === "inconclusive") return ["CanaryFailed", problem ?? "keeps restarting"];
   if (result === "restarted") return ["CanaryRestarted", `restarted ${change.processText}`];
   if (result === "rebooted") return ["CanaryRestarted", "rebooted more than once during its soak"];
   if (result === "withdrawn") return ["CanaryWithdrawn", "is on hold"];
+  if (isOffAsUsual(target, nowMs)) return undefined;
   if (!isOnline) return ["CanarySilent", "has stopped sending heartbeats"];
-  // An outage, or another change, excuses a failure only for a while. Without a hold, nobody could proceed.
-  if (result === "paused" && nowMs - tookAtMs >= LATE_AFTER_MS) return ["CanaryFailed", problem];
   if (stage === "incapable") return ["CanaryIncapable", problem];
-  if (stage === "done" || deferral === undefined) return undefined;
-  const isTooLong = heartbeatAtMs - deferral.sinceMs >= CANARY_DEFERRAL_MAX_MS;
-  return isTooLong ? ["CanaryDeferred", `keeps deferring its upgrade: ${deferral.reason}`] : undefined;
+  if (!isLate(target, nowMs)) return undefined;
+  return ["WaveStuck", joined(["has made no progress for an hour", deferral?.reason ?? problem], ": ")];
 }
 
 /** If canaries have different problems, the first in `HOLD_REASONS` wins. */

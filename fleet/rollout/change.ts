@@ -19,6 +19,8 @@ export interface Change {
   readonly title: string;
   readonly processText: string;
   readonly uid: string;
+  /** See {@link TakenChange}. */
+  readonly subject: string;
   /** A digest of the version and the revision. Another one starts another rollout. */
   readonly identity: string;
   /** Names the version, and so stays the same through a retry. */
@@ -34,12 +36,23 @@ export interface Change {
   readonly needsNoTargets?: boolean;
 }
 
+/** The last change of one subject that a device has taken. */
+export interface TakenChange {
+  /** Names the agent, a deployment's workload, or its values. */
+  readonly subject: string;
+  /** The same on every device that has taken this change. */
+  readonly content: string;
+  readonly atMs: number;
+}
+
 export interface RolloutFacts {
   readonly nowMs: number;
   readonly change: Change;
   readonly targets: Targets;
   /** The fleet's other devices, unless they took the change as targets. They show an outage even if every target has the change. */
   readonly others: () => Iterable<Silence>;
+  /** The analysis asks for these only while devices are in trouble. */
+  readonly changesOn: (deviceId: string) => readonly TakenChange[];
   /** A heartbeat and a half: the default soak, and how far apart two devices can turn silent in one outage. */
   readonly overdueMs: number;
   /** Completes "canary NAME …" for a device that is no target any more, if it was retired. */

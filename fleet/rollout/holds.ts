@@ -32,6 +32,7 @@ export const HOLD_RULES: Readonly<Record<HoldReason, HoldRule>> = {
   CanaryIncapable: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   CanaryWithdrawn: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   CanarySilent: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: true, isUrgent: false },
+  // Only earlier operators raise it.
   CanaryDeferred: { source: "canaries", stops: "next", ends: "recovery", outlastsTargets: false, isUrgent: false },
   NoCanaryOnline: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   DevicesSilent: { source: "analysis", stops: "all", ends: "recovery", outlastsTargets: true, isUrgent: true },

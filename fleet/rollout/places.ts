@@ -8,15 +8,13 @@ import { defined } from "../../contracts/defined.ts";
 import type { Cohort, RolloutRecord, WaveStatus } from "../../contracts/rollout.ts";
 import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import { judgedSinceMs } from "./analysis.ts";
-import { type Attempt, judgeAttempt, type SoakFacts } from "./attempt.ts";
+import { type Attempt, judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";
 import type { RolloutFacts } from "./change.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
-import { fellSilent, type Target } from "./target.ts";
+import { fellSilent, type Target, UNNOTICED_MS } from "./target.ts";
 
 /** How many devices a cohort lists for having the change already. The rest is room to complete a sample. */
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
-/** How long a device may have been down and still count as online, in ms, if NATS has lost its last heartbeat. */
-const UNNOTICED_MS = 300_000;
 
 export type WaveFacts = RolloutFacts & SoakFacts;
 
@@ -123,12 +121,24 @@ export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean
   return target === undefined || target.stage === "waiting" || isAway(target, facts);
 }
 
-/** How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already. */
+/**
+ * How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already.
+ *
+ * Nobody waits for a device that has gone offline or on hold during its soak, unless no other device runs the change and
+ * nobody has accepted that with `proceed`.
+ */
 export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
-  return cohorts.filter((cohort) => mustSoak(cohort, facts)).flatMap((cohort) => [
-    ...cohort.offered.filter((id) => !isIdle(facts.targets.get(id), facts)),
-    ...cohort.started.filter((id) => attemptIn(cohort, id, facts).result === "underWay"),
-  ]).length;
+  const first = cohorts.filter((cohort) => mustSoak(cohort, facts));
+  const starting = first.flatMap(({ offered }) => offered).filter((id) => !isIdle(facts.targets.get(id), facts));
+  const startedWith = (...results: Result[]) =>
+    first.flatMap((cohort) => cohort.started.filter((id) => results.includes(attemptIn(cohort, id, facts).result)));
+  const active = starting.length + startedWith("underWay").length;
+  if (active > 0 || facts.soakMs === 0 || first.some(({ excused }) => excused)) return active;
+  const runsIt = (id: string) => facts.targets.get(id)?.stage === "done";
+  const interrupted = new Set(startedWith("paused", "withdrawn").filter(runsIt));
+  if (interrupted.size === 0) return 0;
+  const unpassed = new Set(first.flatMap(({ started }) => started));
+  return facts.targets.keys().some((id) => runsIt(id) && !unpassed.has(id)) ? 0 : interrupted.size;
 }
 
 /** @param soaking See {@link stillSoaking}. A cohort also keeps the soaks of devices that have failed */

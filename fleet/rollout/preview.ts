@@ -7,10 +7,11 @@ import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { sameJson } from "../same_json.ts";
 import { defaultSoakMs } from "./attempt.ts";
-import type { RolloutFacts } from "./change.ts";
+import type { RolloutFacts, StartFacts } from "./change.ts";
 import { type Gate, gateOf } from "./gate.ts";
 import { currentRollout } from "./recovery.ts";
 import { nextRollout } from "./rollout.ts";
+import { isBlamed } from "./transitions.ts";
 
 /** Enough to pass the canaries and every wave. */
 const STEPS_MAX = 10;
@@ -26,7 +27,8 @@ export function previewRollout(
   stored: RolloutRecord | undefined,
   given: Pick<RolloutFacts, "change" | "targets" | "others" | "nowMs">,
 ): RolloutPreview {
-  const facts = { ...given, overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS), retirement: () => undefined };
+  const changesOn = assumedChanges(stored, given);
+  const facts = { ...given, overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS), retirement: () => undefined, changesOn };
   let record = currentRollout(stored, facts);
   // One step can lead to another, as when it fills a wave that has enough passes to widen.
   for (let steps = 0; steps < STEPS_MAX; steps++) {
@@ -37,4 +39,18 @@ export function previewRollout(
   }
   const due = facts.targets.entries().filter(([, { stage }]) => stage === "due");
   return { record, gates: new Map(due.map(([id, target]) => [id, gateOf(record, facts.change.settings, id, target)])) };
+}
+
+/**
+ * A preview does not read what else the devices have taken. If the operator has not blamed this version for the devices
+ * that are in trouble, the preview assumes that another change explains them.
+ */
+function assumedChanges(
+  stored: RolloutRecord | undefined,
+  { change, nowMs, targets }: StartFacts,
+): RolloutFacts["changesOn"] {
+  if (stored?.content?.name !== change.content || isBlamed(stored)) return () => [];
+  const crashed = new Set(stored.crashes?.map(({ id }) => id));
+  const isWell = (id: string) => targets.get(id)?.isOnline && targets.get(id)?.stage !== "failed" && !crashed.has(id);
+  return (id) => isWell(id) ? [] : [{ subject: "unknown", content: "", atMs: nowMs }];
 }

@@ -6,7 +6,7 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { ROLLOUT_SCHEMA, type RolloutRecord, type RolloutStatus } from "../../contracts/rollout.ts";
-import { analyze, churnOf, judgedSinceMs, LOOK_BACK_MS } from "./analysis.ts";
+import { analyze, judgedSinceMs, LOOK_BACK_MS } from "./analysis.ts";
 import { absentCanaries, canaryProblem, judgeCanaries } from "./canaries.ts";
 import { type Change, isReturn, judgedContent, type RolloutFacts, soakMsOf, type StartFacts } from "./change.ts";
 import { holdRule, nextHold, type Problem } from "./holds.ts";
@@ -21,12 +21,11 @@ export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): b
 
 /** @param earlier The record of the resource's rollout before this one */
 export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts): RolloutRecord {
-  const { change, nowMs, targets } = facts;
+  const { change, nowMs } = facts;
   const isRetry = earlier !== undefined && earlier.content?.name === change.content;
   // A rollback starts without evidence: the few devices that still run that content are the ones that were switched off.
   const ownSinceMs = isReturn(facts) ? nowMs : nowMs - LOOK_BACK_MS;
   const sinceMs = isRetry ? judgedSinceMs(earlier, nowMs) : ownSinceMs;
-  const churnPercent = isRetry ? earlier.churnPercent : churnOf(targets, nowMs);
   return {
     schema: ROLLOUT_SCHEMA,
     releaseUid: change.uid,
@@ -42,22 +41,21 @@ export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts
     cohorts: [],
     attempted: [],
     content: judgedContent(change, sinceMs),
-    ...churnPercent ? { churnPercent } : {},
   };
 }
 
 export function nextRollout(stored: RolloutRecord, given: RolloutFacts): RolloutRecord {
   const isAccepted = stored.hold !== undefined && stored.hold.id === given.change.settings.acknowledgedHold;
   const before = isAccepted ? proceed(stored, given) : stored;
-  const analysis = analyze(before, given);
-  const facts = { ...given, soakMs: soakMsOf(given), isOutage: analysis.isOutage };
+  const { crashes, doubtedAt, dying, isOutage, problem: harm } = analyze(before, given);
+  const facts = { ...given, soakMs: soakMsOf(given), isOutage };
 
   const [judged, problem] = judgeAttempts(before, facts);
-  const hold = nextHold(before.hold, analysis.problem ?? problem, facts.targets, facts.nowMs);
+  const hold = nextHold(before.hold, harm ?? problem, facts.targets, facts.nowMs);
   // After success only recent attempts count. A new hold records where that period began, so that it does not expire.
   const isLateHold = before.phase === "Succeeded" && hold !== undefined;
   const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;
-  const held = defined({ ...judged, hold, content, dying: analysis.dying, doubtedAt: analysis.doubtedAt });
+  const held = defined({ ...judged, hold, content, crashes, doubtedAt, dying });
 
   const moved = nextPhase(withSoaking(held, facts), facts);
   const advanced = mayAdvance(moved) ? withSoaking({ ...moved, cohorts: advanceWaves(moved, facts) }, facts) : moved;

@@ -55,7 +55,7 @@ Deno.test("a paused rollout gives no place and no slot to the devices that wait"
 
 const RESTARTED = { process: { id: 2, sinceMs: START_MS } };
 const SOAKED = { heartbeatAtMs: START_MS + MINUTE_MS };
-const SILENT = { ...silentAfter(MINUTE_MS), fault: "laterChange" } as const;
+const SILENT = silentAfter(2 * HOUR_MS);
 
 /** The record after ten devices have begun to soak, and then turn out as the groups say. */
 function afterSoak(changes: Partial<RolloutRecord>, nowMs: number, groups: readonly Group[]): RolloutRecord {
@@ -106,12 +106,28 @@ Deno.test("from 100 to 100,000 devices only counts change in the status, and the
   assert(JSON.stringify(rolloutRecord(large, "")).length < 0.9 * ROLLOUT_MAX_BYTES);
 });
 
-Deno.test("a canary that crashes in an outage holds the rollout an hour after its change, even if it reconnects", () => {
-  const reconnected = { toldAtMs: START_MS + 30 * MINUTE_MS };
-  const groups: Group[] = [[1, CANARY, CRASHED, reconnected], [6, { failingSinceMs: START_MS }], [4]];
-  const record = startingRecord({ phase: "Canaries", rule: "CanariesFirst", canaries: 1, members: [{ id: "d0" }] });
-  const reasonAfter = (ms: number) => nextRollout(record, factsOf(groups, { nowMs: START_MS + ms })).hold?.reason;
-  assertEquals([reasonAfter(59 * MINUTE_MS), reasonAfter(HOUR_MS)], [undefined, "CanaryFailed"]);
+const WITH_CANARY = startingRecord({ phase: "Canaries", rule: "CanariesFirst", canaries: 1, members: [{ id: "d0" }] });
+
+Deno.test("a canary that crashes in an outage holds the rollout only after an hour", () => {
+  const groups: Group[] = [[1, CANARY, CRASHED], [6, { failingSinceMs: START_MS }], [4]];
+  const reasonAfter = (ms: number) => nextRollout(WITH_CANARY, factsOf(groups, { nowMs: START_MS + ms })).hold?.reason;
+  assertEquals([reasonAfter(HOUR_MS - 1), reasonAfter(HOUR_MS)], [undefined, "WaveStuck"]);
+});
+
+Deno.test("a canary that is switched off as usual neither passes nor holds the rollout, until it is overdue", () => {
+  const groups: Group[] = [[1, CANARY, DONE, silentAfter(MINUTE_MS), { backByMs: START_MS + 10 * HOUR_MS }], [20]];
+  const after = (ms: number) => nextRollout(WITH_CANARY, factsOf(groups, { nowMs: START_MS + ms }));
+  assertEquals([after(9 * HOUR_MS).phase, after(9 * HOUR_MS).hold], ["Canaries", undefined]);
+  assertEquals(after(10 * HOUR_MS).hold?.reason, "CanarySilent");
+});
+
+Deno.test("devices that leave during their soak count as soaking until some device has passed", () => {
+  const closed = { ...silentAfter(MINUTE_MS), backByMs: START_MS + 10 * HOUR_MS };
+  for (const away of [closed, { isOnHold: true }]) {
+    const soaking = (passed: number) =>
+      afterSoak({}, START_MS + MINUTE_MS, [[10 - passed, DONE, away], [passed, DONE, SOAKED]]).soaking;
+    assertEquals([soaking(0), soaking(1)], [10, undefined]);
+  }
 });
 
 Deno.test("an imported release keeps its rollout, and a recreated one starts over", () => {

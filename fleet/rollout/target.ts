@@ -15,6 +15,9 @@ import { extraSilenceMs } from "../liveness.ts";
 /** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
 export const SOON_AFTER_MS = 3_600_000;
 
+/** How long a device may have been down before anybody can tell, in ms. */
+export const UNNOTICED_MS = 300_000;
+
 export const UNKNOWN_ARCHITECTURE = "unknown";
 
 /** Devices with the same value of this label are assumed to share power and network. */
@@ -23,13 +26,14 @@ export const SITE_LABEL = "site";
 /**
  * How a device was before its attempt, in the order in which waves take devices.
  *
- * * `broken`: an unproven change has broken it, or it may have this change already. Choosing it harms no further device.
- * * `unproven`: it runs an unproven change of the same kind.
- * * `busy`: it is trying out a change of another kind, so nobody could tell which one causes trouble.
+ * * `broken`: an earlier change of the same kind, which is not stable, has broken it. Or it may have this change already.
+ *   Choosing it harms no further device.
+ * * `unproven`: it runs such a change, and is well.
+ * * `healthy`: it runs something stable, or nothing yet.
  * * `failing`, `unfit`: it fails by itself, or is known to refuse the change. Its result says little about the change.
  * * `ranWell`: it has run exactly this content well, and needs no place.
  */
-export const PRIOR_STATES = ["broken", "unproven", "healthy", "busy", "failing", "unfit", "ranWell"] as const;
+export const PRIOR_STATES = ["broken", "unproven", "healthy", "failing", "unfit", "ranWell"] as const;
 export type PriorState = (typeof PRIOR_STATES)[number];
 
 export interface Target {
@@ -38,10 +42,12 @@ export interface Target {
   /** Why it is `failed` or `incapable`. Completes "canary NAME …". */
   readonly problem: string | undefined;
   /**
-   * Whose fault its trouble is. `change` and `crash` are this change's, the second after it had started. `device` covers
-   * the network and whatever was wrong before. `laterChange` is another change, which the device took after this one.
+   * Whose fault its failure is. `crash` means that the change has started and is down or unhealthy now, and `change` that
+   * it did not start or was rolled back. `device` is everything else, such as a failed download or an earlier failure.
    */
-  readonly fault: "change" | "crash" | "device" | "laterChange" | undefined;
+  readonly fault: "change" | "crash" | "device" | undefined;
+  /** Whether its failure is the restart of a container, which the device will soon stop reporting. */
+  readonly hasRestarted?: boolean;
   readonly prior: PriorState;
   /** See {@link cohortName}. */
   readonly cohort: string;
@@ -118,6 +124,11 @@ export function isOffAsUsual({ backByMs = -Infinity }: Silence, nowMs: number): 
   return nowMs < backByMs;
 }
 
+export function hasFailedByChange({ fault }: Target): boolean {
+  return fault === "change" || fault === "crash";
+}
+
+/** Whether the device was failing before, or cannot run the change. */
 export function isImpaired({ prior }: Target): boolean {
   return prior === "failing" || prior === "unfit";
 }
@@ -127,7 +138,7 @@ export function isTrying({ isOnline, stage, toldAtMs }: Target): boolean {
   return isOnline && toldAtMs !== undefined && (stage === "due" || stage === "underWay");
 }
 
-/** Whether the device installed the change at or after `sinceMs`, and fell silent soon after, whichever change is to blame. */
+/** Whether the device installed the change at or after `sinceMs`, and fell silent soon after. */
 export function fellSilent(target: Target, sinceMs: number): boolean {
   const { extraSilenceMs, isOnHold, silentSinceMs, tookAtMs } = target;
   if (silentSinceMs === undefined || tookAtMs === undefined || isOnHold) return false;

@@ -9,19 +9,17 @@ import { defined } from "../../contracts/defined.ts";
 import { instantAt } from "../../contracts/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
-import { areMany } from "./analysis.ts";
 import { chooseCanaries } from "./canaries.ts";
 import { judgedContent, type RolloutFacts } from "./change.ts";
+import { areMany } from "./groups.ts";
 import { holdRule } from "./holds.ts";
 import { isAway, newCohort } from "./places.ts";
-import { isImpaired, SOON_AFTER_MS } from "./target.ts";
+import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, SOON_AFTER_MS } from "./target.ts";
 
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
 /** How long a stable version can still lose its standing, in ms: for as long as silence is blamed on it. */
 export const OBSERVATION_MS = SOON_AFTER_MS;
-/** For how long canaries that are labeled after a rollout has begun still go before its second wave, in ms. */
-const LATE_CANARIES_MS = 300_000;
 /** A version becomes stable with one device still on its way for this many that have passed: a few are always slow. */
 const STRAGGLERS_ONE_IN = 10;
 
@@ -68,13 +66,6 @@ export const TRANSITIONS: readonly Transition[] = [
   },
   {
     from: "Waves",
-    to: "Canaries",
-    when: "it began without canaries, and one is labeled within five minutes, during the first wave",
-    guard: (record, facts) => takesLateCanaries(record, facts) && chooseCanaries(facts.targets).length > 0,
-    enter: withCanaries,
-  },
-  {
-    from: "Waves",
     to: "Observing",
     when: "most of a first wave has passed, and nine in ten of the devices that can take part have finished",
     guard: (record, facts) => isCalm(record) && record.soaking === undefined && isProven(record, facts),
@@ -90,9 +81,10 @@ export const TRANSITIONS: readonly Transition[] = [
   {
     from: "Observing",
     to: "Succeeded",
-    when: "an hour has passed, and nothing holds it",
-    guard: (record, { nowMs }) => isCalm(record) && nowMs - Date.parse(record.stableAt ?? "") >= OBSERVATION_MS,
-    enter: (_, { change, nowMs }) => ({ content: judgedContent(change, nowMs) }),
+    when: "an hour has passed, nothing holds it, and the devices that were switched off as usual are back",
+    guard: (record, facts) =>
+      isCalm(record) && facts.nowMs - Date.parse(record.stableAt ?? "") >= OBSERVATION_MS && !awaitsOpeningTime(facts),
+    enter: (_, { change, nowMs }) => ({ content: judgedContent(change, nowMs), crashes: undefined }),
   },
 ];
 
@@ -124,7 +116,7 @@ function isCalm({ dying, hold }: RolloutRecord): boolean {
 
 function withCanaries(_: RolloutRecord, { targets }: RolloutFacts) {
   const members = chooseCanaries(targets);
-  return { rule: "CanariesFirst", members, canaries: members.length, canariesPassed: 0, openedAt: undefined } as const;
+  return { rule: "CanariesFirst", members, canaries: members.length, canariesPassed: 0 } as const;
 }
 
 /** More than ten canaries go in waves themselves. The other devices may be unlike the canaries, so they still get a first wave. */
@@ -137,10 +129,10 @@ function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, target
   return { members: [], cohorts: reopened, openedAt: instantAt(nowMs) };
 }
 
-/** One `kubectl apply` may deliver the change just before the labels. A person who has proceeded does not want to wait. */
-function takesLateCanaries({ cohorts, hold, openedAt, proceededAt, rule }: RolloutRecord, { nowMs }: RolloutFacts) {
-  if (rule !== "AllAtOnce" || hold !== undefined || proceededAt !== undefined) return false;
-  return cohorts?.every(({ wave }) => wave === 1) === true && nowMs - Date.parse(openedAt ?? "") < LATE_CANARIES_MS;
+/** Devices that were switched off as usual soon after the change have yet to show that they come back. */
+function awaitsOpeningTime({ nowMs, targets }: RolloutFacts): boolean {
+  const off = targets.values().filter((target) => isOffAsUsual(target, nowMs) && fellSilent(target, 0));
+  return areMany({ hit: off.toArray().length, size: targets.size });
 }
 
 function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean {
@@ -148,10 +140,10 @@ function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean
   const unproven = new Set(cohorts.flatMap(({ offered, started }) => [...offered, ...started]));
   const count = { fleet: 0, passed: 0, failed: 0, due: 0 };
   for (const [id, target] of facts.targets) {
-    const { fault, stage } = target;
+    const { stage } = target;
     if (stage === "incapable" || (isImpaired(target) && stage !== "done")) continue;
     count.fleet++;
-    if (fault === "change" || fault === "crash") count.failed++;
+    if (hasFailedByChange(target)) count.failed++;
     else if (stage === "done") count.passed += Number(!unproven.has(id) && target.prior !== "unfit");
     // A pause does not excuse the devices that it keeps waiting.
     else if (stage !== "failed" && !isAway(target, facts)) count.due++;

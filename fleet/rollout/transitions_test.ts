@@ -11,6 +11,7 @@ import {
   instantAfter,
   MINUTE_MS,
   openRecord,
+  silentAfter,
   START_MS,
   startingRecord,
 } from "../../testing/samples/rollout_samples.ts";
@@ -94,12 +95,6 @@ Deno.test("the waves begin when every canary has passed, and the choice is made 
   assertEquals(phase({ canaries: 0, members: [] }), "Starting");
 });
 
-Deno.test("a canary that is labeled late goes first for five minutes, unless the first wave is over", () => {
-  const phase = (ms: number, wave = 1) =>
-    phaseAfter(openRecord({ cohorts: [{ ...newCohort("x86_64"), wave }] }), [[1, CANARY], [50]], after(ms));
-  assertEquals([phase(5 * MINUTE_MS - 1), phase(5 * MINUTE_MS), phase(0, 2)], ["Canaries", "Waves", "Waves"]);
-});
-
 const STABILITY: Readonly<Record<string, readonly [isStable: boolean, ...Group[]]>> = {
   "five have passed and the others are offline": [false, [5, DONE], [95, OFFLINE]],
   "six have passed and the others are offline": [true, [6, DONE], [94, OFFLINE]],
@@ -135,4 +130,12 @@ Deno.test("a stable version succeeds after an hour, unless the analysis takes it
   assertEquals([phase(OBSERVATION_MS, held("DevicesSilent")), phase(OBSERVATION_MS, { dying: 1 })], ["Waves", "Waves"]);
   assertEquals(phase(OBSERVATION_MS, held("WaveStuck")), "Observing");
   assertEquals(phase(OBSERVATION_MS, { dying: 3, doubtedAt: instantAfter(0) }), "Observing");
+});
+
+Deno.test("the observation lasts until the devices that were switched off as usual are due back", () => {
+  const record = openRecord({ phase: "Observing", stableAt: instantAfter(0) });
+  const closed = { ...DONE, ...silentAfter(MINUTE_MS), backByMs: START_MS + 10 * OBSERVATION_MS };
+  const phase = (off: number, hours: number) =>
+    phaseAfter(record, [[off, closed], [10, DONE]], after(hours * OBSERVATION_MS));
+  assertEquals([phase(2, 1), phase(3, 1), phase(3, 10)], ["Succeeded", "Observing", "Succeeded"]);
 });

@@ -1,21 +1,25 @@
 /**
- * Waves: a change reaches ten devices, and ten times as many once those have passed. Each cohort widens on its own, but
- * the cohorts of one architecture share the first wave.
+ * Waves: a change reaches ten devices, and ten times as many once those have passed. A device needs a *place* in the
+ * wave to start, and a wave includes the waves before it.
+ *
+ * A *cohort* is the devices of one architecture, and for an agent also of one build type. Each cohort widens on its own,
+ * but the cohorts of one architecture share the first wave.
  *
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
+import { instantAt } from "../../contracts/formats.ts";
 import type { Cohort, RolloutRecord } from "../../contracts/rollout.ts";
 import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import { someNames } from "../display/format.ts";
-import { BRAKE_FAILURES_MIN } from "./analysis.ts";
-import { LATE_AFTER_MS, type Result } from "./attempt.ts";
+import { isLate, type Result } from "./attempt.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
+import { BRAKE_FAILURES_MIN } from "./groups.ts";
 import type { Problem } from "./holds.ts";
 import { isHoldInherited } from "./migration.ts";
 import { attemptIn, isIdle, newCohort, type WaveFacts } from "./places.ts";
 import { highestRanked, kindLabels, type Member, sample, traitOf } from "./sample.ts";
-import { isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
+import { isImpaired, isTrying, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
 
 /** How many times as large as the wave before it a wave is. */
 export const WAVE_GROWTH = 10;
@@ -24,8 +28,14 @@ const SLOW_ONE_IN = 5;
 /** It widens although one in this many is lost. If the change is to blame, the analysis acts sooner. */
 const LOST_ONE_IN = 2;
 
-/** What a device means to its wave. A silent device is `paused`, even if it had restarted before it fell silent. */
-type Role = "passed" | "busy" | "paused" | "late" | "lost";
+/**
+ * What a device means to its wave.
+ *
+ * * `busy`: it is online and at work. After an hour without progress it is `late`.
+ * * `paused`: it is offline, or fails in an outage. After an hour, not counting its usual hours, it is `gone`.
+ * * `failed`: its attempt has ended without a pass, for any reason.
+ */
+type Role = "passed" | "busy" | "late" | "paused" | "gone" | "failed";
 
 interface Place {
   readonly id: string;
@@ -40,12 +50,14 @@ interface Wave {
   readonly number: number;
   readonly size: number;
   readonly places: readonly Place[];
-  /** The devices that could not take part. Other devices get their places. */
+  /** The devices whose attempts say nothing about the change. Other devices get their places. */
   readonly spared: readonly Place[];
   /** How many of its devices a person has accepted as lost. */
   readonly excused: number;
   /** The devices whose turn it would be if they had a place. */
   readonly waiting: readonly Member[];
+  /** Whether failing devices would wait too, if the change had worked anywhere. */
+  readonly refusesFailing: boolean;
 }
 
 function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
@@ -63,33 +75,41 @@ function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
 function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFacts): Wave {
   const { size = 0, wave: number = 1 } = cohorts[0] ?? {};
   const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
-  // After success, many new devices are switched off for shipping as soon as they are ready.
-  const isShipped = ({ result, target }: Place) =>
-    record.phase === "Succeeded" && result !== "passed" && target?.stage === "done" && !target.isOnline;
-  const { impaired = [], healthy = [] } = Object.groupBy(
-    all.filter((place) => place.result === "inconclusive" || isShipped(place)),
-    ({ target }) => target !== undefined && isImpaired(target) ? "impaired" : "healthy",
-  );
-  // If no device gets the change to run, or too many do not, the cause may well be the change.
+  const excused = cohorts.reduce((sum, { excused = 0 }) => sum + excused, 0);
   const hasPass = all.some(({ role }) => role === "passed");
-  const spared = new Set([...impaired, ...healthy.slice(0, hasPass && !isHoldInherited(record) ? size : 0)]);
+  // If no device gets the change to run, or too many do not, the cause may well be the change.
+  const spared = sparedAmong(all, record, hasPass && !isHoldInherited(record) ? size : 0);
 
   const listed = new Set(record.cohorts?.flatMap(placesOf));
   const names = cohorts.map(({ name }) => name);
-  const waits = ([id, target]: Member) =>
+  const needsPlace = ([id, target]: Member) =>
     target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
-    !listed.has(id) && isTurnOf(record, id, target.skipsCanaries) &&
-    // An impaired device may start by itself later, so only a few may be left with a change that has worked nowhere.
-    (hasPass || all.length < size || !isImpaired(target));
+    !listed.has(id) && isTurnOf(record, id, target.skipsCanaries);
+  const candidates = facts.targets.entries().filter(needsPlace).toArray();
+  // An impaired device may start by itself later, so only a few may be left with a change that has worked nowhere.
+  const takesImpaired = hasPass || all.length - excused < size;
   return {
     cohorts,
     number,
     size,
     places: all.filter((place) => !spared.has(place)),
     spared: [...spared],
-    excused: cohorts.reduce((sum, { excused = 0 }) => sum + excused, 0),
-    waiting: facts.targets.entries().filter(waits).toArray(),
+    excused,
+    waiting: takesImpaired ? candidates : candidates.filter(([, target]) => !isImpaired(target)),
+    refusesFailing: !takesImpaired && candidates.some(([, { isOnline, prior }]) => isOnline && prior === "failing"),
   };
+}
+
+/** @param healthyMax How many may be spared that were not impaired before */
+function sparedAmong(places: readonly Place[], { phase }: RolloutRecord, healthyMax: number): Set<Place> {
+  // After success, many new devices are switched off for shipping as soon as they are ready.
+  const isShipped = ({ result, target }: Place) =>
+    phase === "Succeeded" && result !== "passed" && target?.stage === "done" && !target.isOnline;
+  const { impaired = [], healthy = [] } = Object.groupBy(
+    places.filter((place) => place.result === "inconclusive" || isShipped(place)),
+    ({ target }) => target !== undefined && isImpaired(target) ? "impaired" : "healthy",
+  );
+  return new Set([...impaired, ...healthy.slice(0, healthyMax)]);
 }
 
 function judgePlaces(cohort: Cohort, facts: WaveFacts): Place[] {
@@ -108,13 +128,11 @@ function judgePlaces(cohort: Cohort, facts: WaveFacts): Place[] {
 
 function roleOf(result: Result, target: Target | undefined, nowMs: number): Role {
   if (result === "passed") return "passed";
-  const { deferral, isOnline, silentSinceMs, stage, toldAtMs } = target ?? {};
-  // A device that took the change before a retry has not been told again.
-  const isLate = nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
-  if (result === "paused" || (result === "restarted" && !isOnline)) return isLate ? "lost" : "paused";
-  if (result !== "underWay") return "lost";
-  // A soak may be as long as the spec says.
-  return isLate && isOnline && stage !== "done" && deferral === undefined ? "late" : "busy";
+  const hasWaitedLong = target !== undefined && isLate(target, nowMs);
+  if (result === "underWay") return hasWaitedLong && target.isOnline ? "late" : "busy";
+  // A device that has restarted and then fallen silent may be in an outage like any other silent device.
+  if (result === "paused" || (result === "restarted" && !target?.isOnline)) return hasWaitedLong ? "gone" : "paused";
+  return "failed";
 }
 
 function having({ places }: Wave, ...roles: Role[]): Place[] {
@@ -125,19 +143,23 @@ function roomIn({ places, size, spared }: Wave): number {
   return Math.min(size, WAVE_SIZE_MAX - spared.length) - places.length;
 }
 
-function canSpare({ excused, places }: Wave, devices: number, oneIn: number): boolean {
+/** Whether that many devices, less those that a person has accepted, are at most one in `oneIn` of the wave. */
+function areAtMost({ excused, places }: Wave, devices: number, oneIn: number): boolean {
   return (devices - excused) * oneIn <= places.length;
 }
 
-/** A few silent devices count as lost. If there are more, the wave waits: an outage may hide that the change took them down. */
+/**
+ * The devices from which the wave expects no pass. A few paused devices are among them. If there are more, the wave waits: an outage
+ * may hide that the change took them down.
+ */
 function lostIn(wave: Wave): Place[] {
-  const areFew = canSpare(wave, having(wave, "paused").length, SLOW_ONE_IN);
-  return areFew ? having(wave, "lost", "paused") : having(wave, "lost");
+  const areFew = areAtMost(wave, having(wave, "paused").length, SLOW_ONE_IN);
+  return areFew ? having(wave, "failed", "gone", "paused") : having(wave, "failed", "gone");
 }
 
 function hasPassed(wave: Wave): boolean {
   const unfinished = wave.places.length - having(wave, "passed").length;
-  return canSpare(wave, unfinished, lostIn(wave).length === unfinished ? LOST_ONE_IN : SLOW_ONE_IN);
+  return areAtMost(wave, unfinished, lostIn(wave).length === unfinished ? LOST_ONE_IN : SLOW_ONE_IN);
 }
 
 /** Later waves do not soak, and silence takes minutes to show. So a wave waits while the first devices are overdue. */
@@ -158,7 +180,7 @@ interface Gap {
 /** The wave gives up on a kind after three attempts. If the change had caused their failures, the analysis would hold the rollout. */
 function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
   const able = wave.waiting.filter(([, target]) => target.isOnline && !isImpaired(target));
-  if (wave.number > 1 || able.length === 0) return [];
+  if (able.length === 0) return [];
   const gaps = kindLabels(facts.targets.values()).flatMap((key) =>
     Array.from(Map.groupBy(able, ([, target]) => traitOf(target, key)), ([trait, waiting]): Gap => ({
       waiting,
@@ -174,7 +196,7 @@ function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
 export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] {
   let cohorts = record.cohorts ?? [];
   // Each change to a wave changes those that share its cohorts, so the waves are judged anew after it.
-  for (const step of [widen, displace, admit]) {
+  for (const step of [notePass, widen, displace, admit]) {
     let waves = wavesOf({ ...record, cohorts }, facts);
     for (let index = 0; index < waves.length; index++) {
       const changed = step(waves[index] as Wave, facts, record);
@@ -190,17 +212,31 @@ function isOver(wave: Wave, facts: WaveFacts): boolean {
   return roomIn(wave) <= 0 && hasPassed(wave) && areFirstAlive(wave, facts);
 }
 
-/** A cohort in which nothing has passed stays behind, and gets a first wave of its own. */
-function widen(wave: Wave, facts: WaveFacts): Cohort[] {
-  if (!isOver(wave, facts) || gapsIn(wave, facts).length > 0) return [];
-  const size = FIRST_WAVE_SIZE * WAVE_GROWTH ** wave.number;
-  return wave.cohorts.filter(({ excused = 0, succeeded }) => succeeded.length + excused > 0).map((cohort) => {
-    const wider = { ...cohort, wave: wave.number + 1, size, soaks: [] };
-    return size <= WAVE_SIZE_MAX ? wider : defined({ ...newCohort(cohort.name), wave: wider.wave, size: undefined });
-  });
+/** The devices of a later wave pass as soon as they run the change, so the wave soaks as a whole from then on. */
+function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
+  if (wave.number === 1 || wave.cohorts[0]?.passedAt !== undefined || !isOver(wave, facts)) return [];
+  return wave.cohorts.map((cohort) => ({ ...cohort, passedAt: instantAt(facts.nowMs) }));
 }
 
-/** Devices that cannot start give their places to those that can. A canary that defers holds the rollout instead. */
+function mayWiden(wave: Wave, facts: WaveFacts): boolean {
+  if (wave.number === 1) return isOver(wave, facts) && gapsIn(wave, facts).length === 0;
+  // Only the analysis judges this period, and a hold keeps the waves from advancing at all.
+  return facts.nowMs - Date.parse(wave.cohorts[0]?.passedAt ?? "") >= facts.soakMs;
+}
+
+/** A cohort in which nothing has passed stays behind, and gets a first wave of its own. */
+function widen(wave: Wave, facts: WaveFacts): Cohort[] {
+  if (!mayWiden(wave, facts)) return [];
+  const size = FIRST_WAVE_SIZE * WAVE_GROWTH ** wave.number;
+  return wave.cohorts.filter(({ excused = 0, succeeded }) => succeeded.length + excused > 0).map(
+    ({ passedAt: _, ...cohort }) => {
+      const wider = { ...cohort, wave: wave.number + 1, size, soaks: [] };
+      return size <= WAVE_SIZE_MAX ? wider : defined({ ...newCohort(cohort.name), wave: wider.wave, size: undefined });
+    },
+  );
+}
+
+/** Devices that cannot start give their places to those that can. A canary that defers keeps its place. */
 function displace(wave: Wave, facts: WaveFacts, { openedAt }: RolloutRecord): Cohort[] {
   const leaving = wave.cohorts.flatMap(({ leaving = [] }) => leaving);
   const needed = wave.waiting.filter(([, { isOnline }]) => isOnline).length - Math.max(0, roomIn(wave)) -
@@ -253,26 +289,51 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
 /** Why a wave cannot widen, or has not survived its soak. */
 export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | undefined {
   for (const wave of wavesOf(record, facts)) {
-    const problem = (reason: Problem["reason"], places: readonly Place[], what: string): Problem => {
-      const devices = places.map(({ id }) => id);
-      const names = wave.cohorts.filter((cohort) => placesOf(cohort).length > 0).map(({ name }) => name).join(" and ");
-      const where = `${wave.places.length} devices in wave ${wave.number} of ${names}`;
-      return { reason, message: `${devices.length} of ${where} ${what} (${someNames(devices)})`, devices };
-    };
-    // This applies even if no device waits. Otherwise any change would succeed in a fleet that fits into one wave.
-    const fallen = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");
-    const hasFallen = fallen.length - wave.excused >= BRAKE_FAILURES_MIN || !canSpare(wave, fallen.length, LOST_ONE_IN);
-    if (hasFallen && record.phase !== "Succeeded") return problem("WaveFailed", fallen, "restarted during the soak");
-
-    if (roomIn(wave) > 0 || !wave.waiting.some(([, { isOnline }]) => isOnline)) continue;
-    const [lost, late] = [lostIn(wave), having(wave, "late")];
-    if (!canSpare(wave, lost.length, LOST_ONE_IN)) {
-      return problem("WaveFailed", lost, "failed, restarted or fell silent");
-    }
-    if (late.length === 0 || canSpare(wave, late.length + lost.length, SLOW_ONE_IN)) continue;
-    return problem("WaveStuck", late, "have not finished within an hour");
+    const isAwaited = wave.waiting.some(([, { isOnline }]) => isOnline);
+    const problem = restartsIn(wave, record) ?? (isAwaited ? blockageIn(wave) : totalFailureIn(wave, facts));
+    if (problem !== undefined) return problem;
   }
   return undefined;
+}
+
+/** This applies even if no device waits. Otherwise any change would succeed in a fleet that fits into one wave. */
+function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
+  const restarted = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");
+  const areFew = restarted.length - wave.excused < BRAKE_FAILURES_MIN && areAtMost(wave, restarted.length, LOST_ONE_IN);
+  if (areFew || phase === "Succeeded") return undefined;
+  return problemIn(wave, "WaveFailed", restarted, "restarted during the soak");
+}
+
+/** Why a full wave keeps online devices waiting, unless it can still pass. */
+function blockageIn(wave: Wave): Problem | undefined {
+  if (roomIn(wave) > 0) return undefined;
+  const failed = having(wave, "failed");
+  if (!areAtMost(wave, failed.length, LOST_ONE_IN)) return problemIn(wave, "WaveFailed", failed, "failed or restarted");
+  const stuck = having(wave, "late", "gone");
+  const late = having(wave, "late").length;
+  const mayPass = areAtMost(wave, late + lostIn(wave).length, late > 0 ? SLOW_ONE_IN : LOST_ONE_IN);
+  if (mayPass || stuck.length === 0) return undefined;
+  return problemIn(wave, "WaveStuck", stuck, "have made no progress for an hour");
+}
+
+/** Finds a wave in which every device that could try the change has failed, even if those devices were failing before. */
+function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
+  const tried = [...wave.places, ...wave.spared].filter(({ role, target }) =>
+    role === "passed" || !isIdle(target, facts)
+  );
+  const haveAllFailed = tried.every(({ role, target }) => role === "failed" && target?.stage === "failed");
+  if (!haveAllFailed || tried.length - wave.excused < BRAKE_FAILURES_MIN) return undefined;
+  // A few devices of one architecture that cannot run the change must not hold the other architectures.
+  const goesOnElsewhere = facts.targets.values().some((target) => target.stage === "done" || isTrying(target));
+  return wave.refusesFailing || !goesOnElsewhere ? problemIn(wave, "WaveFailed", tried, "failed") : undefined;
+}
+
+function problemIn(wave: Wave, reason: Problem["reason"], places: readonly Place[], what: string): Problem {
+  const devices = places.map(({ id }) => id);
+  const names = wave.cohorts.filter((cohort) => placesOf(cohort).length > 0).map(({ name }) => name).join(" and ");
+  const size = new Set([...wave.places, ...places]).size;
+  const where = `${size} devices in wave ${wave.number} of ${names}`;
+  return { reason, message: `${devices.length} of ${where} ${what} (${someNames(devices)})`, devices };
 }
 
 /** Lets every wave widen without the devices that have not passed and are no longer trying. */

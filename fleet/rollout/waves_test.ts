@@ -56,9 +56,9 @@ Deno.test("a bad change reaches ten devices of each architecture, whatever their
   assertEquals([fleet.step(() => FAILED), fleet.step(), fleet.record?.hold?.reason], [20, 0, "WaveFailed"]);
 });
 
-Deno.test("devices that fell silent keep their places in a retry, even if another change gets the blame", () => {
+Deno.test("devices that fell silent keep their places in a retry", () => {
   const fleet = new Fleet({ x86_64: 30 });
-  const silent = { ...DONE, isOnline: false, tookAtMs: 0, silentSinceMs: 0, fault: "laterChange" } as const;
+  const silent = { ...DONE, isOnline: false, tookAtMs: 0, silentSinceMs: 0 } as const;
   assertEquals(fleet.step(() => silent), 10);
   fleet.record = undefined;
   assertEquals(fleet.step(), 0);
@@ -83,7 +83,43 @@ Deno.test("a wave widens without its slowest fifth, or an unlucky half", () => {
   const silentFor = (ms: number) => ({ stage: "underWay", isOnline: false, toldAtMs: -ms } as const);
   assertEquals(next(3, silentFor(HOUR_MS - 1)), [0, undefined]);
   assertEquals(next(5, silentFor(HOUR_MS)), [90, undefined]);
-  assertEquals(next(6, silentFor(HOUR_MS)), [0, "WaveFailed"]);
+  assertEquals(next(6, silentFor(HOUR_MS)), [0, "WaveStuck"]);
+  // Devices that are off as usual are no reason for a hold, and have not passed either.
+  for (const count of [5, 6]) assertEquals(next(count, { ...silentFor(HOUR_MS), backByMs: 1 }), [0, undefined]);
+});
+
+Deno.test("a wave after the first widens one soak after it has passed, whatever its devices do meanwhile", () => {
+  const fleet = new Fleet({ x86_64: 2_000 });
+  assertEquals([fleet.step(), fleet.step()], [10, 90]);
+  fleet.settings = { soakSeconds: 20 };
+  assertEquals(fleet.step(), 0);
+  for (const [id, target] of fleet.targets) {
+    if (target.stage === "done") fleet.targets.set(id, { ...target, isOnline: false });
+  }
+  fleet.nowMs = 19_999;
+  assertEquals(fleet.step(), 0);
+  fleet.nowMs++;
+  assertEquals([fleet.step(), fleet.step()], [900, 0]);
+});
+
+Deno.test("a first wave that has failed everywhere is held at once, even if its devices were failing before", () => {
+  const STILL_FAILING = { ...FAILED, fault: "device" } as const;
+  const failing = (sizes: Record<string, number>) => {
+    const fleet = new Fleet(sizes);
+    for (const [id, one] of fleet.targets) {
+      if (one.cohort === "x86_64") fleet.targets.set(id, { ...one, prior: "failing" });
+    }
+    fleet.step(({ prior }) => prior === "failing" ? STILL_FAILING : DONE);
+    fleet.step();
+    return fleet;
+  };
+  const reason = (sizes: Record<string, number>) => failing(sizes).record?.hold?.reason;
+  assertEquals([2, 3, 30].map((x86_64) => reason({ x86_64 })), [undefined, "WaveFailed", "WaveFailed"]);
+  assertEquals([10, 11].map((x86_64) => reason({ x86_64, aarch64: 5 })), [undefined, "WaveFailed"]);
+
+  const fleet = failing({ x86_64: 30 });
+  fleet.proceed();
+  assertEquals([fleet.step(() => STILL_FAILING), fleet.step(), fleet.record?.hold?.reason], [20, 0, "WaveFailed"]);
 });
 
 Deno.test("inconclusive devices are replaced, but only once a device has passed", () => {

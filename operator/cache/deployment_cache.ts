@@ -18,10 +18,12 @@ import type {
   PlacedDeployment,
 } from "../../fleet/deployments/desired_plan.ts";
 import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
-import { changedAtMs, hasAnswered } from "../../fleet/deployments/reports.ts";
+import { hasAnswered } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import { takenChanges } from "../../fleet/deployments/taken_changes.ts";
 import { type RemovalVerdict, retains } from "../../fleet/removal.ts";
 import { addCount } from "../../fleet/rollout/timeline.ts";
+import type { TakenChange } from "../../fleet/rollout/change.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
 import { Deletions } from "./deletions.ts";
@@ -112,15 +114,10 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     }
   }
 
-  /** When a device last changed the containers of any deployment other than `exceptUid`; 0 if it never has. */
-  changedAtMs(id: string, exceptUid?: string): number {
-    let latestMs = 0;
-    for (const [uid, report] of this.reports(id)) {
-      if (uid !== exceptUid) {
-        latestMs = Math.max(latestMs, changedAtMs(deviceEntry(this.held(id).entries.get(uid)), report) ?? 0);
-      }
-    }
-    return latestMs;
+  /** The workloads and values that a device has taken. */
+  changesOn(id: string): TakenChange[] {
+    const { entries } = this.held(id);
+    return [...this.reports(id)].flatMap(([uid, report]) => takenChanges(uid, deviceEntry(entries.get(uid)), report));
   }
 
   /** When a device was last sent an entry that it has not answered; 0 if there is none. */

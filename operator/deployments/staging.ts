@@ -30,6 +30,7 @@ import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { isPlacedOn } from "../../fleet/placement.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
+import { hasSucceeded } from "../../fleet/rollout/conditions.ts";
 import type { RolloutOutcome } from "../../fleet/rollout/history.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
@@ -77,6 +78,7 @@ export class Staging {
       change: (resource) => this.#change(resource, part),
       targets: (resource, polled) => this.#targets(resource, part, polled),
       readTarget: async (resource, id) => (await this.#readStanding(resource, id))?.[part],
+      workloadsOn: (id) => cache.changesOn(id),
     });
     const versions = {
       keyPrefix: STABLE_VERSIONS_PREFIX.FleetDeployment,
@@ -196,11 +198,12 @@ export class Staging {
     const { uid } = deploymentChange(resource);
     const { fleet, time } = this.#context;
     const deployment = this.staged(resource);
-    const { values } = deployment.records;
+    const { values, version } = deployment.records;
+    const phases = [isStable(values), hasSucceeded(values), hasSucceeded(version)];
     const digests = deployment.stable.map(({ digest }) => digest);
     const removal = this.#cache.removals.get(name)?.reason;
     const standings = await this.standings.refresh(name, {
-      basis: [uid, generation, digests, values?.identity, isStable(values), areValuesHeld(deployment), removal].join() +
+      basis: [uid, generation, digests, values?.identity, phases, areValuesHeld(deployment), removal].join() +
         windowEpoch(spec.window, time.nowMs()),
       polled,
       reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
@@ -242,7 +245,6 @@ export class Staging {
       source: sourceOf(device, groups, secrets.catalog),
       heartbeatAtMs: heartbeat ? receivedByMs(heartbeat, fleet.clockStep) : undefined,
       info: info?.value,
-      otherChangeAtMs: () => this.#cache.changedAtMs(id, uid),
     };
   }
 

@@ -8,17 +8,11 @@ import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import type { DeviceView } from "../../fleet/releases/rollout.ts";
 import type { DeviceRecord } from "../cache/fleet_cache.ts";
 
-export function viewOf(
-  documents: DeviceRecord["documents"],
-  device: Device,
-  status: DeviceStatus,
-  otherChangeAtMs: () => number,
-): DeviceView {
+export function viewOf(documents: DeviceRecord["documents"], device: Device, status: DeviceStatus): DeviceView {
   const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat, [BUCKETS.upgradeStatus]: report } = documents;
   const [id, intent] = [info?.value?.process, documents[BUCKETS.upgradeIntent]];
   return {
     status,
-    otherChangeAtMs,
     metadata: device.metadata,
     process: id === undefined
       ? undefined

@@ -56,8 +56,6 @@ export interface DevicesContext extends OperatorContext {
   /** A device's liveness, architecture or support for workloads has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
   readonly otherFacts?: (id: string) => Pick<DeviceFacts, "entryAtMs" | "systemUpgradedAtMs" | "rebootOrderedAtMs">;
-  /** When a device last changed the containers of a deployment. */
-  readonly workloadChangedAtMs?: (id: string) => number;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
   /** Throws if a device has no groups only because their source has lost them. */
@@ -148,7 +146,7 @@ export class Devices implements DeviceAccess {
 
   #view(documents: DeviceRecord["documents"], device: Device, names: Groups["names"]): DeviceView {
     const { status } = this.#plan(documents, device, { names }, false);
-    return viewOf(documents, device, status, () => this.#context.workloadChangedAtMs?.(device.metadata.name) ?? 0);
+    return viewOf(documents, device, status);
   }
 
   #onDevice({ key: id, resource, problem }: StoreEntry<"Device">): void {

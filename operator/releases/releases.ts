@@ -21,6 +21,7 @@ import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { targetAfterStep } from "../rollout/after_step.ts";
 import { RolloutHistory } from "../rollout/history.ts";
+import type { TakenChange } from "../../fleet/rollout/change.ts";
 import { type RolloutContext, Rollouts } from "../rollout/rollouts.ts";
 import { Standings } from "../rollout/standings.ts";
 import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
@@ -49,7 +50,7 @@ export class Releases {
   readonly #status: StatusWriter<"AgentRelease">;
   readonly #stored: RecentReads<AgentRelease | null>;
 
-  constructor(context: OperatorContext, devices: () => DeviceAccess) {
+  constructor(context: OperatorContext, devices: () => DeviceAccess, workloadsOn = (_id: string): TakenChange[] => []) {
     const { clock, fleet, inform, queue, store } = this.#context = context;
     this.#devices = devices;
     this.#queue = queue("release", (name) => this.reconcile(name));
@@ -82,6 +83,7 @@ export class Releases {
       },
       targets: (release, polled) => this.#targets(release, polled),
       readTarget: async (release, id) => this.#target(release, id, await devices().readView(id)),
+      workloadsOn,
     });
     this.#history = new RolloutHistory(context, {
       kind: "AgentRelease",

@@ -26,11 +26,14 @@ export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: numb
     const pausedAt = soak?.pausedAt && restated(soak.pausedAt, byMs);
     return defined({ id, soak: soak && defined({ ...soak, since: restated(soak.since, byMs), pausedAt }) });
   };
-  const { cohorts, content, doubtedAt, members, proceededAt, stableAt } = record;
+  const { cohorts, content, crashes, doubtedAt, members, proceededAt, stableAt } = record;
   return defined({
     ...record,
     members: members.map(soaking),
-    cohorts: cohorts?.map((cohort) => ({ ...cohort, soaks: cohort.soaks.map(soaking) })),
+    cohorts: cohorts?.map(({ passedAt, soaks, ...cohort }) =>
+      defined({ ...cohort, soaks: soaks.map(soaking), passedAt: passedAt && restated(passedAt, byMs) })
+    ),
+    crashes: crashes?.map(({ at, id }) => ({ id, at: restated(at) })),
     doubtedAt: doubtedAt && restated(doubtedAt, byMs),
     stableAt: stableAt && restated(stableAt, byMs),
     proceededAt: proceededAt && restated(proceededAt),

@@ -16,10 +16,11 @@ import {
   stableVersions,
 } from "../../contracts/stable_versions.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
+import { takenUpgrade } from "../../fleet/releases/rollout.ts";
 import type { StagedResource } from "../../fleet/resource_store.ts";
 import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
 import { retirementText } from "../../fleet/rollout/canaries.ts";
-import type { Change, RolloutFacts } from "../../fleet/rollout/change.ts";
+import type { Change, RolloutFacts, TakenChange } from "../../fleet/rollout/change.ts";
 import { listedIn, placesOf } from "../../fleet/rollout/gate.ts";
 import { outcomeOf, type RolloutOutcome } from "../../fleet/rollout/history.ts";
 import { holdRule } from "../../fleet/rollout/holds.ts";
@@ -72,6 +73,8 @@ export interface RolloutKind<R> {
   targets(resource: R, polled: Iterable<string>): Promise<Targets>;
   /** Never from a lagging cache. @throws {FleetError} if the device or its groups cannot be read */
   readTarget(resource: R, deviceId: string): Promise<Target | undefined>;
+  /** The workloads and values that a device has taken. */
+  workloadsOn(deviceId: string): TakenChange[];
   /** Whether another rollout advances only after this one's steps, which must then keep their pace. */
   hasOtherWork?(resource: R): boolean;
 }
@@ -204,6 +207,7 @@ export class Rollouts<R extends StagedResource> {
           if (device?.status) yield silenceOf(device.metadata, device.status);
         }
       },
+      changesOn: (id) => [...takenUpgrade(fleet.device(id)?.device?.status), ...this.#kind.workloadsOn(id)],
       overdueMs: defaultSoakMs(this.#context.heartbeatIntervalMs),
       retirement: (id) => retirementText(fleet.device(id)?.device?.spec.retired),
       // `kubectl apply` writes one resource after another. The start lies ahead if the broker's clock has been set back.
@@ -308,10 +312,10 @@ function polledIn(record: RolloutRecord | undefined): string[] {
 
 /** When time alone can change the record. */
 function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, targets }: RolloutFacts, pollMs: number) {
-  const { doubtedAt, hold, soaking, stableAt } = record;
-  const isSoaking = soaking !== undefined || record.phase === "Canaries";
+  const { cohorts = [], doubtedAt, hold, soaking, stableAt } = record;
+  const isSoaking = soaking !== undefined || record.phase === "Canaries" || cohorts.some(({ passedAt }) => passedAt);
   if (awaitsLabels || doubtedAt !== undefined || (isSoaking && hold === undefined)) return pollMs;
-  // A device may turn late, defer for too long, or send the heartbeat that ends its soak, and with it a hold.
+  // A device may turn late, or send the heartbeat that ends its soak, and with it a hold.
   const isAwaited = targets.values().some(({ deferral, isOnHold, isOnline, stage }) =>
     isOnline && !isOnHold && (stage === "due" || deferral !== undefined)
   );

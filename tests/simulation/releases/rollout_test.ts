@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { CANARY_DEFERRAL_MAX_MS } from "../../../fleet/rollout/canaries.ts";
+import { LATE_AFTER_MS } from "../../../fleet/rollout/attempt.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
@@ -83,9 +83,9 @@ test("a canary that keeps deferring holds the release, keeps its attempt, and ca
   await world.add("d1");
   await start(world, { maxInFlight: 1 });
   const hold = async () => (await world.release()).status?.rollout?.hold;
-  await world.run(CANARY_DEFERRAL_MAX_MS / 1_000);
+  await world.run(LATE_AFTER_MS / 1_000 - 60);
   assertEquals(await hold(), undefined);
-  assertEquals(await world.until("CanaryDeferred"), "canary c1 keeps deferring its upgrade: DiskLow");
+  assertEquals(await world.until("WaveStuck"), "canary c1 has made no progress for an hour: DiskLow");
   const first = await hold();
   await world.run(30);
   assertEquals([await hold(), canary.intent?.targetVersion, world.reached], [first, "1.1.0", []]);

@@ -111,16 +111,6 @@ test("a fleet in which every device is a canary goes in waves too", async (world
   await world.until("AllCurrent");
 });
 
-test("a canary that is labeled just after the release goes before the second wave", async (world) => {
-  await world.addMany(13);
-  await start(world, { soakSeconds: 10 });
-  await world.run(2);
-  const special = await world.add("special", { failure: "version" });
-  await world.edit(special.id, { canary: "true" });
-  await world.until("CanaryFailed");
-  assertEquals(await reached(world), 11);
-});
-
 test("devices that join a finished release still go in waves", async (world) => {
   await world.addMany(2);
   await start(world);

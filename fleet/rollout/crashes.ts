@@ -1,0 +1,51 @@
+/**
+ * Remembers the devices whose containers have crashed. An agent reports a restarted container as failed for only a few
+ * minutes, so a version that crashes every quarter of an hour would otherwise look healthy most of the time.
+ *
+ * @module
+ */
+import { instantAt } from "../../contracts/formats.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { CRASHES_MAX } from "../../contracts/wave_limits.ts";
+import { hash, type Member } from "./sample.ts";
+
+export type Crashes = NonNullable<RolloutRecord["crashes"]>;
+
+/** How much earlier one agent can notice an outage than another, in ms: each looks at its containers once a minute. */
+const OUTAGE_SPREAD_MS = 120_000;
+
+/**
+ * The crashes so far, and those of this moment. A crash is forgotten when its device gets another change, such as a
+ * corrected secret, or when it turns out to be part of an outage.
+ *
+ * @param outageSinceMs Set while devices crash with and without the change alike
+ */
+export function nextCrashes(
+  remembered: Crashes,
+  changed: readonly Member[],
+  outageSinceMs: number | undefined,
+  nowMs: number,
+): Crashes {
+  const times = new Map(remembered.map(({ at, id }) => [id, Date.parse(at)]));
+  const crashes: Crashes = [];
+  for (const [id, { fault, hasRestarted, tookAtMs = 0 }] of changed) {
+    const earlierMs = times.get(id) ?? -Infinity;
+    if (earlierMs < tookAtMs && !(hasRestarted && fault === "crash")) continue;
+    const atMs = earlierMs < tookAtMs ? Math.max(nowMs, tookAtMs) : earlierMs;
+    if (atMs < (outageSinceMs ?? Infinity) - OUTAGE_SPREAD_MS) crashes.push({ id, at: instantAt(atMs) });
+  }
+  return crashes.sort((a, b) => lotOf(a.id) - lotOf(b.id)).slice(0, CRASHES_MAX);
+}
+
+/**
+ * The devices about which the list is complete. That is all of them until it is full. A full list keeps the devices with
+ * the lowest lots, which makes it complete for a random sample of the fleet.
+ */
+export function sampleOf(crashes: Crashes, changed: readonly Member[]): readonly Member[] {
+  const last = crashes[CRASHES_MAX - 1];
+  return last === undefined ? changed : changed.filter(([id]) => lotOf(id) <= lotOf(last.id));
+}
+
+function lotOf(deviceId: string): number {
+  return hash(deviceId, 0);
+}

@@ -1,0 +1,142 @@
+/**
+ * Finds the devices on which a change is to blame for trouble. They are judged in groups, so that healthy devices of one
+ * kind cannot hide the failures of another.
+ *
+ * @module
+ */
+import type { RolloutFacts } from "./change.ts";
+import { kindLabels, type Member, traitOf } from "./sample.ts";
+import { SITE_LABEL, SOON_AFTER_MS, type Target, UNNOTICED_MS } from "./target.ts";
+import { addCount } from "./timeline.ts";
+
+/** Fewest devices in trouble that hold a rollout: one or two may simply be broken. */
+export const BRAKE_FAILURES_MIN = 3;
+/** They must be more than one in this many. */
+const BRAKE_ONE_IN = 10;
+
+/** How many devices can be compared, and how many of them are in trouble. */
+export interface Share {
+  readonly size: number;
+  readonly hit: number;
+}
+
+/** Whether they are at least three, and over a tenth. */
+export function areMany({ hit, size }: Share): boolean {
+  return hit >= BRAKE_FAILURES_MIN && hit * BRAKE_ONE_IN > size;
+}
+
+/** Whether they are at least three, and over half. */
+export function areMost({ hit, size }: Share): boolean {
+  return hit >= BRAKE_FAILURES_MIN && hit * 2 > size;
+}
+
+export function shareOf({ hit, size }: Share): number {
+  return size === 0 ? 0 : hit / size;
+}
+
+/** Devices that have the change: all of them, those of one cohort, or those with one value of a label. */
+export interface Group {
+  readonly cohort?: string;
+  readonly trait?: string;
+  readonly includes: (target: Target) => boolean;
+  readonly members: readonly Member[];
+  /** The members that are in trouble. */
+  readonly hit: readonly Member[];
+}
+
+export function countOf({ hit, members }: Pick<Group, "hit" | "members">): Share {
+  return { hit: hit.length, size: members.length };
+}
+
+/**
+ * The groups in which too many devices are in trouble, and nothing but the change explains that. The widest come first.
+ *
+ * @param areTooMany The limit for all devices and for a cohort. That for the value of a label is always {@link areMost}
+ */
+export function* blamedGroups(
+  changed: readonly Member[],
+  troubled: readonly Member[],
+  facts: RolloutFacts,
+  areTooMany = areMany,
+): Generator<Group> {
+  if (troubled.length < BRAKE_FAILURES_MIN) return;
+  const groupOf = (includes: Group["includes"]): Group => ({
+    includes,
+    members: changed.filter(([, target]) => includes(target)),
+    hit: troubled.filter(([, target]) => includes(target)),
+  });
+  const isBlamed = (group: Group, limit: typeof areMany) => limit(countOf(group)) && !hasOtherCause(group, facts);
+
+  const all = groupOf(() => true);
+  if (isBlamed(all, areTooMany)) yield all;
+  for (const cohort of [...new Set(troubled.map(([, target]) => target.cohort))].sort()) {
+    const group = groupOf((target) => target.cohort === cohort);
+    if (isBlamed(group, areTooMany)) yield { ...group, cohort };
+  }
+  // A site goes dark as a whole for reasons of its own, and has a finding for that.
+  for (const key of kindLabels(facts.targets.values()).filter((key) => key !== SITE_LABEL)) {
+    for (const trait of new Set(troubled.map(([, target]) => traitOf(target, key)))) {
+      const group = groupOf((target) => traitOf(target, key) === trait);
+      if (isBlamed(group, areMost)) yield { ...group, trait };
+    }
+  }
+}
+
+/** Something besides the change that may have caused the trouble. It says whether a device was exposed to it. */
+type Suspect = (member: Member) => boolean;
+
+/** Whether the change runs well on the devices that lack some other suspect. */
+function hasOtherCause(group: Group, facts: RolloutFacts): boolean {
+  return [...darkSite(group, facts), ...otherChanges(group, facts)].some((suspect) => clears(suspect, group, facts));
+}
+
+/**
+ * The site with the most silent devices of the group, if it is *dark*: most of its targets are silent, and so are
+ * at least half of those without the change.
+ */
+function darkSite({ hit }: Group, { targets }: RolloutFacts): Suspect[] {
+  const silent = new Map<string, number>();
+  for (const [, { isOnline, labels: { [SITE_LABEL]: site } }] of hit) {
+    if (!isOnline && site !== undefined) addCount(silent, site, 1);
+  }
+  const [site] = [...silent].sort(([, a], [, b]) => b - a)[0] ?? [];
+  if (site === undefined) return [];
+  const there = targets.values().filter(({ labels }) => labels[SITE_LABEL] === site).toArray();
+  const silenceOf = (some: Target[]) => ({ hit: some.filter(({ isOnline }) => !isOnline).length, size: some.length });
+  const unchanged = silenceOf(there.filter(({ tookAtMs }) => tookAtMs === undefined));
+  const isDark = areMost(silenceOf(there)) && 2 * unchanged.hit >= unchanged.size;
+  return isDark ? [([, { labels }]) => labels[SITE_LABEL] === site] : [];
+}
+
+/** The changes that most of the devices in trouble took after this one, or in the hour before it. */
+function otherChanges({ hit }: Group, { change, changesOn }: RolloutFacts): Suspect[] {
+  const takers = new Map<string, number>();
+  for (const [id, { tookAtMs = 0 }] of hit) {
+    for (const { atMs, content, subject } of changesOn(id)) {
+      if (subject !== change.subject && atMs >= tookAtMs - SOON_AFTER_MS) addCount(takers, `${subject} ${content}`, 1);
+    }
+  }
+  const common = takers.keys().filter((name) => areMost({ hit: takers.get(name) ?? 0, size: hit.length }));
+  return Array.from(
+    common,
+    (name): Suspect => ([id]) => changesOn(id).some(({ content, subject }) => `${subject} ${content}` === name),
+  );
+}
+
+/**
+ * A suspect clears the change if at most a tenth of the devices without that suspect are in trouble. Enough of them must
+ * run the change well that, at the rate of the exposed devices, at least one would be in trouble.
+ */
+function clears(isExposed: Suspect, { hit, members }: Group, { nowMs }: RolloutFacts): boolean {
+  const troubled = new Set(hit.map(([id]) => id));
+  const others = members.filter((member) => !isExposed(member));
+  const othersHit = others.filter(([id]) => troubled.has(id)).length;
+  // Harm takes a while to show, so a device that has only just got the change proves nothing.
+  const tookByMs = hit.reduce((last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs), nowMs - UNNOTICED_MS);
+  const well =
+    others.filter(([id, { isOnline, stage, tookAtMs = Infinity }]) =>
+      stage === "done" && isOnline && tookAtMs <= tookByMs && !troubled.has(id)
+    ).length;
+  const exposed = { hit: hit.length - othersHit, size: members.length - others.length };
+  return othersHit * BRAKE_ONE_IN <= well + othersHit && well * exposed.hit >= exposed.size;
+}
