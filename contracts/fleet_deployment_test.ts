@@ -81,7 +81,18 @@ pure("FleetDeployment validates every field", () => {
   const at = deployment.metadata.creationTimestamp;
   const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
   const waves = [{ cohort: "x86_64", number: 1, size: 10, started: 2, soaking: 1, succeeded: 1 }];
-  const progress = { startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold, waves, soaking: 1, dying: 1 };
+  const waitingFor = [{ reason: "OffAsUsual", devices: 1, names: ["d1"], until: at }];
+  const progress = {
+    waitingFor,
+    startedAt: at,
+    openedAt: at,
+    canaries: 2,
+    canariesPassed: 1,
+    hold,
+    waves,
+    soaking: 1,
+    dying: 1,
+  };
   const rollout = { identity: "a".repeat(64), phase: "Waves", rule: "CanariesFirst", ...progress };
   const named = { devices: 1, names: ["device-1"] };
   assertStrictDecoder(fleetDeploymentStatus, {

@@ -86,10 +86,37 @@ export type WaveStatus = {
   readonly succeeded?: number;
 };
 
+/** What a rollout that stands still can wait for, in the order in which a status lists them. */
+export const AWAITED_REASONS = [
+  "CanariesAway",
+  "CanariesOffInWindow",
+  "Soak",
+  "NextWave",
+  "Window",
+  "OnHold",
+  "Deferring",
+  "OffAsUsual",
+  "Offline",
+] as const;
+export type AwaitedReason = (typeof AWAITED_REASONS)[number];
+/** How many devices a status names for each reason. */
+export const AWAITED_NAMES_MAX = 3;
+/** Leaves room for the reasons of a newer operator. */
+const AWAITED_MAX = 16;
+
+const awaited = object({
+  reason: described(`One of ${AWAITED_REASONS.join(", ")}.`, reason),
+  devices: described("How many devices it applies to.", optional(integer(1))),
+  names: described("The names of the first few.", optional(list(deviceId, AWAITED_NAMES_MAX))),
+  until: described("When the soak or pause ends, the window opens, or a device is due back.", optional(instant)),
+});
+export type Awaited = NonNullable<RolloutStatus["waitingFor"]>[number];
+
 /** Decodes `status.rollout` of a release or deployment. Its size does not depend on the fleet's. */
 export const rolloutStatus: Decoder<RolloutStatus> = object({
   ...shared,
   waves: described("Absent if an operator without waves opened the rollout.", optional(list(waveStatus, COHORTS_MAX))),
+  waitingFor: described("What it waits for, while no device is at work.", optional(list(awaited, AWAITED_MAX))),
 });
 /** The summary of a rollout in the status of a release or deployment. */
 export type RolloutStatus = {
@@ -104,6 +131,12 @@ export type RolloutStatus = {
   readonly dying?: number;
   readonly soaking?: number;
   readonly waves?: WaveStatus[];
+  readonly waitingFor?: {
+    readonly reason: string;
+    readonly devices?: number;
+    readonly names?: string[];
+    readonly until?: string;
+  }[];
 };
 
 const canary = object({

@@ -213,6 +213,8 @@ export interface FleetAccess {
   releaseChanges(name: string): Promise<History<ReleaseChangeRecord>>;
   /** What operators share about a resource's latest rollout. */
   rolloutRecord(kind: StagedKind, name: string): Promise<Reported<RolloutRecord>>;
+  /** The record of the rollout of a deployment's secrets and labels. */
+  valuesRecord(name: string): Promise<Reported<RolloutRecord>>;
   /**
    * A resource's stable versions, newest first. `found` is undefined if no list is stored for this UID, as under an
    * earlier operator, or if `problem` says why it cannot be read.

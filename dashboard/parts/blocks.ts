@@ -5,7 +5,7 @@
  * @module
  */
 import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
-import type { Advice, Block, CellValue, Column } from "../../fleet/display/blocks.ts";
+import { type Advice, type Block, type CellValue, type Column, shownColumns } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
@@ -36,11 +36,12 @@ export function cell(value: CellValue): Content {
 /** @param pathOf Makes the first column a link */
 export function table<Row>(
   label: string,
-  columns: readonly Column<Row>[],
+  all: readonly Column<Row>[],
   rows: readonly Row[],
   pathOf?: (row: Row) => string | undefined,
 ): Content {
   if (rows.length === 0) return undefined;
+  const columns = shownColumns(all, rows);
   const style = ({ align, cuttable, title }: Column<Row>) =>
     align ?? (cuttable || /MESSAGE|URL|SHA/.test(title) ? "prose" : undefined);
   const line = (row: Row) =>

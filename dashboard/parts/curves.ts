@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { shortWaitingText } from "../../fleet/display/waiting_text.ts";
 import type { Activity } from "../../fleet/status/report.ts";
 import { type Content, DAY_MS, dayText, h, link, type Markup, number, parseSubject, timeText } from "./markup.ts";
 
@@ -68,7 +69,7 @@ export function curveChart(curves: readonly Curve[], nowMs: number, pastMaxMs = 
 }
 
 function caption(
-  { endedAt, estimatedEnd, deadline, failed, path: ownPath, state, subject, succeeded, targets }: Curve,
+  { endedAt, estimatedEnd, deadline, failed, path: ownPath, state, subject, succeeded, targets, waitingFor }: Curve,
   nowMs: number,
 ): Markup {
   const { name, word, ...parsed } = parseSubject(subject);
@@ -80,6 +81,7 @@ function caption(
       <span><b>${Math.floor(100 * succeeded / (targets || 1))}%</b> ${number(succeeded)} of ${number(targets)}</span>
       ${failed > 0 && h`<a class="bad" href="${path}#failures-by-reason">${number(failed)} failed</a>`}
       ${estimatedEnd && h`<span>ends ${timeText(estimatedEnd, nowMs)} at this pace</span>`}
+      ${waitingFor && h`<span>waits for ${shortWaitingText(waitingFor)}</span>`}
       ${isLate && h`<b class="bad">after its deadline</b>`}
       ${endedAt && h`<span>ended ${timeText(endedAt, nowMs)}</span>`}
     </span>

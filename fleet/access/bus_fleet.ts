@@ -25,7 +25,7 @@ import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
 import { brokerClock } from "./broker_clock.ts";
 import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } from "./control_plane.ts";
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
-import { DEPLOYMENT_ROLLOUT_PREFIX } from "../../contracts/deployment_rollout.ts";
+import { DEPLOYMENT_ROLLOUT_PREFIX, VALUES_ROLLOUT_PREFIX } from "../../contracts/deployment_rollout.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { storedChange } from "../history/changes.ts";
 import { storeWorkload } from "../history/workloads.ts";
@@ -105,6 +105,7 @@ export function busFleet(
     const read = async () => decodeEntry(await (await bus.bucket(bucket)).get(deviceKey(deviceId)), decoder, maxBytes);
     return orUnavailable(read(), { kind: "unavailable" } as const);
   };
+  const readRecord = deviceDocument(BUCKETS.releaseRollout, rolloutRecord, documentMaxBytes(BUCKETS.releaseRollout));
   return {
     store,
     secrets: new SecretStore(bus, space),
@@ -146,10 +147,8 @@ export function busFleet(
         found: [],
         unreadable: [],
       }),
-    rolloutRecord: (kind, name) =>
-      deviceDocument(BUCKETS.releaseRollout, rolloutRecord, documentMaxBytes(BUCKETS.releaseRollout))(
-        kind === "AgentRelease" ? name : DEPLOYMENT_ROLLOUT_PREFIX + name,
-      ),
+    rolloutRecord: (kind, name) => readRecord(kind === "AgentRelease" ? name : DEPLOYMENT_ROLLOUT_PREFIX + name),
+    valuesRecord: (name) => readRecord(VALUES_ROLLOUT_PREFIX + name),
     stableVersions: (kind, name, uid) => orUnavailable(readStableVersions(bus, kind, name, uid), { found: undefined }),
     deploymentRollouts: (name) => orUnavailable(readDeploymentRollouts(bus, name), { found: [], unreadable: [] }),
     deploymentChanges: (name) => orUnavailable(readDeploymentChanges(bus, name), { found: [], unreadable: [] }),

@@ -27,7 +27,8 @@ import {
 } from "../display/blocks.ts";
 import { ageOf, byteSize, counted, joined, withDetail } from "../display/format.ts";
 import { stateCell } from "../display/rollout_state.ts";
-import { downloadText, windowAdvice, windowFields } from "../display/window_text.ts";
+import { awaitedBy, isAwaited, WAITING_FOR_COLUMN, waitingText } from "../display/waiting_text.ts";
+import { canaryAdvice, downloadText, windowAdvice, windowFields } from "../display/window_text.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
 import { workloadText } from "../history/content.ts";
 import { offersUndo } from "../history/way_back.ts";
@@ -87,6 +88,7 @@ spec:
     numberColumn("FAILED", ({ status }) => status?.failed, "bad"),
     LAST_ERROR_COLUMN,
     ageColumn(nowMs),
+    WAITING_FOR_COLUMN,
   ],
   wideColumns: [
     { title: "WORKLOAD", cell: ({ spec }) => workloadVersion(spec.podmanV0) },
@@ -142,6 +144,7 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
     ["Revision", String(spec.revision ?? 1)],
     ...placementFields(spec),
     ["State", stateCell(state)],
+    ["Waiting for", waitingText(awaitedBy(deployment))],
     ["Rolling out", status?.valueChange && secretText(status.valueChange)],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
@@ -183,6 +186,7 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
     ["Name", metadata.name],
     ["Workload", workloadText(spec.podmanV0)],
     ["State", stateCell(state)],
+    ["Waiting for", waitingText(awaitedBy(deployment))],
     ["Rolling out", deployment.status?.valueChange && secretText(deployment.status.valueChange)],
     ["Devices", counts],
     ["Unhealthy", status?.unhealthy ? toned(counted(status.unhealthy, "device"), "bad") : undefined],
@@ -227,7 +231,13 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
       ...canUndo && !hasSucceeded(rollout) ? [`or go back: ${shell`fleetctl deployment undo ${name}`}`] : [],
     ],
   }];
-  const troubles = [...values, ...hold, ...failures, ...windowAdvice(deployment.status?.window)];
+  const troubles = [
+    ...values,
+    ...hold,
+    ...failures,
+    ...canaryAdvice(name, rollout?.waitingFor),
+    ...windowAdvice(deployment.status?.window),
+  ];
   switch (deploymentState(deployment)) {
     case "New":
       return [NO_STATUS_ADVICE];
@@ -247,6 +257,7 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
       if (deployment.status?.window?.waiting === pending) return troubles;
       // Devices that only wait for the wave before theirs need nobody.
       if (waiting === pending && rollout?.waves?.some(({ soaking }) => soaking)) return [];
+      if (isAwaited(deployment, "NextWave")) return [];
       return [{
         code: "Pending",
         problem: `Waiting for ${counted(pending, "device")} to apply this spec and report back`,

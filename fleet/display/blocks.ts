@@ -23,6 +23,14 @@ export interface Column<Row> {
   readonly align?: "right";
   /** Whether it may be truncated to fit the screen. Never set for names or numbers. */
   readonly cuttable?: boolean;
+  /** Whether a table leaves it out if no row has a value. It comes last, so that the other columns never move. */
+  readonly isSparse?: boolean;
+}
+
+/** The columns that a table of these rows has. */
+export function shownColumns<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): Column<Row>[] {
+  const filled = columns.filter(({ cell, isSparse }) => isSparse && rows.some((row) => cell(row) !== undefined));
+  return [...columns.filter(({ isSparse }) => !isSparse), ...filled];
 }
 
 export type Field = readonly [name: string, value: CellValue];
@@ -55,7 +63,8 @@ export function section(title: string, ...blocks: Block[]): Block {
   return { title, blocks };
 }
 
-export function tableBlock<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): Block {
+export function tableBlock<Row>(rows: readonly Row[], all: readonly Column<Row>[]): Block {
+  const columns = shownColumns(all, rows);
   return {
     columns: columns.map((column, index) => ({ ...column, cell: (cells) => cells[index] })),
     rows: rows.map((row) => columns.map(({ cell }) => cell(row))),

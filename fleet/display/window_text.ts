@@ -6,6 +6,8 @@
 import type { NamedDevices, WindowStatus } from "../../contracts/change_window.ts";
 import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import type { DeploymentStatus, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { Awaited } from "../../contracts/rollout.ts";
+import { shell } from "../../lib/shell_command.ts";
 import { localTimeText } from "../../lib/window_times.ts";
 import type { Advice, Field } from "./blocks.ts";
 import { counted, joined, partialList, withCause } from "./format.ts";
@@ -71,6 +73,20 @@ export function windowAdvice(status: WindowStatus | undefined): Advice[] {
       "upgrade the agent",
     ),
   ];
+}
+
+/** Canaries that are off in the window keep the change from every device. */
+export function canaryAdvice(name: string, awaited: readonly Awaited[] = []): Advice[] {
+  return awaited.filter(({ reason }) => reason === "CanariesOffInWindow").map((
+    { devices = 0, names = [], reason },
+  ) => ({
+    code: reason,
+    problem: `No device changes until a canary is on during its window (${partialList(names, devices)})`,
+    steps: [
+      "leave a canary on, or move the window",
+      `or label a device that stays on with canary=true, and choose again: ${shell`fleetctl deployment retry ${name}`}`,
+    ],
+  }));
 }
 
 const DOWNLOAD_TEXTS = { pulling: "downloading", done: "downloaded", failed: "cannot download" };

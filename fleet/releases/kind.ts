@@ -25,6 +25,7 @@ import {
 } from "../display/blocks.ts";
 import { byteSize, counted, joined, kebab } from "../display/format.ts";
 import { stateCell } from "../display/rollout_state.ts";
+import { awaitedBy, WAITING_FOR_COLUMN, waitingText } from "../display/waiting_text.ts";
 import type { FleetAccess } from "../fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
 import {
@@ -91,6 +92,7 @@ spec:
       cell: ({ status, replaced: counts = status }) => toned(counts && problemText(counts), "bad"),
     },
     ageColumn(nowMs),
+    WAITING_FOR_COLUMN,
   ],
   wideColumns: [
     { title: "ARCH", cell: ({ spec }) => [...new Set(spec.artifacts.map(({ arch }) => arch))].join(",") },
@@ -186,6 +188,7 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
     ["Priority", String(spec.priority)],
     ...placementFields(spec),
     ["State", releaseCell({ ...release, replaced })],
+    ["Waiting for", waitingText(awaitedBy(release))],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
     ...progressFields(release),
     ["Updaters", updatersText(release)],
@@ -227,6 +230,7 @@ export function describeReleaseProgress(stored: AgentRelease, canUndo: boolean):
     ["Name", metadata.name],
     ["Version", spec.version],
     ["State", releaseCell(release)],
+    ["Waiting for", waitingText(awaitedBy(release))],
     ["Devices", status && joined([counts, problemText(status)])],
     ...progressFields(release),
   ];

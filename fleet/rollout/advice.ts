@@ -89,7 +89,7 @@ export function holdAdvice(
     DevicesRestarting: [look, undo],
     BrakeApplied: [errors, undo],
     WaveFailed: [errors, undo, retry],
-    WaveStuck: [look, `fix it, ${byItself}`, undo],
+    WaveStuck: [look, `bring the wave's devices back online, or fix what delays them, ${byItself}`, undo],
   } satisfies Record<HoldReason, string[]>;
   // If nobody waits, to proceed helps only with a hold that keeps the change from counting as a success.
   const accept = `or accept the risk and ${isAnyWaiting ? "continue" : "end the hold"}: ${command("proceed")}`;

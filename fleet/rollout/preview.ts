@@ -4,7 +4,7 @@
  * @module
  */
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import type { Awaited, RolloutRecord } from "../../contracts/rollout.ts";
 import { sameJson } from "../same_json.ts";
 import { defaultSoakMs } from "./attempt.ts";
 import type { RolloutFacts, StartFacts } from "./change.ts";
@@ -12,6 +12,7 @@ import { type Gate, gateOf } from "./gate.ts";
 import { currentRollout } from "./recovery.ts";
 import { nextRollout } from "./rollout.ts";
 import { isBlamed } from "./transitions.ts";
+import { waitingFor } from "./waiting_for.ts";
 
 /** Enough to pass the canaries and every wave. */
 const STEPS_MAX = 10;
@@ -20,6 +21,7 @@ export interface RolloutPreview {
   readonly record: RolloutRecord;
   /** Of each target that is due. Those with `open` start at once. */
   readonly gates: ReadonlyMap<string, Gate>;
+  readonly waitingFor: Awaited[] | undefined;
 }
 
 /** @param given The targets as they would be after the change */
@@ -38,7 +40,8 @@ export function previewRollout(
     if (sameJson(record, before)) break;
   }
   const due = facts.targets.entries().filter(([, { stage }]) => stage === "due");
-  return { record, gates: new Map(due.map(([id, target]) => [id, gateOf(record, facts.change.settings, id, target)])) };
+  const gates = new Map(due.map(([id, target]) => [id, gateOf(record, facts.change.settings, id, target)]));
+  return { record, gates, waitingFor: waitingFor(record, facts) };
 }
 
 /**

@@ -25,7 +25,7 @@ export function currentRollout(stored: RolloutRecord | undefined, facts: StartFa
 
 /** The status remembers the phase, the hold and the waves. The devices show who has a place in those. */
 function fromSummary(fresh: RolloutRecord, status: RolloutStatus, { change, nowMs }: StartFacts): RolloutRecord {
-  const { waves, ...summary } = status;
+  const { waitingFor: _, waves, ...summary } = status;
   const isHistory = summary.phase === "Succeeded" && summary.hold === undefined;
   const sinceMs = isHistory ? nowMs : Date.parse(summary.startedAt) - LOOK_BACK_MS;
   return defined({

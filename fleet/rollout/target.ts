@@ -56,6 +56,8 @@ export interface Target {
   readonly isOnHold: boolean;
   /** Set only under a change window. `fleet/windows/waiting.ts` says when. */
   readonly isOutsideWindow?: boolean;
+  /** The window that it waits for, and whether it was offline throughout the last one. */
+  readonly window?: { readonly opensMs: number; readonly wasAbsent: boolean } | undefined;
   readonly hasMissedWindow?: boolean;
   readonly skipsCanaries?: boolean;
   /** Set once it has been sent this rollout's attempt: the last time that anything happened to it. */

@@ -10,10 +10,12 @@ import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, someNames } from "../display/format.ts";
-import { windowAdvice } from "../display/window_text.ts";
+import { awaitedBy, isAwaited, waitingText } from "../display/waiting_text.ts";
+import { canaryAdvice, windowAdvice } from "../display/window_text.ts";
 import { releaseState } from "../releases/kind.ts";
 import { pendingRemoval, REMOVAL_DELAY_MS } from "../removal.ts";
 import { removalCause, removalProblem } from "../removal_advice.ts";
+import { isStopped } from "../rollout/advice.ts";
 import { secretProblemText } from "../secrets/advice.ts";
 import { type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
@@ -77,19 +79,28 @@ export function* obstacles(release: AgentRelease, view: FleetView, nowMs: number
     succeeded.lastMs ?? 0,
   );
   if (nowMs - sinceMs < RELEASE_STUCK_AFTER_MS) return;
+  const awaited = waitingText(awaitedBy(release));
+  const isDeferred = awaited === undefined || isAwaited(release, "Deferring");
   yield {
     ...common,
     code: "ReleaseStuck",
     what: `${counted(online, "online device")} waiting, and none upgrading`,
-    why: ["A device defers an upgrade while something blocks it, such as a full disk or a system upgrade"],
+    why: [
+      ...awaited === undefined ? [] : [`It waits for ${awaited}`],
+      ...isDeferred
+        ? ["A device defers an upgrade while something blocks it, such as a full disk or a system upgrade"]
+        : [],
+    ],
     since: instantOf(sinceMs),
     next: "Each starts by itself when that clears",
     command: shell`fleetctl release devices ${name} --phase pending`,
   };
 }
 
-export function isSoaking({ status }: AgentRelease | FleetDeployment): boolean {
-  const { soaking, waves = [] } = status?.rollout ?? {};
+/** Whether the first wave soaks, or a later one waits as long before it widens. */
+export function isSoaking(resource: AgentRelease | FleetDeployment): boolean {
+  const { soaking, waitingFor, waves = [] } = resource.status?.rollout ?? {};
+  if (waitingFor !== undefined) return isAwaited(resource, "Soak", "NextWave");
   return Boolean(soaking) && waves.some((wave) => wave.soaking);
 }
 
@@ -134,13 +145,17 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
   }
   const advice = windowAdvice(status?.window);
   if (advice.length > 0) {
+    const [canaries] = canaryAdvice(metadata.name, status?.rollout?.waitingFor);
+    const areOthersFree = canaries === undefined && !isStopped(deployment);
     yield {
       ...common,
       code: "WindowProblem",
-      what: "Some devices may not change in their window",
+      what: canaries?.problem ?? "Some devices may not change in their window",
       why: advice.map(({ problem }) => problem),
       since: undefined,
-      next: "They keep their containers meanwhile, and the other devices go on",
+      next: areOthersFree
+        ? "They keep their containers meanwhile, and the other devices go on"
+        : "Every device that waits keeps its containers meanwhile",
       command: shell`fleetctl deployment status ${metadata.name}`,
     };
   }

@@ -9,13 +9,15 @@ import type { Liveness } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { Awaited } from "../../contracts/rollout.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import type { Tone } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";
+import { awaitedBy } from "../display/waiting_text.ts";
 import { releaseState } from "../releases/kind.ts";
-import { isStopped } from "../rollout/advice.ts";
-import { isWithCanaries, unprovenState } from "../rollout/conditions.ts";
+import type { StagedResource } from "../resource_store.ts";
+import { unprovenState } from "../rollout/conditions.ts";
 import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { installedBeforeMs } from "./change_lines.ts";
 import { withControlPlane } from "./control_plane_findings.ts";
@@ -27,6 +29,7 @@ import type { FleetView } from "./fleet_view.ts";
 import { leftForDead } from "./hold_findings.ts";
 import { resourceFindings } from "./resource_health.ts";
 import { rolloutFindings } from "./rollout_findings.ts";
+import { soakingAheadMs } from "./soaks_ahead.ts";
 import { taskFindings } from "./task_findings.ts";
 
 /** How far back finished devices set the pace from which an end is estimated, in ms: about one system upgrade. */
@@ -43,7 +46,12 @@ export interface Activity {
   readonly startedAt: string;
   readonly canariesDoneAt?: string | undefined;
   readonly deadline?: string | undefined;
-  /** When it ends at its recent pace. Undefined if it is stopped, or too few devices have finished lately. */
+  /** What it waits for, while no device is at work. */
+  readonly waitingFor?: readonly Awaited[] | undefined;
+  /**
+   * When it ends at its recent pace, with the soaks that lie ahead. Undefined if it is stopped, if it waits for devices or
+   * a window, or if too few devices have finished lately.
+   */
   readonly estimatedEnd: string | undefined;
   readonly progress: readonly ProgressPoint[];
   readonly reasons: readonly FailureReason[];
@@ -141,14 +149,13 @@ export function releaseActivity(view: FleetView, release: AgentRelease, nowMs: n
   const { openedAt, rule, startedAt = creationTimestamp } = release.status?.rollout ?? {};
   const canariesDoneAt = rule === "CanariesFirst" ? openedAt : undefined;
   const state = releaseState(release);
-  const remaining = isStopped(release) || state === "Canaries" ? 0 : upgrading + tally.count("due");
   const counts = { targets, succeeded: current, failed: tally.failed.size };
   return {
     subject: `release/${name}`,
     state,
     ...counts,
     canariesDoneAt,
-    ...course(tally, startedAt, remaining, nowMs),
+    ...stagedCourse(release, tally, startedAt, upgrading + tally.count("due"), nowMs),
   };
 }
 
@@ -157,7 +164,6 @@ export function deploymentActivity(view: FleetView, deployment: FleetDeployment,
   const { failed = 0, pending = 0, ready: succeeded = 0, rollout, targets = 0 } = status ?? {};
   const { openedAt, rule, startedAt = metadata.creationTimestamp } = rollout ?? {};
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid) ?? new Tally();
-  const keepsPace = !isStopped(deployment) && !isWithCanaries(rollout) && status?.window === undefined;
   return {
     subject: `deployment/${metadata.name}`,
     state: deploymentState(deployment),
@@ -165,7 +171,7 @@ export function deploymentActivity(view: FleetView, deployment: FleetDeployment,
     succeeded,
     failed,
     canariesDoneAt: rule === "CanariesFirst" ? openedAt : undefined,
-    ...course(tally, startedAt, keepsPace ? pending : 0, nowMs),
+    ...stagedCourse(deployment, tally, startedAt, pending, nowMs),
   };
 }
 
@@ -184,6 +190,18 @@ export function runActivity(view: FleetView, { metadata, status }: TaskRun, nowM
     canariesDoneAt: instantOf(tally?.canariesDoneMs),
     deadline: status?.expiresAt,
     ...course(tally ?? new Tally(), startedAt, remaining, nowMs),
+  };
+}
+
+function stagedCourse(resource: StagedResource, tally: Tally, startedAt: string, remaining: number, nowMs: number) {
+  const paced = course(tally, startedAt, remaining, nowMs);
+  const paceEndsMs = remaining === 0 ? nowMs : Date.parse(paced.estimatedEnd ?? "");
+  const endsMs = paceEndsMs + (soakingAheadMs(resource, nowMs) ?? NaN);
+  const awaited = awaitedBy(resource);
+  return {
+    ...paced,
+    estimatedEnd: endsMs > nowMs ? instantOf(endsMs) : undefined,
+    waitingFor: awaited.length > 0 ? awaited : undefined,
   };
 }
 

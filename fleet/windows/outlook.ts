@@ -6,8 +6,10 @@
 import { type NamedDevices, WINDOW_LISTED_MAX, type WindowStatus } from "../../contracts/change_window.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import { openingAt } from "../../lib/window_times.ts";
+import { newCohort } from "../rollout/places.ts";
 import { spreadOverSites } from "../rollout/sites.ts";
 import { WAVE_GROWTH } from "../rollout/waves.ts";
 import { SPREAD_MAX_MS } from "./entry.ts";
@@ -67,41 +69,73 @@ export interface Forecast {
   readonly lastStartAt: string;
 }
 
-/** Plays the canaries and the waves through, for devices that are online and all succeed. */
-export function forecast(waits: Waits, spec: FleetDeploymentSpec, soakMs: number, nowMs: number): Forecast | undefined {
+export interface ForecastFacts {
+  readonly spec: FleetDeploymentSpec;
+  readonly soakMs: number;
+  readonly nowMs: number;
+  /** How far the rollout is. By default it has yet to begin. */
+  readonly record?: Pick<RolloutRecord, "cohorts" | "openedAt"> | undefined;
+}
+
+/** The devices of one architecture on their way through the waves. */
+interface Course {
+  started: number;
+  size: number;
+  /** From when its next devices may start. */
+  atMs: number;
+}
+
+/**
+ * Plays the canaries and the waves through, for devices that are online and all succeed. Undefined if no device would
+ * start, as when no canary is there in its window.
+ */
+export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: ForecastFacts): Forecast | undefined {
   const { maxInFlight = Infinity, window } = spec;
+  const isFirst = ({ isCanary }: Wait) => isCanary && record?.openedAt === undefined;
   const present = [...waits.values()].filter((wait) => wait.window !== undefined && wait.isOnline && !wait.wasAbsent);
+  const canaries = present.filter(isFirst);
   if (window === undefined || present.length === 0) return undefined;
+  if (canaries.length === 0 && waits.values().some(isFirst)) return undefined;
   const opening = (zone: string, atMs: number) =>
     openingAt(window, zone, atMs) ?? { opensMs: atMs, closesMs: Infinity };
+  const cohorts = Map.groupBy(present, ({ cohort }) => cohort);
+  const slots = Math.max(1, Math.floor(maxInFlight / cohorts.size));
   const lastStartsMs = new Map<string, number>();
-  let atMs = nowMs;
-  for (const areCanaries of [true, false]) {
-    const members = present.filter(({ isCanary }) => isCanary === areCanaries);
+
+  const play = (course: Course, members: readonly Wait[]) => {
     const zones = Map.groupBy(members, (wait) => wait.window?.timeZone ?? "");
     const left = new Map(zones.entries().map(([zone, same]) => [zone, same.length]));
-    // A fleet that fits into the first wave soaks only once.
-    const hasSoaked = !areCanaries && members.length < present.length && present.length <= FIRST_WAVE_SIZE;
-    let [started, size] = [0, FIRST_WAVE_SIZE];
     while (left.size > 0) {
-      const opensMs = Math.min(...left.keys().map((zone) => opening(zone, atMs).opensMs));
-      const spreadMs = opensMs > atMs ? SPREAD_MAX_MS : 0;
-      atMs = Math.max(atMs, opensMs);
-      let room = Math.min(size - started, maxInFlight);
+      // A full wave widens after a soak: the first wave's own, or as long a pause after a later one.
+      if (course.started >= course.size) {
+        course.atMs += soakMs;
+        course.size = course.size < WAVE_SIZE_MAX ? course.size * WAVE_GROWTH : Infinity;
+      }
+      const opensMs = Math.min(...left.keys().map((zone) => opening(zone, course.atMs).opensMs));
+      const spreadMs = opensMs > course.atMs ? SPREAD_MAX_MS : 0;
+      const atMs = Math.max(course.atMs, opensMs);
+      let room = Math.max(0, Math.min(course.size - course.started, slots));
       for (const [zone, devices] of left) {
         const count = opening(zone, atMs).opensMs <= atMs ? Math.min(room, devices) : 0;
-        if (count > 0) lastStartsMs.set(zone, atMs);
+        if (count > 0) lastStartsMs.set(zone, Math.max(atMs, lastStartsMs.get(zone) ?? 0));
         if (count === devices) left.delete(zone);
         else left.set(zone, devices - count);
         room -= count;
-        started += count;
+        course.started += count;
       }
-      const endsWave = started === size || left.size === 0;
-      const soaks = endsWave && (areCanaries || (size === FIRST_WAVE_SIZE && !hasSoaked));
-      atMs += spreadMs + SWITCH_MS + (soaks ? soakMs : 0);
-      if (started === size) size *= WAVE_GROWTH;
+      course.atMs = atMs + spreadMs + SWITCH_MS;
     }
+  };
+  const courses = [...cohorts].map(([name, members]) => ({ course: courseOf(name, record, nowMs), members }));
+  for (const { course, members } of courses) play(course, members.filter(isFirst));
+  const openedMs = canaries.length === 0 ? nowMs : Math.max(...courses.map(({ course }) => course.atMs)) + soakMs;
+  for (const { course, members } of courses) {
+    // If the canaries fill the first wave, their soak is the wave's.
+    const isSoaked = canaries.length > 0 && course.started === FIRST_WAVE_SIZE;
+    course.atMs = isSoaked ? openedMs - soakMs : openedMs;
+    play(course, members.filter((wait) => !isFirst(wait)));
   }
+
   const windowsUntil = ([zone, untilMs]: [string, number]) => {
     let windows = 0;
     for (let fromMs = nowMs; fromMs <= untilMs; fromMs = opening(zone, fromMs).closesMs) windows++;
@@ -111,4 +145,9 @@ export function forecast(waits: Waits, spec: FleetDeploymentSpec, soakMs: number
     windows: Math.max(...lastStartsMs.entries().map(windowsUntil)),
     lastStartAt: new Date(Math.max(...lastStartsMs.values())).toISOString(),
   };
+}
+
+function courseOf(name: string, record: ForecastFacts["record"], atMs: number): Course {
+  const { size = Infinity, started, succeeded } = record?.cohorts?.find((one) => one.name === name) ?? newCohort(name);
+  return { started: started.length + succeeded.length, size, atMs };
 }

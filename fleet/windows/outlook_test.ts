@@ -14,6 +14,7 @@ function devices(count: number, timeZone: string, changes: Partial<Wait> = {}): 
   const opening = openingAt(WINDOW, timeZone, NOW_MS);
   return Array(count).fill({
     window: opening && { ...opening, timeZone },
+    cohort: "x86_64",
     isCanary: false,
     isOnline: true,
     wasAbsent: false,
@@ -29,13 +30,13 @@ const waitsOf = (...groups: Wait[][]) => new Map(groups.flat().map((wait, index)
 /** The number of windows, and the day and time in UTC at which the last device starts. */
 function foreseen(groups: Wait[][], soakMinutes: number, settings: Partial<FleetDeploymentSpec> = {}) {
   const spec = { allowedGroups: [], targetSelector: {}, podmanV0: { containers: [] }, window: WINDOW, ...settings };
-  const found = forecast(waitsOf(...groups), spec, soakMinutes * MINUTE_MS, NOW_MS);
+  const found = forecast(waitsOf(...groups), { spec, soakMs: soakMinutes * MINUTE_MS, nowMs: NOW_MS });
   return found && [found.windows, found.lastStartAt.slice(5, 16)];
 }
 
 Deno.test("all waves fit into one window, unless the soak or maxInFlight outlasts it", () => {
-  assertEquals(foreseen([devices(300, BERLIN)], 5), [1, "06-02T00:09"]);
-  assertEquals(foreseen([devices(300, BERLIN)], 60), [2, "06-03T00:03"]);
+  assertEquals(foreseen([devices(300, BERLIN)], 5), [1, "06-02T00:14"]);
+  assertEquals(foreseen([devices(300, BERLIN)], 60), [3, "06-04T00:00"]);
   assertEquals(foreseen([devices(10, BERLIN)], 60), [1, "06-02T00:00"]);
   assertEquals(foreseen([devices(100, BERLIN)], 0, { maxInFlight: 1 })?.[0], 2);
 });
@@ -73,4 +74,24 @@ Deno.test("the downloads before a window are spread over sites", () => {
     ...["a", "b", "c"].map((site) => devices(2, BERLIN, { site })),
   );
   assertEquals(nextDownloads(waits, 3, NOW_MS), ["d3", "d5"]);
+});
+
+Deno.test("a later wave costs a soak only if devices wait behind it, and canaries count towards the waves", () => {
+  const lastStart = (...groups: Wait[][]) => foreseen(groups, 10)?.[1];
+  assertEquals([100, 101, 1_000, 1_001, 20_000].map((count) => lastStart(devices(count, BERLIN))), [
+    "06-02T00:13",
+    "06-02T00:24",
+    "06-02T00:24",
+    "06-02T00:35",
+    "06-02T00:35",
+  ]);
+  const canaries = devices(3, BERLIN, { isCanary: true });
+  assertEquals([97, 98].map((count) => lastStart(canaries, devices(count, BERLIN))), ["06-02T00:24", "06-02T00:35"]);
+  assertEquals(lastStart(devices(60, BERLIN), devices(60, BERLIN, { cohort: "aarch64" })), "06-02T00:13");
+});
+
+Deno.test("there is no forecast while no canary is there in its window", () => {
+  const absent = devices(2, BERLIN, { isCanary: true, wasAbsent: true });
+  assertEquals(foreseen([absent, devices(5, BERLIN)], 5), undefined);
+  assertEquals(foreseen([absent, devices(1, BERLIN, { isCanary: true }), devices(5, BERLIN)], 5), [1, "06-02T00:08"]);
 });

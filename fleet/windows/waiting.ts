@@ -23,7 +23,7 @@ import {
 } from "../deployments/standing.ts";
 import { valuesFor, valuesWith } from "../deployments/values.ts";
 import { wasAbsentDuring } from "../devices/absences.ts";
-import { isCanary, SITE_LABEL, type Target } from "../rollout/target.ts";
+import { cohortName, isCanary, SITE_LABEL, type Target } from "../rollout/target.ts";
 import { isTimeZone, type Opening, openingAt, openingBefore } from "../../lib/window_times.ts";
 import { skipsWindowForValues } from "./skipping.ts";
 
@@ -31,6 +31,7 @@ import { skipsWindowForValues } from "./skipping.ts";
 export interface Wait {
   /** Undefined if its time zone is unknown. */
   readonly window: (Opening & { readonly timeZone: string }) | undefined;
+  readonly cohort: string;
   readonly site: string | undefined;
   readonly isCanary: boolean;
   readonly isOnline: boolean;
@@ -152,7 +153,7 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   if (spec.window === undefined && missed === undefined) return standing;
   const needs = partsNeedingWindow(deployment, view, standing);
   const isInside = canStart(deployment, view, nowMs);
-  const hasZone = windowOf(spec, view.device, nowMs) !== undefined;
+  const wait = needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined;
   // Closing the gate takes back an entry that an offline device never got. An older agent would start it at any hour.
   const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
@@ -168,7 +169,9 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
     if (needsFix(deployment, view)) return { ...target, skipsCanaries: true };
     if (!needs[part] || isInside) return target;
     const outside = { ...target, isOutsideWindow: true, slot: undefined };
-    if (hasZone) return { ...outside, stage: "waiting" };
+    if (wait?.window) {
+      return { ...outside, stage: "waiting", window: { opensMs: wait.window.opensMs, wasAbsent: wait.wasAbsent } };
+    }
     return { ...outside, stage: "incapable", problem: "has no known time zone for its change window" };
   };
   return {
@@ -176,7 +179,7 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
     isWaiting: standing.isWaiting || missed !== undefined,
     version: restated("version"),
     values: restated("values"),
-    wait: needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined,
+    wait,
   };
 }
 
@@ -211,6 +214,7 @@ function waitOf(deployment: StagedDeployment, view: WorkloadView, nowMs: number)
   const download = downloadOf(deployment, view);
   return {
     window,
+    cohort: cohortName(status?.arch),
     site: metadata.labels?.[SITE_LABEL],
     isCanary: isCanary(metadata),
     isOnline: status?.liveness === "Online" && !isOnHold,

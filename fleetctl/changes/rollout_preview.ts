@@ -5,19 +5,27 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { RolloutHold } from "../../contracts/rollout.ts";
+import type { Awaited, RolloutHold } from "../../contracts/rollout.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
+import { waitingText } from "../../fleet/display/waiting_text.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { changeOf, isStaged, STAGED } from "../../fleet/kinds/staged.ts";
+import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
-import { type Silence, silenceOf, type Target } from "../../fleet/rollout/target.ts";
+import { type Silence, silenceOf } from "../../fleet/rollout/target.ts";
 import { previewRollout, type RolloutPreview } from "../../fleet/rollout/preview.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Paint } from "../render/terminal.ts";
 import type { DeviceChange } from "./outlook.ts";
 import { type FleetState, isEdited, keyOf } from "./plan.ts";
-import { isStableIn, type PredictedTarget, type RolloutSources, runsAlready, targetsOf } from "./rollout_targets.ts";
+import {
+  type PredictedTarget,
+  type RolloutSources,
+  rolloutToPredict,
+  runsAlready,
+  targetsOf,
+} from "./rollout_targets.ts";
 import { windowLines, type WindowPreview, windowPreview } from "./window_preview.ts";
 
 /** How a rollout would go on. `apply --dry-run -o json` prints it. */
@@ -30,8 +38,12 @@ export interface RolloutStart {
   readonly wave: number;
   /** How many would start at once because they have run this version successfully before. */
   readonly returning: number;
-  /** How many have run this version successfully before, but are offline and would get it only when they reconnect. */
+  /** How many could start, but are offline and would get it only when they reconnect. */
   readonly offline: number;
+  /** How many would get it only after their `device hold`. */
+  readonly onHold?: number;
+  /** How many would be sent this version at once, but fail with the secret or label that they keep. */
+  readonly failingValues?: number;
   /** How many would wait only for a slot of `maxInFlight`. */
   readonly queued: number;
   /** How many would wait for the canaries, a later wave, or the end of a pause or hold. */
@@ -41,6 +53,8 @@ export interface RolloutStart {
   readonly hasCanaries: boolean;
   readonly paused: boolean;
   readonly hold?: RolloutHold;
+  /** Set if no device would be at work. */
+  readonly waitingFor?: readonly Awaited[];
   /** The devices that may change only in their window. */
   readonly window?: WindowPreview;
 }
@@ -51,8 +65,8 @@ export interface Course {
   /** Whether the change affects this resource itself, and not only another release. */
   readonly isShown: boolean;
   /**
-   * Whether the change lets devices start that were stopped, because the rollout was paused or held, or is being
-   * retried.
+   * Whether the change lets devices start that were stopped, because the rollout was paused or held, is being
+   * retried, or has another window or skips it.
    */
   readonly isRenewed: boolean;
   /** Whether a pause or a hold lets no device start. */
@@ -92,30 +106,34 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
       targets.set(id, target);
       isShown ||= change.isEdited || (kind === "AgentRelease" && change.was?.release !== name);
     }
-    const change = { ...changeOf(resource), isStable: isStableIn(source, resource) };
-    const start = startOf(
-      resource,
-      targets,
-      previewRollout(source.record, { change, targets, nowMs, others: () => others }),
-      windowPreview(resource, targets, nowMs),
-    );
+    const { change, part, record, targets: own } = rolloutToPredict(resource, source, targets);
+    const preview = previewRollout(record, { change, targets: own, nowMs, others: () => others });
+    const start = startOf(resource, own, preview, windowPreview(resource, own, preview.record, nowMs));
     courses.set(keyOf(resource), {
       start,
       isShown,
-      isRenewed: was?.spec.paused === true || was?.status?.rollout?.hold !== undefined ||
-        (kind === "FleetDeployment" && was?.spec.revision !== resource.spec.revision),
+      isRenewed: was !== undefined && renews(was, resource),
       isStopped: whyStopped(start) !== undefined,
-      isAltered: (id) =>
-        (targets.get(id)?.stage === "due" || targets.get(id)?.wait !== undefined) && !runsAlready(resource, source, id),
+      isAltered(id) {
+        const isDue = own.get(id)?.stage === "due" || own.get(id)?.wait !== undefined;
+        return isDue && (part === "values" || !runsAlready(resource, source, id));
+      },
     });
   }
   return courses;
 }
 
+function renews(was: StagedResource, resource: StagedResource): boolean {
+  if (was.spec.paused === true || was.status?.rollout?.hold !== undefined) return true;
+  if (was.kind !== "FleetDeployment" || resource.kind !== "FleetDeployment") return false;
+  const fields = ["revision", "window", "skipWindowFor", "skipWindowForValuesBefore"] as const;
+  return fields.some((field) => !sameJson(was.spec[field], resource.spec[field]));
+}
+
 function startOf(
   resource: StagedResource,
-  targets: ReadonlyMap<string, Target>,
-  { gates, record }: RolloutPreview,
+  targets: ReadonlyMap<string, PredictedTarget>,
+  { gates, record, waitingFor }: RolloutPreview,
   window: WindowPreview | undefined,
 ): RolloutStart {
   const { paused = false } = resource.spec;
@@ -124,11 +142,15 @@ function startOf(
     const gate = paused ? undefined : gates.get(id);
     const target = targets.get(id);
     if (gate === "open" && target?.prior === "unfit" && !members.has(id)) return "unfit";
-    if ((gate === "open" || gate === "Queued") && target?.prior === "ranWell" && !target.isOnline) return "offline";
+    if (target?.isOnHold && !paused) return "onHold";
+    // A device that no operator has judged yet, as after an import, may well be online.
+    const isOffline = !target?.isOnline && (target?.silentSinceMs !== undefined || target?.prior === "ranWell");
+    if ((gate === "open" || gate === "Queued") && isOffline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
-    return target?.prior === "ranWell" ? "returning" : members.has(id) ? "canaries" : "wave";
+    if (target?.prior === "ranWell") return target.values?.stage === "failed" ? "failingValues" : "returning";
+    return members.has(id) ? "canaries" : "wave";
   });
-  const { canaries = [], offline = [], queued = [], returning = [], waiting = [], wave = [] } = roles;
+  const { canaries = [], offline = [], onHold, queued = [], returning = [], waiting = [], wave = [] } = roles;
   const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];
   const waveStep = limited.length === 0 ? "open" : limited.every((cohort) => cohort.wave === 1) ? "first" : "later";
   return defined({
@@ -138,18 +160,21 @@ function startOf(
     wave: wave.length,
     returning: returning.length,
     offline: offline.length,
+    onHold: onHold?.length,
+    failingValues: roles.failingValues?.length,
     queued: queued.length,
     waiting: waiting.length,
     step: record.openedAt === undefined ? "canaries" : waveStep,
     hasCanaries: record.canaries > 0,
     paused,
     hold: record.hold,
+    waitingFor,
     window,
   });
 }
 
-function startingCount({ canaries, offline, queued, returning, wave }: RolloutStart): number {
-  return canaries.length + wave + returning + offline + queued;
+function startingCount({ canaries, failingValues = 0, offline, queued, returning, wave }: RolloutStart): number {
+  return canaries.length + failingValues + wave + returning + offline + queued;
 }
 
 /** Why no device would start until somebody acts. Completes "nothing will start: ". */
@@ -166,7 +191,9 @@ export function whyStopped(start: RolloutStart): string | undefined {
  * their name
  */
 export function startLines(starts: readonly RolloutStart[], paint: Paint, subject?: string): string[] {
-  return starts.filter((start) => startingCount(start) + start.waiting > 0 || start.window).flatMap((start) => {
+  const concernsDevices = (start: RolloutStart) =>
+    startingCount(start) + start.waiting > 0 || start.onHold || start.window;
+  return starts.filter(concernsDevices).flatMap((start) => {
     const key = qualifiedName(start.kind, start.name);
     return [...linesOf(start, paint)].map((line) => key === subject ? line : `${key}: ${line}`);
   });
@@ -178,24 +205,30 @@ function whenTheRestStart({ hold, step }: RolloutStart): string {
 }
 
 function* linesOf(start: RolloutStart, paint: Paint): Iterable<string> {
-  const { canaries, hasCanaries, offline, queued, returning, step, waiting, wave } = start;
+  const { canaries, hasCanaries, offline, onHold, queued, returning, step, waiting, waitingFor, wave } = start;
   const stopped = whyStopped(start);
   if (stopped !== undefined) return yield paint(`NOTHING WOULD START: ${stopped}`, "bad");
   if (returning > 0) yield paint(`at once: ${counted(returning, "device")} that ran it successfully before`, "good");
+  if (start.failingValues) {
+    yield paint(`only once their secret or label is corrected: ${counted(start.failingValues, "device")}`, "busy");
+  }
   if (offline > 0) yield paint(`offline, so only when they reconnect: ${counted(offline, "device")}`, "busy");
   if (canaries.length > 0) {
     yield paint(`canaries first: ${counted(canaries.length, "device")} (${someNames(canaries)})`, "good");
   }
   if (wave > 0 && step === "open") yield paint(`at once, as the waves are over: ${counted(wave, "device")}`, "bad");
   else if (wave > 0) {
-    const label = step === "later"
-      ? "in this wave"
-      : hasCanaries
-      ? "first wave"
-      : "no canaries, so the first wave soaks";
+    const first = hasCanaries ? "first wave" : "no canaries, so the first wave soaks";
+    const label = step === "later" ? "in this wave" : first;
     yield `${label}: ${counted(wave, "device")}`;
   }
   if (queued > 0) yield `as maxInFlight allows: ${counted(queued, "device")}`;
   if (waiting > 0) yield `${whenTheRestStart(start)}: ${counted(waiting, "device")}`;
+  if (onHold) yield paint(`on hold, so only when that ends: ${counted(onHold, "device")}`, "busy");
+  // The other lines say enough about the window, and about devices that keep nobody else waiting.
+  const causes = waitingFor?.filter(({ reason }) =>
+    waiting > 0 ? reason !== "Window" : reason === "CanariesOffInWindow"
+  );
+  if (causes?.length) yield paint(`it would wait for ${printable(waitingText(causes) ?? "")}`, "busy");
   if (start.window !== undefined) yield* windowLines(start.window, paint);
 }

@@ -9,21 +9,32 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import type { StableVersion } from "../../contracts/stable_versions.ts";
 import { foundReport } from "../../fleet/deployments/reports.ts";
-import { deploymentChange, stableVersionOf, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import {
+  deploymentChange,
+  type Part,
+  stableVersionOf,
+  type StagedDeployment,
+  workloadGenerationOf,
+} from "../../fleet/deployments/rollout.ts";
+import { valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { versionOf } from "../../fleet/history/content.ts";
-import { isStaged } from "../../fleet/kinds/staged.ts";
-import { isPlacedOn } from "../../fleet/placement.ts";
+import { changeOf, isStaged } from "../../fleet/kinds/staged.ts";
+import { grantedGroups, isPlacedOn } from "../../fleet/placement.ts";
 import { type DeviceView, releaseVersion, targetOf } from "../../fleet/releases/rollout.ts";
 import type { StagedResource } from "../../fleet/resource_store.ts";
+import type { Change } from "../../fleet/rollout/change.ts";
 import { isRolloutOf } from "../../fleet/rollout/rollout.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import { recoverInWindow, standingInWindow, type Wait } from "../../fleet/windows/waiting.ts";
+import type { SecretCatalog } from "../../fleet/secrets/catalog.ts";
+import { namedBy, sourceOf } from "../../fleet/secrets/device_values.ts";
+import { recoverInWindow, standingInWindow, type WindowStanding } from "../../fleet/windows/waiting.ts";
 import type { DeviceChange } from "./outlook.ts";
 import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
+import { readCatalog } from "./unset_secrets.ts";
 
 /** What a rollout's step depends on, besides the resources. */
 export interface RolloutSource {
@@ -33,6 +44,8 @@ export interface RolloutSource {
   readonly stable: readonly StableVersion[];
   /** Of the devices that are soaking, or that a stuck wave waits for. */
   readonly vitals: ReadonlyMap<string, Vitals>;
+  /** For a deployment that names a secret or a label, if the login may read what its devices would get. */
+  readonly values?: { readonly catalog: SecretCatalog; readonly record: RolloutRecord | undefined } | undefined;
 }
 
 type Vitals = Pick<DeviceView, "heartbeatAtMs" | "process" | "intent">;
@@ -71,7 +84,8 @@ export async function readRolloutSources(
   return sources;
 }
 
-async function readSource(fleet: FleetAccess, { kind, metadata }: StagedResource): Promise<RolloutSource> {
+async function readSource(fleet: FleetAccess, resource: StagedResource): Promise<RolloutSource> {
+  const { kind, metadata } = resource;
   const record = reportedValue(await fleet.rolloutRecord(kind, metadata.name));
   const deploymentId = resourceIdentity(metadata).uid;
   const entries = kind === "FleetDeployment" ? (await fleet.deployments({ deploymentId })).found : [];
@@ -80,7 +94,9 @@ async function readSource(fleet: FleetAccess, { kind, metadata }: StagedResource
   const stable = isEarlier
     ? (await fleet.goodWorkloads(metadata.name, deploymentId)).found.map(stableVersionOf)
     : listed ?? [];
-  const soaking = [...record?.members ?? [], ...record?.cohorts?.flatMap(({ soaks }) => soaks) ?? []]
+  const values = resource.kind === "FleetDeployment" ? await readValues(fleet, resource) : undefined;
+  const soaking = [record, values?.record]
+    .flatMap((one) => [...one?.members ?? [], ...one?.cohorts?.flatMap(({ soaks }) => soaks) ?? []])
     .filter(({ soak }) => soak !== undefined);
   const stuck = kind === "AgentRelease" && record?.hold?.reason === "WaveStuck" ? record.cohorts ?? [] : [];
   const ids = new Set([
@@ -88,7 +104,16 @@ async function readSource(fleet: FleetAccess, { kind, metadata }: StagedResource
     ...stuck.flatMap(({ offered, started }) => [...offered, ...started]),
   ]);
   const vitals = await Promise.all(Array.from(ids, async (id) => [id, await readVitals(fleet, id)] as const));
-  return { record, stable, entries: new Map(entries.map((entry) => [entry.deviceId, entry])), vitals: new Map(vitals) };
+  const byDevice = new Map(entries.map((entry) => [entry.deviceId, entry]));
+  return { record, stable, entries: byDevice, vitals: new Map(vitals), values };
+}
+
+async function readValues(fleet: FleetAccess, { metadata, spec }: FleetDeployment): Promise<RolloutSource["values"]> {
+  const { labels, secrets } = namedBy(spec.podmanV0);
+  const catalog = labels.length + secrets.length === 0 ? undefined : await readCatalog(fleet);
+  if (catalog === undefined) return undefined;
+  const record = reportedValue(await fleet.valuesRecord(metadata.name));
+  return { catalog, record: record?.releaseUid === resourceIdentity(metadata).uid ? record : undefined };
 }
 
 async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
@@ -118,7 +143,7 @@ export const UNREPORTED: DeviceStatus = {
  */
 type Predict = (change: DeviceChange) => PredictedTarget | undefined;
 
-export type PredictedTarget = Target & { readonly wait?: Wait | undefined };
+export type PredictedTarget = Target & Pick<WindowStanding, "edit" | "values" | "wait">;
 
 export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs: number): Predict {
   if (resource.kind === "FleetDeployment") return deploymentTargets(resource, source, nowMs);
@@ -143,25 +168,68 @@ function assumedVitals({ liveness, livenessSince, upgrade }: DeviceStatus, nowMs
   return { heartbeatAtMs: nowMs, process: { id: 0, sinceMs } };
 }
 
-function deploymentTargets(
-  deployment: FleetDeployment,
-  { entries, record, stable, vitals }: RolloutSource,
-  nowMs: number,
-): Predict {
+/** The deployment as the operator would know it, but not paused. */
+function stagedOf(deployment: FleetDeployment, { entries, record, stable, values }: RolloutSource): StagedDeployment {
   const resource = { ...deployment, spec: { ...deployment.spec, paused: false } };
-  const records = { version: record && isRolloutOf(deploymentChange(resource), record) ? record : undefined };
-  const staged = { resource, stable, records, workloadGeneration: workloadGenerationOf(resource) };
+  const version = record && isRolloutOf(deploymentChange(resource), record) ? record : undefined;
+  const inUse = new Set(entries.values().flatMap(({ entry }) => Object.values(entry?.document.values?.secrets ?? {})));
+  return {
+    resource,
+    stable,
+    records: { version, values: values?.record },
+    workloadGeneration: workloadGenerationOf(resource),
+    isSecretInUse: (version) => inUse.has(version),
+  };
+}
+
+/** One of a resource's rollouts. */
+export interface PredictedRollout {
+  readonly part: Part;
+  readonly record: RolloutRecord | undefined;
+  readonly change: Change;
+  readonly targets: ReadonlyMap<string, PredictedTarget>;
+}
+
+/** The rollout of the version, unless every target has that and secrets or labels are still on their way. */
+export function rolloutToPredict(
+  resource: StagedResource,
+  source: RolloutSource,
+  targets: ReadonlyMap<string, PredictedTarget>,
+): PredictedRollout {
+  const change = { ...changeOf(resource), isStable: isStableIn(source, resource) };
+  const own = { part: "version", record: source.record, change, targets } as const;
+  const record = source.values?.record;
+  if (resource.kind !== "FleetDeployment" || record?.round === undefined) return own;
+  // A retry or a new edit begins another round, whose record only the operator can make.
+  if (record.round.revision !== (resource.spec.revision ?? 1)) return own;
+  const all = [...targets.values()];
+  if (all.some(({ edit, isOnline, toldAtMs }) => edit !== undefined || (isOnline && toldAtMs === undefined))) {
+    return own;
+  }
+  if (!all.some(({ values }) => values !== undefined && values.toldAtMs === undefined)) return own;
+  return {
+    part: "values",
+    record,
+    change: { ...valuesChange(stagedOf(resource, source), record.round), settings: resource.spec },
+    targets: new Map(targets.entries().flatMap(([id, { values, wait }]) => values ? [[id, { ...values, wait }]] : [])),
+  };
+}
+
+function deploymentTargets(deployment: FleetDeployment, rollout: RolloutSource, nowMs: number): Predict {
+  const { entries, values: known, vitals } = rollout;
+  const staged = stagedOf(deployment, rollout);
   return ({ device, device: { metadata: { name: id } }, will }) => {
-    if (!will.deployments.has(resource.metadata.name)) return undefined;
+    if (!will.deployments.has(deployment.metadata.name)) return undefined;
     const found = entries.get(id);
     const [entry, report] = [found?.entry, found && foundReport(found)];
     const assumed = { heartbeatAtMs: device.status?.liveness === "Online" ? nowMs : undefined, process: undefined };
     const { heartbeatAtMs, process } = vitals.get(id) ?? assumed;
     const info = process && { boot: process.boot, receivedAtMs: process.sinceMs };
-    const view = { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs, info, source: undefined };
+    const source = known && sourceOf(device, grantedGroups(device), known.catalog);
+    const view = { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs, info, source };
     const recovered = recoverInWindow(staged, { ...view, isUncounted: entry === undefined });
-    const { version, wait } = standingInWindow(staged, recovered, nowMs);
-    return version && { ...version, wait };
+    const { edit, values, version, wait } = standingInWindow(staged, recovered, nowMs);
+    return version && { ...version, edit, values, wait };
   };
 }
 
@@ -172,7 +240,7 @@ export function runsAlready({ spec }: StagedResource, { entries }: RolloutSource
 }
 
 /** Whether the resource's version is among its stable ones. */
-export function isStableIn({ stable }: RolloutSource, resource: StagedResource): boolean {
+function isStableIn({ stable }: RolloutSource, resource: StagedResource): boolean {
   const digest = resource.kind === "AgentRelease" ? releaseVersion(resource.spec, 1).digest : versionOf(resource.spec);
   return stable.some((version) => version.digest === digest);
 }

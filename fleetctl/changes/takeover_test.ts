@@ -97,7 +97,7 @@ Deno.test("an old export shows its downgrades and container changes, and prompts
     "  upgrade the agent from 1.1.0-rc.1 to 1.1.0 (release/stable) on 1 device (offline)",
     "  agentrelease/stable: no canaries, so the first wave soaks: 2 devices",
     "  fleetdeployment/web: no canaries, so the first wave soaks: 2 devices",
-    "  fleetdeployment/web: in later waves: 1 device",
+    "  fleetdeployment/web: on hold, so only when that ends: 1 device",
     "  on hold, and changed only when the hold ends: 1 device (held)",
     "  offline, and changed only when they reconnect: 1 device (offline)",
   ]);

@@ -23,12 +23,18 @@ export async function unsetSecretWarnings(
   if (!inputs.some(({ kind, spec }) => kind === "FleetDeployment" && namedBy(spec.podmanV0).secrets.length > 0)) {
     return [];
   }
+  const catalog = await readCatalog(fleet);
+  if (catalog === undefined) return [];
+  return inputs.map(({ kind, spec }) => kind === "FleetDeployment" ? warningsOf(spec, devices, catalog) : []);
+}
+
+/** Undefined for a login that may not read the secrets. */
+export async function readCatalog(fleet: FleetAccess): Promise<SecretCatalog | undefined> {
   try {
-    const catalog = new SecretCatalog(await fleet.secrets.list());
-    return inputs.map(({ kind, spec }) => kind === "FleetDeployment" ? warningsOf(spec, devices, catalog) : []);
+    return new SecretCatalog(await fleet.secrets.list());
   } catch (error) {
     if (!isFleetError(error, "E_STATE") && !isFleetError(error, "E_BUS_AUTH")) throw error;
-    return [];
+    return undefined;
   }
 }
 

@@ -5,6 +5,7 @@
  */
 import type { WindowStatus } from "../../contracts/change_window.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { deploymentChange } from "../../fleet/deployments/rollout.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { openingLines, windowAdvice } from "../../fleet/display/window_text.ts";
@@ -23,13 +24,16 @@ export type WindowPreview = WindowStatus & Partial<Forecast>;
 export function windowPreview(
   resource: StagedResource,
   targets: ReadonlyMap<string, PredictedTarget>,
+  record: RolloutRecord,
   nowMs: number,
 ): WindowPreview | undefined {
   if (resource.kind !== "FleetDeployment") return undefined;
   const waits = waitsOf(targets);
   const status = windowStatusOf(waits);
   const soakMs = soakMsOf({ change: deploymentChange(resource), overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS) });
-  return status && { ...status, ...forecast(waits, resource.spec, soakMs, nowMs) };
+  // Nobody knows when a pause or a hold will end.
+  if (resource.spec.paused || record.hold !== undefined) return status;
+  return status && { ...status, ...forecast(waits, { spec: resource.spec, soakMs, nowMs, record }) };
 }
 
 export function* windowLines(preview: WindowPreview, paint: Paint): Iterable<string> {

@@ -8,6 +8,7 @@ import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { API_VERSION, RESOURCE_KINDS } from "../../contracts/resource.ts";
 import type { TaskRunSpec } from "../../contracts/task_run.ts";
 import { counted, joined, withDetail } from "../../fleet/display/format.ts";
+import { waitingText } from "../../fleet/display/waiting_text.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
@@ -114,11 +115,11 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
   await warnOfOldOperator({ deployments, runs: request.inputs.flatMap(runSpecsOf) }, context);
   if (request.dryRun) await printPreview(request, context);
   else {
-    const stopped = await checkRollouts(request, context);
+    const delays = await checkRollouts(request, context);
     const inputs = await reviewRemovals(request.inputs, request, context);
     await confirmNewTasks(request, context);
     await applyAll({ ...request, inputs }, context);
-    for (const [name, why] of stopped) await note(context.terminal, `${name}: nothing will start: ${why}`);
+    for (const [name, why] of delays) await note(context.terminal, `${name}: ${why}`);
   }
   return EXIT.ok;
 }
@@ -212,7 +213,8 @@ function isStagedInput({ kind }: ManifestInput): boolean {
 }
 
 /**
- * Finds the releases and deployments for which nothing will start. It reads the devices only if one of them changes.
+ * Finds the releases and deployments for which nothing will start, or not yet. It reads the devices only if one of them
+ * changes.
  *
  * @returns The reasons by qualified name
  * @throws {FleetError} `E_CONFLICT` wherever the dry run would, as for a version that has another binary already
@@ -234,7 +236,13 @@ async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext):
   if (devices === undefined) return new Map();
   const before = [...devices, ...stored];
   const relevant = inputs.filter((input) => input.kind === "Device" || isStagedInput(input));
-  return whyNothingStarts((await predictApply(relevant, before, context)).impact);
+  const { impact } = await predictApply(relevant, before, context);
+  const delays = new Map<string, string>();
+  for (const { kind, name, waitingFor } of impact.rollouts) {
+    if (waitingFor) delays.set(qualifiedName(kind, name), `it waits for ${waitingText(waitingFor)}`);
+  }
+  for (const [name, why] of whyNothingStarts(impact)) delays.set(name, `nothing will start: ${why}`);
+  return delays;
 }
 
 async function confirmNewTasks(request: ApplyRequest, context: CommandContext): Promise<void> {

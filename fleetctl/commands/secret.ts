@@ -25,7 +25,7 @@ import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { newVersion, stampOf } from "../secrets/own_secrets.ts";
 import { readValue, type ValueOptions } from "../secrets/read_value.ts";
-import { type Preview, previewOf, readUses, usersOf } from "../secrets/usage.ts";
+import { delaysOf, type Preview, previewOf, readUses, usersOf } from "../secrets/usage.ts";
 import { takeTimeout, waitCommand } from "./wait.ts";
 
 const HELP = `
@@ -239,11 +239,10 @@ async function review(
 }
 
 function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
-  return withProgress(
-    terminal,
-    "reading the fleet",
-    async () => previewOf(withoutValues(next), await fleet.secrets.list(), await readUses(fleet, next.device)),
-  );
+  return withProgress(terminal, "reading the fleet", async () => {
+    const delays = delaysOf(await fleet.store.list("FleetDeployment"), next.versions[0]?.isRestored === true);
+    return previewOf(withoutValues(next), await fleet.secrets.list(), await readUses(fleet, next.device), delays);
+  });
 }
 
 /**

@@ -6,6 +6,7 @@
 import type { Command } from "commander";
 import { type Block, numberColumn, section, tableBlock } from "../../fleet/display/blocks.ts";
 import { age, counted, instantWithAge } from "../../fleet/display/format.ts";
+import { waitingText } from "../../fleet/display/waiting_text.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import { readFleetView } from "../../fleet/status/read_view.ts";
 import { headline, IF_IT_HAD_DEVICES, type StatusReport, statusReport } from "../../fleet/status/report.ts";
@@ -76,6 +77,7 @@ function render(report: StatusReport, hasGaps: boolean, paint: Paint): string {
         { title: "DONE", align: "right", cell: ({ succeeded, targets }) => `${succeeded}/${targets}` },
         numberColumn("FAILED", ({ failed }) => failed, "bad"),
         { title: "ENDS AT THIS PACE", cell: ({ estimatedEnd }) => estimatedEnd && fromNow(estimatedEnd) },
+        { title: "WAITING FOR", isSparse: true, cell: ({ waitingFor }) => waitingText(waitingFor) },
       ]),
     ),
     section("Coming up", {

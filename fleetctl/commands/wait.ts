@@ -12,8 +12,10 @@ import { CONDITION_REASONS, conditionOf, CONDITIONS_OF_KIND } from "../../fleet/
 import { targetsOfDeployment } from "../../fleet/deployments/device_list.ts";
 import { deploymentState } from "../../fleet/deployments/kind.ts";
 import { withDetail } from "../../fleet/display/format.ts";
+import { awaitedBy, waitingText } from "../../fleet/display/waiting_text.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import { isStaged } from "../../fleet/kinds/staged.ts";
 import { releaseProgress } from "../../fleet/releases/kind.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { isRolledBack } from "../../fleet/rolled_back.ts";
@@ -207,7 +209,8 @@ class Waiter {
       }
       // The advice explains a blocked goal, and an outdated status has the failures of the change before.
       const failures = unmet.state === "waiting" && outdated === undefined ? failuresOf(resource) : undefined;
-      const why = failures === undefined ? unmet.text : `${unmet.text}; ${failures}`;
+      const awaited = unmet.state === "waiting" && outdated === undefined ? awaitedText(resource) : undefined;
+      const why = [unmet.text, failures, awaited].filter(Boolean).join("; ");
       const isHopeless = failures !== undefined && goals.some(isReadyGoal) && await hasRolledBack(resource, fleet);
       if ((unmet.state === "blocked" || isHopeless) && resource !== undefined) {
         await note(terminal, `${qualifiedName(kind, name)} needs attention: ${why}`);
@@ -221,6 +224,11 @@ class Waiter {
     }
     return this.#open.size === 0 ? EXIT.ok : undefined;
   }
+}
+
+function awaitedText(resource: Resource | undefined): string | undefined {
+  const text = resource && isStaged(resource) ? waitingText(awaitedBy(resource)) : undefined;
+  return text && `it waits for ${text}`;
 }
 
 /** The failures of a release or deployment under its present spec, such as `1 failed (device-1: app: exited …)`. */

@@ -173,7 +173,8 @@ class ChangeTable<K extends ResourceKind> {
     const { asGet, headers = true, output } = this.#options;
     const columns = [
       ...asGet ? [] : [{ title: "AT", cell: () => at }],
-      ...tableColumns(this.#kind, this.#options, nowMs),
+      // The header is printed before anybody knows whether a later row will fill such a column.
+      ...tableColumns(this.#kind, this.#options, nowMs).filter(({ isSparse }) => !isSparse),
     ];
     this.#widths = columnWidths(columns, rows, tableLayout(output, terminal).width).map((width, index) =>
       Math.max(width, this.#widths[index] ?? 0, WIDTHS_MIN[columns[index]?.title ?? ""] ?? 0)

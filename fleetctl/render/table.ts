@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Cell, CellValue, Column } from "../../fleet/display/blocks.ts";
+import { type Cell, type CellValue, type Column, shownColumns } from "../../fleet/display/blocks.ts";
 import { printable } from "../../lib/printable.ts";
 import type { Paint, Terminal } from "./terminal.ts";
 
@@ -15,7 +15,8 @@ const CUT_MIN_CHARS = 12;
 
 type ColumnWidths = readonly number[];
 
-export function renderTable<Row>(columns: readonly Column<Row>[], rows: readonly Row[], layout: Layout): string {
+export function renderTable<Row>(all: readonly Column<Row>[], rows: readonly Row[], layout: Layout): string {
+  const columns = shownColumns(all, rows);
   const widths = columnWidths(columns, rows, layout.width);
   return renderHeader(columns, widths, layout.paint) + renderRows(columns, rows, widths, layout.paint);
 }

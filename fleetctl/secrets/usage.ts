@@ -6,10 +6,11 @@
  */
 import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
 import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { SecretRef } from "../../contracts/stored_secret.ts";
 import { entryState, foundReport } from "../../fleet/deployments/reports.ts";
-import { counted } from "../../fleet/display/format.ts";
+import { counted, joined } from "../../fleet/display/format.ts";
 import { type DeploymentOnDevice, type FleetAccess } from "../../fleet/fleet_access.ts";
 import { grantedGroups } from "../../fleet/placement.ts";
 import { type KnownSecret, SecretCatalog } from "../../fleet/secrets/catalog.ts";
@@ -90,6 +91,15 @@ function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretC
   return next !== held ? "restarts" : due === undefined && held !== undefined ? "keeps" : "none";
 }
 
+/** By name, the deployments whose devices would not take a new value at once. Each text completes "it restarts them …". */
+export function delaysOf(deployments: readonly FleetDeployment[], isUndo: boolean): Map<string, string> {
+  return new Map(deployments.flatMap(({ metadata: { name }, spec }) => {
+    if (spec.paused) return [[name, "once the deployment is resumed"]];
+    // A device goes back at once to values that it has run well.
+    return spec.window === undefined || isUndo ? [] : [[name, "in their change window"]];
+  }));
+}
+
 export interface Preview {
   /** One for each deployment and effect. */
   readonly lines: readonly string[];
@@ -99,8 +109,16 @@ export interface Preview {
   readonly deployments: Readonly<Record<"using" | "restarting", ReadonlySet<string>>>;
 }
 
-/** @param secrets As they are before the change */
-export function previewOf(changed: KnownSecret, secrets: readonly KnownSecret[], uses: readonly Use[]): Preview {
+/**
+ * @param secrets As they are before the change
+ * @param delays By deployment, why its containers would not restart now
+ */
+export function previewOf(
+  changed: KnownSecret,
+  secrets: readonly KnownSecret[],
+  uses: readonly Use[],
+  delays: ReadonlyMap<string, string> = new Map(),
+): Preview {
   const catalog = new SecretCatalog([...secrets, changed]);
   const affected = uses.flatMap((use) => {
     const effect = effectOn(use, changed, catalog);
@@ -113,7 +131,7 @@ export function previewOf(changed: KnownSecret, secrets: readonly KnownSecret[],
     const containers = first.document.podmanV0.containers
       .filter(({ secrets }) => secrets?.some(({ name }) => name === changed.name)).map(({ name }) => name);
     const text = {
-      restarts: `restarts ${containers.join(", ")} on ${devices}`,
+      restarts: joined([`restarts ${containers.join(", ")} on ${devices}`, delays.get(first.document.name)]),
       pulls: `uses the login for later pulls on ${devices}; nothing restarts`,
       loses: `can no longer log in to pull on ${devices}`,
       keeps: `keeps running with the deleted value on ${devices}; new devices get none`,

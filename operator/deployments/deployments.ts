@@ -13,7 +13,6 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
 import { wasPlaced } from "../../fleet/removal.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
-import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
@@ -144,12 +143,13 @@ export class Deployments {
     const placing = !wasPlaced(resource) &&
       (survey.isRemoving || reason === "undecided" || !this.#context.hasSeenAll());
     const deployment = this.#staging.staged(resource);
-    const record = deployment.records[survey.shown ?? "version"];
+    const { shown = "version" } = survey;
+    const record = deployment.records[shown];
     if (record === undefined) return null;
     // `secret set --wait` learns from a new start that the operator has seen the edit, whichever rollout is shown.
     const startedAt = Object.values(deployment.records).map((one) => one?.startedAt ?? "").sort().at(-1) ?? "";
     const given = defined({
-      rollout: { ...rolloutSummary(record), identity, startedAt },
+      rollout: { ...this.#staging.rollouts[shown].summaryOf(resource, record), identity, startedAt },
       workloadGeneration,
       lastGoodGeneration: deployment.stable[0]?.generation,
       valueChange: record.round?.change,

@@ -12,7 +12,6 @@ import { conditionOf } from "../../fleet/conditions.ts";
 import { releaseRolloutCounts } from "../../fleet/releases/history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, releaseVersion, targetOf } from "../../fleet/releases/rollout.ts";
-import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import type { Target, Targets } from "../../fleet/rollout/target.ts";
 import { stableFromHistory } from "../../fleet/rollout/migration.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -183,7 +182,7 @@ export class Releases {
       ties: tally.count("ties"),
       downloadedBytes: tally.count(`downloaded ${release.spec.version}`),
       lastError: tally.lastError,
-      rollout: rolloutSummary(rollout),
+      rollout: this.rollouts.summaryOf(release, rollout),
       isPlacing,
     });
     const retryMs = await this.#status.write(release, status);

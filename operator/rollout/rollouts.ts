@@ -6,9 +6,10 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
+import { type RolloutRecord, rolloutRecord, type RolloutStatus } from "../../contracts/rollout.ts";
 import {
   STABLE_VERSIONS_SCHEMA,
   type StableVersion,
@@ -25,10 +26,11 @@ import { listedIn, placesOf } from "../../fleet/rollout/gate.ts";
 import { outcomeOf, type RolloutOutcome } from "../../fleet/rollout/history.ts";
 import { holdRule } from "../../fleet/rollout/holds.ts";
 import { currentRollout } from "../../fleet/rollout/recovery.ts";
-import { isRolloutOf, nextRollout } from "../../fleet/rollout/rollout.ts";
+import { isRolloutOf, nextRollout, rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { nextStableVersions } from "../../fleet/rollout/stable.ts";
 import { isCanary, silenceOf, type Target, type Targets } from "../../fleet/rollout/target.ts";
 import { isStable, OBSERVATION_MS } from "../../fleet/rollout/transitions.ts";
+import { waitingFor } from "../../fleet/rollout/waiting_for.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { forEachConcurrently, soonest } from "../../lib/async.ts";
 import type { OperatorContext } from "../controller/context.ts";
@@ -87,6 +89,7 @@ interface Step {
   /** The record that the devices have been enqueued for. */
   readonly record: RolloutRecord;
   readonly gateState: string;
+  readonly waitingFor: RolloutStatus["waitingFor"];
 }
 
 export class Rollouts<R extends StagedResource> {
@@ -120,6 +123,11 @@ export class Rollouts<R extends StagedResource> {
   of(resource: R): RolloutRecord | undefined {
     const [record, change] = [this.records.of(resource.metadata.name), this.#kind.change(resource)];
     return record !== undefined && change !== undefined && isRolloutOf(change, record) ? record : undefined;
+  }
+
+  /** What the status says about the record, as of its last step. */
+  summaryOf({ metadata }: R, record: RolloutRecord): RolloutStatus {
+    return defined({ ...rolloutSummary(record), waitingFor: this.#steps.get(metadata.name)?.waitingFor });
   }
 
   /** Whether the record reflects this spec, including an acknowledged hold. */
@@ -176,8 +184,13 @@ export class Rollouts<R extends StagedResource> {
     const isAwaited = record.cohorts?.some(({ size }) => size !== undefined);
     const factor = this.#kind.hasOtherWork?.(resource) ? 1 : Math.max(sharers, isAwaited ? 1 : OPEN_PAUSE_FACTOR);
     const nextMs = clock.monotonicMs() + Math.max(shortestMs, factor * targets.size / TARGETS_PER_PAUSE_MS);
-    this.#steps.set(name, { generation: isDone ? generation : 0, nextMs, record, gateState });
-    return isDone ? soonest(nextStepMs(record, facts, pollMs), await afterwards?.() ?? null) : LOST_RACE_PAUSE_MS;
+    const awaited = waitingFor(record, facts);
+    this.#steps.set(name, { generation: isDone ? generation : 0, nextMs, record, gateState, waitingFor: awaited });
+    if (!isDone) return LOST_RACE_PAUSE_MS;
+    // No event says that a device has failed to come back at its usual hour.
+    const dueBack = awaited?.find(({ reason }) => reason === "OffAsUsual")?.until;
+    const dueBackMs = dueBack === undefined ? null : Date.parse(dueBack) - nowMs;
+    return soonest(nextStepMs(record, facts, pollMs), dueBackMs, await afterwards?.() ?? null);
   }
 
   /** @returns false if this operator lags behind */

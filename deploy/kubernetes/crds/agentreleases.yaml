@@ -486,6 +486,46 @@ spec:
                             format: int64
                             minimum: 0
                             maximum: 9007199254740991
+                    waitingFor:
+                      description: What it waits for, while no device is at work. Up to 16 items.
+                      type: array
+                      maxItems: 16
+                      items:
+                        type: object
+                        required:
+                          - reason
+                        properties:
+                          reason:
+                            description: One of CanariesAway, CanariesOffInWindow, Soak, NextWave, Window, OnHold, Deferring, OffAsUsual, Offline. A
+                              PascalCase reason, up to 128 characters.
+                            type: string
+                            minLength: 1
+                            maxLength: 128
+                            pattern: ^[A-Z][A-Za-z0-9]*$
+                          devices:
+                            description: How many devices it applies to. At least 1.
+                            type: integer
+                            format: int64
+                            minimum: 1
+                            maximum: 9007199254740991
+                          names:
+                            description: "The names of the first few. Up to 3 items. Each item: a device id (lower-case letters, digits and inner
+                              hyphens), up to 63 characters."
+                            type: array
+                            maxItems: 3
+                            items:
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                          until:
+                            description: When the soak or pause ends, the window opens, or a device is due back. A UTC time such as
+                              2026-01-31T12:00:00.000Z.
+                            type: string
+                            minLength: 1
+                            maxLength: 24
+                            pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                            format: date-time
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

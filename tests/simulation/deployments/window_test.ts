@@ -1,9 +1,9 @@
-/** What waits for a closed window, and what `skip-window` lets through. A past such as `a+one` is an image and its values. */
-import { assertEquals } from "@std/assert";
+/** What a rollout waits for, and what `skip-window` lets through. A past such as `a+one` is an image and its values. */
+import { assert, assertEquals, assertMatch } from "@std/assert";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
-import { type ContainerFleet, containerTest } from "./container_fleet.ts";
+import { type ContainerFleet, containerTest, image } from "./container_fleet.ts";
 
 const NEW_AGENT = { workloads: { schema: 4, enabled: true } };
 
@@ -91,4 +91,85 @@ containerTest("skip-window covers a label that waits, and no later edit of it", 
   await world.run(20);
   assertEquals(world.pasts, { "a+one a+one+7": 1, "a+one": 3 });
   assertEquals((await world.deployment()).status?.window?.waiting, 2);
+});
+
+containerTest("apply, wait, the list and both statuses name the window that a change waits for", async (world) => {
+  await running(world);
+  const { apiVersion, kind, spec } = await world.deployment();
+  const manifest = JSON.stringify({ apiVersion, kind, metadata: { name: "web" }, spec: { ...spec, ...workload("b") } });
+  assertMatch(await fleetctl(world, "apply -f -", manifest), /web: it waits for the change window \(opens 20/);
+  await world.run(5);
+  const wait = "wait deployment/web --for condition=Ready --timeout 0";
+  assertMatch(await fleetctl(world, wait), /targets are ready; it waits for the change window \(opens 20/);
+  assertMatch(await fleetctl(world, "get deployments"), /AGE +WAITING FOR\n.* the change window\n/);
+  assertMatch(await fleetctl(world, "deployment status web"), /Waiting for: +the change window \(opens 20/);
+  assertMatch(await fleetctl(world, "status"), /deployment\/web .* - +the change window \(opens 20/);
+  const preview = await fleetctl(world, "deployment skip-window web --dry-run");
+  assertMatch(preview, /change containers on 4 devices[^]*canaries first: 1 device \(c0\)/);
+});
+
+containerTest(
+  "previews say that a secret waits for the window, and whom skip-window would send it to",
+  async (world) => {
+    await running(world);
+    assertMatch(await set(world, "two", "--group edge --dry-run"), /restarts app on 4 devices, in their change window/);
+    await set(world, "two");
+    await world.run(5);
+    assertMatch(await fleetctl(world, "deployment status web"), /Waiting for: +the change window/);
+    const preview = await fleetctl(world, "deployment skip-window web --dry-run");
+    assertMatch(preview, /change containers on 4 devices[^]*canaries first: 1 device \(c0\)/);
+  },
+);
+
+containerTest("a device on hold is named in the preview, and while the rollout waits for it alone", async (world) => {
+  await running(world);
+  await fleetctl(world, "device hold d1 --until 2h --reason repair");
+  await world.deploy(workload("b"));
+  await world.run(5);
+  assertMatch(
+    await fleetctl(world, "deployment skip-window web --dry-run"),
+    /on hold, so only when that ends: 1 device/,
+  );
+  await fleetctl(world, "deployment skip-window web");
+  await world.run(60);
+  assertMatch(await fleetctl(world, "deployment status web"), /Waiting for: +1 device on hold \(d1\)/);
+});
+
+containerTest("the preview of a return knows with which secret the devices ran the workload", async (world) => {
+  await running(world);
+  await world.deploy({ podmanV0: { containers: [{ name: "app", image: "registry.example/app:b" }] } });
+  await fleetctl(world, "deployment skip-window web");
+  await settled(world);
+  await set(world, "two");
+  assertMatch(await fleetctl(world, "deployment undo web --dry-run"), /canaries first: 1 device \(c0\)/);
+});
+
+containerTest(
+  "the preview of an undo does not promise the devices that a mistyped secret has broken",
+  async (world) => {
+    await running(world);
+    await world.deploy(workload("b"));
+    await fleetctl(world, "deployment skip-window web");
+    await settled(world);
+    await set(world, "typo");
+    await fleetctl(world, "deployment skip-window web");
+    await world.untilCondition("Held CanaryFailed");
+    const preview = await fleetctl(world, "deployment undo web --dry-run");
+    assertMatch(preview, /at once: 3 devices.*\n.*only once their secret or label is corrected: 1 device/);
+  },
+);
+
+containerTest("the pause after a later wave is named, and the estimated end lies after it", async (world) => {
+  await world.addMany(110);
+  await world.deploy({ ...image("a"), soakSeconds: 40 });
+  await world.operator();
+  const awaited = async () => (await world.deployment()).status?.rollout?.waitingFor?.[0];
+  const reasons = new Set<string | undefined>();
+  for (let second = 0; second < 120 && !reasons.has("NextWave"); second++) {
+    await world.run(1);
+    reasons.add((await awaited())?.reason);
+  }
+  assertEquals([...reasons].filter(Boolean), ["Soak", "NextWave"]);
+  const { underWay: [{ estimatedEnd }] } = JSON.parse(await fleetctl(world, "status -o json"));
+  assert(estimatedEnd > ((await awaited())?.until ?? "never"), estimatedEnd);
 });

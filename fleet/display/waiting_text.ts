@@ -1,0 +1,70 @@
+/**
+ * What a rollout waits for, in the same words in previews, lists, descriptions and findings.
+ *
+ * @module
+ */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { Awaited, AwaitedReason } from "../../contracts/rollout.ts";
+import type { Column } from "./blocks.ts";
+import { counted, joined, partialList, withDetail } from "./format.ts";
+
+type StagedResource = AgentRelease | FleetDeployment;
+
+/** Nothing if the status is about another spec. */
+export function awaitedBy({ metadata: { generation }, status }: StagedResource): readonly Awaited[] {
+  if (status === undefined || (status.observedGeneration ?? generation) !== generation) return [];
+  if (status.rollout?.waitingFor !== undefined) return status.rollout.waitingFor;
+  // Values that are stable in an earlier time zone have no rollout any more, but still wait for their window.
+  const waitsAlone = "window" in status && status.window?.waiting === status.pending && !status.rollout?.hold;
+  const [opening] = waitsAlone ? status.window?.openings ?? [] : [];
+  return opening === undefined ? [] : [{ reason: "Window", until: opening.opensAt }];
+}
+
+export function isAwaited(resource: StagedResource, ...reasons: AwaitedReason[]): boolean {
+  return awaitedBy(resource).some(({ reason }) => reasons.includes(reason as AwaitedReason));
+}
+
+/** Completes "it waits for …". Such as `the soak (until 2026-06-02T04:01:30Z); 1 device on hold (till-7)`. */
+export function waitingText(awaited: readonly Awaited[] = []): string | undefined {
+  return joined(awaited.map((one) => withDetail(subjectOf(one), detailOf(one))), "; ");
+}
+
+/** The same without names and times, for a table. */
+export function shortWaitingText(awaited: readonly Awaited[]): string | undefined {
+  return joined(awaited.map(subjectOf));
+}
+
+export const WAITING_FOR_COLUMN: Column<StagedResource> = {
+  title: "WAITING FOR",
+  isSparse: true,
+  cuttable: true,
+  cell: (resource) => shortWaitingText(awaitedBy(resource)),
+};
+
+function subjectOf({ devices = 0, reason }: Awaited): string {
+  const [some, canaries] = [
+    counted(devices, "device"),
+    devices === 1 ? "the canary, which is" : "the canaries, which are",
+  ];
+  const subjects: Readonly<Record<string, string>> = {
+    CanariesAway: `${canaries} offline or on hold`,
+    CanariesOffInWindow: `${canaries} off during the window`,
+    Soak: "the soak",
+    NextWave: "the pause before the next wave",
+    Window: "the change window",
+    OnHold: `${some} on hold`,
+    Deferring: `${some} deferring the upgrade`,
+    OffAsUsual: `${some} off at the usual hours`,
+    Offline: counted(devices, "offline device"),
+  } satisfies Record<AwaitedReason, string>;
+  // A newer operator may know more reasons.
+  return Object.hasOwn(subjects, reason) ? subjects[reason] ?? reason : reason;
+}
+
+function detailOf({ devices = 0, names = [], reason, until }: Awaited): string | undefined {
+  const time = until?.replace(/\.\d+Z$/, "Z");
+  if (reason === "Window") return time && `opens ${time}`;
+  if (reason === "Soak" || reason === "NextWave") return time && `until ${time}`;
+  return partialList(names, devices) || undefined;
+}

@@ -1,0 +1,113 @@
+/**
+ * What a rollout that stands still waits for. The operator writes it into the status, and previews work it out too.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import {
+  type Awaited,
+  AWAITED_NAMES_MAX,
+  AWAITED_REASONS,
+  type AwaitedReason,
+  type RolloutRecord,
+} from "../../contracts/rollout.ts";
+import { type RolloutFacts, soakMsOf } from "./change.ts";
+import { gateOf } from "./gate.ts";
+import { isCanary, isOffAsUsual, type Target } from "./target.ts";
+
+type Facts = Pick<RolloutFacts, "change" | "nowMs" | "overdueMs" | "targets">;
+
+/** Why one device keeps the rollout waiting, and when that ends by itself. */
+interface Delay {
+  readonly id: string;
+  readonly reason: AwaitedReason;
+  readonly untilMs?: number | undefined;
+}
+
+/** Undefined while a device is at work, when nothing is left to do, and if a pause or a hold is the reason. */
+export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | undefined {
+  const { change: { settings }, nowMs, targets } = facts;
+  const { cohorts = [], hold, members } = record;
+  if (settings.paused) return undefined;
+  if (hold?.reason === "NoCanaryOnline") {
+    const canaries = targets.entries().filter(([, target]) => isCanary(target) && isAway(target));
+    return summed(canaries.map(([id]): Delay => ({ id, reason: "CanariesAway" })).toArray());
+  }
+  if (hold !== undefined) return undefined;
+
+  const unfinished: string[] = [];
+  let areOthersReady = false;
+  for (const [id, target] of targets) {
+    if (!isUnfinished(target)) continue;
+    if (hindrance(target, nowMs) !== undefined) unfinished.push(id);
+    else if (target.stage === "underWay" || gateOf(record, settings, id, target) === "open") return undefined;
+    else areOthersReady = true;
+  }
+  // Each night the rollout would find its canaries gone, and each morning it would choose them again.
+  if (members.length > 0 && members.every(({ id }) => targets.get(id)?.window?.wasAbsent)) {
+    return summed(members.map(({ id }) => ({ id, reason: "CanariesOffInWindow" })));
+  }
+
+  // While devices wait for their turn, only those that go before them matter.
+  const placed = cohorts.flatMap(({ offered, passedAt, started }) => passedAt ? [] : [...offered, ...started]);
+  const canaries = members.map(({ id }) => id).filter((id) => isUnfinished(targets.get(id)));
+  const rest = areOthersReady || record.phase === "Canaries" ? canaries : unfinished;
+  const soakMs = soakMsOf(facts);
+  const soaks = new Map([...members, ...cohorts.flatMap(({ soaks }) => soaks)].map(({ id, soak }) => [id, soak]));
+  const delays = [...new Set([...placed, ...rest])].flatMap((id): Delay[] => {
+    const target = targets.get(id);
+    if (target === undefined || !(isUnfinished(target) || target.stage === "done")) return [];
+    const delay = hindrance(target, nowMs);
+    if (delay !== undefined) return [{ id, ...delay }];
+    const since = target.stage === "done" ? soaks.get(id)?.since : undefined;
+    return since === undefined ? [] : [{ id, reason: "Soak", untilMs: Date.parse(since) + soakMs }];
+  });
+  const pauseEndsMs = cohorts.flatMap(({ passedAt }) => passedAt ? Date.parse(passedAt) + soakMs : []);
+  const pause = areOthersReady && pauseEndsMs.length > 0 ? Math.min(...pauseEndsMs) : undefined;
+  return summed(delays, pause);
+}
+
+function isUnfinished(target: Target | undefined): boolean {
+  const { isOnHold = false, stage = "done" } = target ?? {};
+  // A release counts a device on hold as incapable.
+  return stage === "incapable" ? isOnHold : stage !== "done" && stage !== "failed";
+}
+
+function isAway({ isOnHold, isOnline }: Target): boolean {
+  return isOnHold || !isOnline;
+}
+
+/** Why the device could not go on even if it were its turn. */
+function hindrance(target: Target, nowMs: number): Omit<Delay, "id"> | undefined {
+  const { backByMs, deferral, isOnHold, isOnline, stage, window } = target;
+  if (isOnHold) return { reason: "OnHold" };
+  if (window !== undefined && window.opensMs > nowMs) return { reason: "Window", untilMs: window.opensMs };
+  if (isOnline) return deferral !== undefined && stage !== "done" ? { reason: "Deferring" } : undefined;
+  return isOffAsUsual(target, nowMs) ? { reason: "OffAsUsual", untilMs: backByMs } : { reason: "Offline" };
+}
+
+/** @param pauseEndsMs When the first wave that has passed may widen */
+function summed(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] | undefined {
+  const byReason = Map.groupBy(delays, ({ reason }) => reason);
+  const list = AWAITED_REASONS.flatMap((reason): Awaited[] => {
+    if (reason === "NextWave") return pauseEndsMs ? [{ reason, until: new Date(pauseEndsMs).toISOString() }] : [];
+    const same = byReason.get(reason);
+    if (same === undefined) return [];
+    const times = same.flatMap(({ untilMs }) => untilMs ?? []);
+    // A wave needs most of its soaks, but the first device whose window opens, or that is due back, changes the picture.
+    const pick = reason === "Soak" ? Math.max : Math.min;
+    const until = times.length === 0 ? undefined : new Date(times.reduce((a, b) => pick(a, b))).toISOString();
+    return [defined({ reason, devices: same.length, names: firstNames(same), until })];
+  });
+  return list.length === 0 ? undefined : list;
+}
+
+/** Every operator names the same ones. Sorting a whole fleet at each step would cost too much. */
+function firstNames(delays: readonly Delay[]): string[] {
+  let first: string[] = [];
+  for (const { id } of delays) {
+    const last = first[AWAITED_NAMES_MAX - 1];
+    if (last === undefined || id < last) first = [...first, id].sort().slice(0, AWAITED_NAMES_MAX);
+  }
+  return first;
+}

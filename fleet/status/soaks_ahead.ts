@@ -1,0 +1,43 @@
+/**
+ * How much the soaks add to the time that a rollout's devices still need.
+ *
+ * @module
+ */
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import type { WaveStatus } from "../../contracts/rollout.ts";
+import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
+import { awaitedBy } from "../display/waiting_text.ts";
+import { changeOf, targetCounts } from "../kinds/staged.ts";
+import type { StagedResource } from "../resource_store.ts";
+import { isStopped } from "../rollout/advice.ts";
+import { defaultSoakMs } from "../rollout/attempt.ts";
+import { soakMsOf } from "../rollout/change.ts";
+import { isWithCanaries } from "../rollout/conditions.ts";
+import { WAVE_GROWTH } from "../rollout/waves.ts";
+
+/** Undefined if the rollout needs more than time, such as a person, a device that is away, or a window. */
+export function soakingAheadMs(resource: StagedResource, nowMs: number): number | undefined {
+  const { status } = resource;
+  const { soaking, waves = [] } = status?.rollout ?? {};
+  const awaited = awaitedBy(resource);
+  const needsWindow = status !== undefined && "window" in status && status.window !== undefined;
+  if (isStopped(resource) || isWithCanaries(status?.rollout) || needsWindow) return undefined;
+  if (awaited.some(({ reason }) => reason !== "Soak" && reason !== "NextWave")) return undefined;
+
+  const soakMs = soakMsOf({ change: changeOf(resource), overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS) });
+  const { waiting } = targetCounts(resource);
+  const soaks = Math.max(soaking ? 1 : 0, ...waves.map((wave) => wavesToWiden(wave, waiting)));
+  if (awaited.length === 0) return soaks * soakMs;
+  // The first of them has begun.
+  const leftMs = Math.max(0, ...awaited.map(({ until = "" }) => Date.parse(until) - nowMs));
+  return leftMs + Math.max(0, soaks - 1) * soakMs;
+}
+
+/** The status does not say which cohort the waiting devices belong to, so each is assumed to get them all. */
+function wavesToWiden({ number, size, started = 0 }: WaveStatus, waiting: number): number {
+  if (size === undefined) return 0;
+  let waves = 0;
+  let limit = FIRST_WAVE_SIZE * WAVE_GROWTH ** (number - 1);
+  for (; limit <= WAVE_SIZE_MAX && limit < started + waiting; limit *= WAVE_GROWTH) waves++;
+  return waves;
+}
