@@ -12,9 +12,11 @@ import { IdleLimit } from "../deadline.ts";
 import { DIGEST_CHUNK_BYTES } from "../durable/file_system.ts";
 import {
   bodyError,
+  BusyError,
   encodingError,
   fetchError,
   type FetchSubject,
+  isTransientStatus,
   pageError,
   statusError,
 } from "../http/fetch_error.ts";
@@ -71,7 +73,7 @@ export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Arr
     const before = state.offsetBytes;
     let encoding: string | undefined;
     try {
-      encoding = yield* transferOnce(state);
+      encoding = yield* transferOnce(state, fruitless >= run.resumesMax);
     } catch (error) {
       if (state.offsetBytes > before && isWhole?.() === true) return;
       fruitless = state.offsetBytes - before >= progressMinBytes ? 0 : fruitless + 1;
@@ -147,8 +149,15 @@ class WatchedBody {
   }
 }
 
-/** Requests the remainder, or the whole artifact if the server refuses the range. */
-async function openBody(state: Transfer, connection: AbortController): Promise<[Response, BodyPlan]> {
+/**
+ * Requests the remainder, or the whole artifact if the server refuses the range. A few hosts refuse with a server error,
+ * which only the last try takes for a refusal. A host that is down then fails the request for the whole too.
+ */
+async function openBody(
+  state: Transfer,
+  connection: AbortController,
+  isLastTry: boolean,
+): Promise<[Response, BodyPlan]> {
   const { source: { maxBytes, send, isSlice }, offsetBytes } = state;
   if (isSlice) {
     const response = await send({ range: `bytes=${offsetBytes}-${maxBytes - 1}` }, connection);
@@ -159,7 +168,8 @@ async function openBody(state: Transfer, connection: AbortController): Promise<[
     try {
       return [response, planBody({ ...state, maxBytes, isRange }, response.status, response.headers)];
     } catch (error) {
-      if (!isRange || !isFleetError(error, "E_FETCH_RANGE")) throw error;
+      const isLasting = isLastTry && response.status >= 500 && !(error instanceof BusyError);
+      if (!isRange || !(isLasting || isFleetError(error, "E_FETCH_RANGE"))) throw error;
       await response.body?.cancel();
     }
   }
@@ -170,14 +180,17 @@ async function openBody(state: Transfer, connection: AbortController): Promise<[
  *
  * @returns the declared content encoding, if any
  */
-async function* transferOnce(state: Transfer): AsyncGenerator<Uint8Array, string | undefined, void> {
+async function* transferOnce(
+  state: Transfer,
+  isLastTry: boolean,
+): AsyncGenerator<Uint8Array, string | undefined, void> {
   const { run: { signal, clock, stallTimeoutMs }, isWhole } = state.source;
   const before = state.offsetBytes;
   signal.throwIfAborted();
   const connection = new AbortController();
   using _ = onAbort(signal, () => connection.abort(signal.reason));
   try {
-    const [response, plan] = await openBody(state, connection);
+    const [response, plan] = await openBody(state, connection, isLastTry);
     let endBytes = 0;
     if (response.body !== null) {
       const stalled = fetchError(state, "E_FETCH_TIMEOUT", `no data within ${stallTimeoutMs} ms`, "environment");
@@ -288,8 +301,6 @@ export interface BodyPlan {
 }
 
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
-/** Statuses that do not mean "ranges unsupported": a request for the whole would get them too. */
-const UNRELATED_STATUSES: ReadonlySet<number> = new Set([407, 408, 425, 429, 503, 504]);
 
 /** Undefined for a missing or malformed length. */
 function lengthOf(text: string | null | undefined): number | undefined {
@@ -320,7 +331,7 @@ function planSlice(state: Transfer, { status, headers }: Response): BodyPlan {
     return { skipBytes: 0, totalBytes: state.source.maxBytes, hasEnd: true, encoding: undefined, isPage: false };
   }
   if (status === 200 && isPage(headers)) throw pageError(state);
-  if (status >= 500 || UNRELATED_STATUSES.has(status)) throw statusError(state, status, headers);
+  if (isTransientStatus(status)) throw statusError(state, status, headers);
   throw fetchError(state, "E_FETCH_RANGE", `the server does not serve ranges (status ${status})`, "environment");
 }
 
@@ -334,7 +345,7 @@ export function planBody(asked: BodyRequest, status: number, headers: Headers): 
     throw fetchError(asked, "E_FETCH_REDIRECT", `the server redirects (status ${status})`, "policy");
   }
   const part = status === 206 && asked.isRange ? partOf(headers) : undefined;
-  if (asked.isRange && status !== 200 && part?.from !== asked.offsetBytes && !UNRELATED_STATUSES.has(status)) {
+  if (asked.isRange && status !== 200 && part?.from !== asked.offsetBytes && !isTransientStatus(status)) {
     const problem = `the server cannot resume at byte ${asked.offsetBytes} (status ${status})`;
     throw fetchError(asked, "E_FETCH_RANGE", problem, "environment");
   }

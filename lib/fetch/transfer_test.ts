@@ -76,10 +76,12 @@ Deno.test("planBody() accepts a partial response only at the requested offset, w
 });
 
 Deno.test("planBody() tells a server that refuses ranges from one that is unavailable", () => {
-  for (const status of [400, 403, 404, 416, 500, 501, 502]) {
+  for (const status of [400, 403, 404, 416]) {
     assertEquals(refusal(REST, status), "E_FETCH_RANGE environment");
   }
-  for (const status of [408, 429, 503, 504]) assertEquals(refusal(REST, status), "E_FETCH_STATUS environment");
+  for (const status of [408, 429, 500, 502, 503, 504]) {
+    assertEquals(refusal(REST, status), "E_FETCH_STATUS environment");
+  }
 });
 
 Deno.test("planBody() skips the bytes it already has when the server sends the whole artifact", () => {

@@ -65,9 +65,12 @@ export function isRetryable(error: unknown): boolean {
 /** An overloaded server, which is retried for as long as time remains. */
 export class BusyError extends FleetError {
   readonly retryAfterMs: number | undefined;
+  /** Whether the server tells this client to stay away, rather than just being unavailable. */
+  readonly isLimit: boolean;
 
-  constructor({ message, code, retry, failureClass }: FleetError, retryAfterMs: number | undefined) {
+  constructor({ message, code, retry, failureClass }: FleetError, retryAfterMs: number | undefined, status: number) {
     super(message, { code, retry, failureClass });
+    this.isLimit = status === 429 || retryAfterMs !== undefined;
     this.retryAfterMs = retryAfterMs;
   }
 }
@@ -76,18 +79,22 @@ const BUSY_STATUSES: ReadonlySet<number> = new Set([429, 503]);
 /** Statuses below 500 that mean "not now" or come from a proxy. */
 const TRANSIENT_STATUSES: ReadonlySet<number> = new Set([407, 408, 425, 429]);
 
+/** Whether a status is about the state of the server or the network, so that the same request may succeed later. */
+export function isTransientStatus(status: number): boolean {
+  return status >= 500 || TRANSIENT_STATUSES.has(status);
+}
+
 /**
  * The error for an unsuccessful status. A missing file or denied access needs a fix to the release (`policy`); the rest
  * points to the server or the network (`environment`).
  */
 export function statusError(subject: FetchSubject, status: number, headers: Headers): FleetError {
-  const isTransient = status >= 500 || TRANSIENT_STATUSES.has(status);
   const isBusy = BUSY_STATUSES.has(status);
   const waitMs = isBusy ? retryAfterMs(headers) : undefined;
   const asks = waitMs === undefined ? "" : ` and asks to wait ${Math.ceil(waitMs / 1_000)} s`;
   const problem = `the server answered with status ${status}${asks}`;
-  const error = fetchError(subject, "E_FETCH_STATUS", problem, isTransient ? "environment" : "policy");
-  return isBusy ? new BusyError(error, waitMs) : error;
+  const error = fetchError(subject, "E_FETCH_STATUS", problem, isTransientStatus(status) ? "environment" : "policy");
+  return isBusy ? new BusyError(error, waitMs, status) : error;
 }
 
 /** Explains bytes that do not match. A declared encoding alone is never an error. */

@@ -67,7 +67,9 @@ Deno.test("a server that refuses a range is asked for the whole file", () =>
       const fetched = await fetchAll(world, world.host.answer(path, { kind: "sequence", of }), { artifact: BYTES });
       assertEquals([verdict(fetched), fetched.bytes], ["fetched", BYTES], path);
       const asked = world.host.requests.filter((request) => request.path === path);
-      assertEquals(asked.map(({ headers }) => headers.get("range")), [undefined, "bytes=30000-", undefined]);
+      // A server error counts as a refusal only once it has lasted.
+      const ranges = Array<string>(status < 500 ? 1 : 1 + FETCH_RESUMES_MAX).fill("bytes=30000-");
+      assertEquals(asked.map(({ headers }) => headers.get("range")), [undefined, ...ranges, undefined]);
     }
   }));
 
