@@ -370,6 +370,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   download: optional(
     object({ version: shortText, state: oneOf(["pulling", "done", "failed"]), error: optional(detail) }),
   ),
+  limitedBy: optional(reportedImage),
   containers: list(
     object({
       name: containerName,
@@ -421,6 +422,8 @@ export type DeploymentStatus = {
     readonly state: "pulling" | "done" | "failed";
     readonly error?: string;
   };
+  /** The registry, such as `docker.io`, that keeps an image from arriving because it limits pulls. */
+  readonly limitedBy?: string;
   /** In the order of the deployment. */
   readonly containers: {
     readonly name: string;

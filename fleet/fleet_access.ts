@@ -151,6 +151,8 @@ export type ContainerImage = Pick<DeploymentStatus["containers"][number], "image
 export interface ImageGroup {
   readonly deployment: string | undefined;
   readonly containers: readonly ContainerImage[];
+  /** The registry whose limit on pulls they wait for. */
+  readonly limitedBy?: string | undefined;
   readonly deviceIds: readonly string[];
 }
 

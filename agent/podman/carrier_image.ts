@@ -107,8 +107,10 @@ export class CarrierRegistry implements AsyncDisposable {
     const path = this.#files.paths.get(digest);
     if (path === undefined) return undefined;
     const file = await Deno.open(path).catch(() => undefined);
+    // Podman may ask for a file once for each layer that consists of it.
+    const isShared = this.#carrier.manifest.layers.filter((layer) => layer.digest === digest).length > 1;
     // The space is freed when the file is closed, after its last byte.
-    if (this.#files.areGivenAway) await Deno.remove(path).catch(() => {});
+    if (this.#files.areGivenAway && !isShared) await Deno.remove(path).catch(() => {});
     return file;
   }
 

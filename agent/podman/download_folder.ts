@@ -19,6 +19,7 @@ import { fileSystemError } from "../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
+import { storedManifest } from "../../lib/oci/image_manifest.ts";
 import { anyString } from "./podman_answers.ts";
 
 /** The pieces in which a blob is written and read, in bytes. The allocator would keep larger buffers after the pull. */
@@ -33,6 +34,10 @@ const pullRecord = object({
   digests: list(anyString, OCI_LAYERS_MAX + 1),
   /** Whether Podman holds all its layers, in its carrier. */
   isUnpacked: flag,
+  /** What the image's tag named, until it must be read again. Registries count each read of a manifest as a pull. */
+  manifest: optional(storedManifest),
+  /** The generation of the deployment for which the manifest was read. */
+  generation: optional(integer(0)),
   /** More digests by which Podman may know its layers and its configuration, or the beginnings of such digests. */
   layers: optional(list(anyString, OCI_LAYERS_MAX)),
   /** How many of its requests to Podman the agent has not seen end. */
@@ -89,6 +94,25 @@ export class DownloadFolder {
       records.push({ ...record, id: name.replace(".json", "") });
     }
     return records;
+  }
+
+  /** The records of an image's pull that has not been discarded. */
+  async recordsOf(image: string): Promise<PullRecord[]> {
+    return (await this.records()).filter((record) => record.image === image && record.discardedAtMs === undefined);
+  }
+
+  /** Makes the next pull of an image read its tag again. */
+  async forgetManifest(image: string): Promise<void> {
+    for (const { manifest, ...record } of await this.recordsOf(image)) if (manifest) await this.save(record);
+  }
+
+  /** The layers of an image's stored manifest of which something has arrived. */
+  async heldLayers(image: string): Promise<OciDescriptor[]> {
+    const held: OciDescriptor[] = [];
+    for (const layer of (await this.recordsOf(image)).flatMap(({ manifest }) => manifest?.layers ?? [])) {
+      if (await this.heldBytes(layer) > 0) held.push(layer);
+    }
+    return held;
   }
 
   async save({ id, ...record }: PullRecord): Promise<void> {

@@ -49,6 +49,24 @@ export class LostDownloadError extends FleetError {
   }
 }
 
+/** A pull that a registry refuses for now, because it has had too many. */
+export class RegistryLimitError extends FleetError {
+  /** Undefined if only Podman has reported the limit, since it does not say which registry or mirror it has asked. */
+  readonly registry: string | undefined;
+
+  constructor(message: string, registry?: string) {
+    super(shown(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment" });
+    this.registry = registry;
+  }
+}
+
+/** A pull in which Podman has reported nothing. The link may be dead, or Podman may be waiting out a limit. */
+export class SilentPullError extends FleetError {
+  constructor(message: string) {
+    super(shown(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment" });
+  }
+}
+
 export class DiskFullError extends FleetError {
   /** How much more space is needed at least, in bytes; 0 if that is unknown. */
   readonly missingBytes: number;
@@ -61,6 +79,7 @@ export class DiskFullError extends FleetError {
 
 /** The last is SQLite's, in which Podman 5 keeps its containers. */
 const DISK_FULL = /no space left on device|disk quota exceeded|database or disk is full/i;
+const TOO_MANY_REQUESTS = /\btoomanyrequests:|\btoo many requests\b/i;
 
 /**
  * Classifies a failed pull. Podman names a full disk at the very end of a long message, which would be cut off.
@@ -71,7 +90,8 @@ export function pullFailure(image: string, text: string, wasDownloading = false)
   const full = DISK_FULL.exec(text)?.[0];
   if (full !== undefined) return new DiskFullError(`Cannot pull ${image}: ${full}`);
   const message = `Cannot pull ${image}: ${text}`;
-  return wasDownloading ? new LostDownloadError(message) : engineError("E_ENGINE_PULL", message);
+  if (wasDownloading) return new LostDownloadError(message);
+  return TOO_MANY_REQUESTS.test(text) ? new RegistryLimitError(message) : engineError("E_ENGINE_PULL", message);
 }
 
 /** Whether `first` occurs before `then`. Linear in time, because Podman's messages quote arbitrary input. */

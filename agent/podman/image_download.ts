@@ -7,7 +7,7 @@ import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
 import { backoffMs, type Clock, IdleLimit } from "../../lib/deadline.ts";
 import { transfer, type TransferSource } from "../../lib/fetch/transfer.ts";
-import { fetchError, isCertificateError, isRetryable } from "../../lib/http/fetch_error.ts";
+import { BusyError, fetchError, isCertificateError, isRetryable } from "../../lib/http/fetch_error.ts";
 import {
   type ClientTls,
   FETCH_RESUME_MAX_MS,
@@ -18,15 +18,16 @@ import {
 } from "../../lib/http/fetch_run.ts";
 import { type ImageManifest, readImageManifest } from "../../lib/oci/image_manifest.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
-import { RegistrySession } from "../../lib/oci/registry_session.ts";
+import { type KeptAuthorization, RegistrySession } from "../../lib/oci/registry_session.ts";
 import { BLOB_CHUNK_BYTES, type DownloadFolder } from "./download_folder.ts";
-import { LostDownloadError } from "./engine_error.ts";
+import { LostDownloadError, RegistryLimitError } from "./engine_error.ts";
 import type { ImageSource } from "./image_sources.ts";
+import type { RegistryLimits } from "./registry_limits.ts";
 
-/** Tries to read a manifest from all of an image's sources. The workload loop retries with longer pauses. */
-const MANIFEST_TRIES_MAX = 3;
-/** How long a blob may get no byte, in ms. It ends the wait for a busy registry, which has no other limit. */
+/** How long a blob may get no byte, in ms. It ends the tries on a silent link, whose timeouts keep doubling. */
 const BLOB_IDLE_MAX_MS = 5 * 60_000;
+/** How long a blob waits for a busy registry, as a multiple of the longest pause between two tries: a minute. */
+const BUSY_PAUSES_MAX = 4;
 /** Bytes that may arrive a second time before a download counts as lost. */
 const BLOB_REPEATED_MAX_BYTES = 256 * 1_024;
 
@@ -38,6 +39,15 @@ export interface SourceAccess extends ImageSource {
 
 export interface DownloadContext {
   readonly image: string;
+  /** The login that the agent was given for the image's own registry. */
+  readonly login?: RegistryLogin | undefined;
+  /** In the order in which Podman tries them. */
+  readonly sources: readonly SourceAccess[];
+  /** As OCI names it: `amd64`. */
+  readonly architecture: string;
+  readonly limits: RegistryLimits;
+  /** By repository and login. They outlast a try, so that a token is used for as long as it is valid. */
+  readonly authorizations: Map<string, KeptAuthorization>;
   readonly folder: DownloadFolder;
   readonly clock: Clock;
   readonly bounds?: FetchBounds | undefined;
@@ -58,10 +68,21 @@ function openRun({ bounds = {}, clock, image, signal }: DownloadContext, { acces
   return openFetchRun({ action: "pull", shownUrl: image }, options, signal);
 }
 
-function openSession(run: FetchRun, { access, isPlainHttp }: Route): RegistrySession {
-  const { isInsecure, login, registry, repository } = access;
+function openSession({ authorizations }: DownloadContext, run: FetchRun, route: Route): RegistrySession {
+  const { access: { isInsecure, login, registry, repository }, isPlainHttp } = route;
   const host = registry === "docker.io" ? "registry-1.docker.io" : registry;
-  return new RegistrySession(run, { host, repository }, { login, insecure: isInsecure ? { isPlainHttp } : undefined });
+  // The scheme is part of the key, because a token that came over TLS must not be sent in the clear.
+  const key = JSON.stringify([isPlainHttp, host, repository, login]);
+  const authorization = authorizations.get(key) ?? {};
+  authorizations.set(key, authorization);
+  const insecure = isInsecure ? { isPlainHttp } : undefined;
+  return new RegistrySession(run, { host, repository }, { authorization, insecure, login });
+}
+
+/** Begins the wait if a registry has told the agent to stay away. @returns the error to throw */
+function noteLimit(context: DownloadContext, { access }: Route, error: unknown): unknown {
+  if (!(error instanceof BusyError && error.isLimit)) return error;
+  return context.limits.begin(access.registry, context, error.retryAfterMs);
 }
 
 function isAnswer(error: FleetError): boolean {
@@ -77,38 +98,88 @@ function failsForPodmanToo(error: unknown): error is FleetError {
   return isRetryable(error) || isAnswer(error);
 }
 
-/**
- * Reads the manifest from the first source that has it.
- *
- * @throws {FleetError} `E_FETCH_*`, from the last route that was tried
- */
-export async function findImage(
-  context: DownloadContext,
-  sources: readonly SourceAccess[],
-  architecture: string,
-): Promise<FoundImage> {
-  const routes = sources.flatMap((access) =>
-    (access.isInsecure ? [false, true] : [false]).map((isPlainHttp) => ({ access, isPlainHttp }))
-  );
-  const { resumeMinMs: minMs = FETCH_RESUME_MIN_MS, resumeMaxMs: maxMs = FETCH_RESUME_MAX_MS } = context.bounds ?? {};
-  // Plain HTTP is for a registry without TLS. One that has answered over TLS must not get its login in the clear.
-  const speaksTls = new Set<SourceAccess>();
-  for (let tries = 1;; tries++) {
-    let failure: unknown;
-    for (const route of routes) {
-      if (route.isPlainHttp && speaksTls.has(route.access)) continue;
-      using run = openRun(context, route);
+/** Whether the link or a server has failed in a way that may pass. */
+export function isInterruption(error: unknown): error is FleetError {
+  return isFleetError(error) && error.code.startsWith("E_FETCH_") && isRetryable(error);
+}
+
+/** One search among an image's sources, which may ask each of them several times. */
+export class ImageSearch {
+  readonly #context: DownloadContext;
+  readonly #stored: ImageManifest | undefined;
+  /** Plain HTTP is for a registry without TLS. One that has answered over TLS must not get its login in the clear. */
+  readonly #speaksTls = new Set<SourceAccess>();
+
+  /** @param stored The manifest that an earlier try has read. The search then reads none, and costs no pull */
+  constructor(context: DownloadContext, stored?: ImageManifest) {
+    this.#context = context;
+    this.#stored = stored;
+  }
+
+  /**
+   * Finds the first source that has the image. It outlasts a short outage, and leaves longer pauses to the workload loop.
+   *
+   * @throws {FleetError} `E_FETCH_*`, or a {@link RegistryLimitError}
+   */
+  async find(): Promise<FoundImage> {
+    const { bounds = {}, clock, signal } = this.#context;
+    const { resumeMinMs: minMs = FETCH_RESUME_MIN_MS, resumeMaxMs: maxMs = FETCH_RESUME_MAX_MS } = bounds;
+    let endsAtMs = Infinity;
+    for (let failures = 0;; failures++) {
       try {
-        const manifest = await readImageManifest(openSession(run, route), run, route.access.target, architecture);
-        return { ...route, manifest };
+        return await this.askOnce();
+      } catch (error) {
+        // Counted from the first failure, because on a dead link a single request takes as long as that.
+        endsAtMs = Math.min(endsAtMs, clock.monotonicMs() + maxMs);
+        if (clock.monotonicMs() >= endsAtMs || !this.#mayPassBy(error, endsAtMs)) throw error;
+      }
+      await clock.sleep(backoffMs(failures, { minMs, maxMs }), signal);
+    }
+  }
+
+  #mayPassBy(error: unknown, atMs: number): boolean {
+    if (!(error instanceof RegistryLimitError)) return isInterruption(error) && !isCertificateError(error);
+    return this.#context.limits.endsAtMs(error.registry ?? "", this.#context) < atMs;
+  }
+
+  /** Asks each source once. If none has the image, it throws the failure that is most likely to pass. */
+  async askOnce(): Promise<FoundImage> {
+    const failures: FleetError[] = [];
+    for (const access of this.#context.sources) {
+      try {
+        return await this.#askSource(access);
       } catch (error) {
         if (!failsForPodmanToo(error)) throw error;
-        if (!route.isPlainHttp && isAnswer(error)) speaksTls.add(route.access);
-        failure = error;
+        failures.push(error);
       }
     }
-    if (tries === MANIFEST_TRIES_MAX || !isRetryable(failure)) throw failure;
-    await context.clock.sleep(backoffMs(tries - 1, { minMs, maxMs }), context.signal);
+    const limit = failures.find((error) => error instanceof RegistryLimitError);
+    throw limit ?? failures.findLast(isRetryable) ?? failures.at(-1);
+  }
+
+  async #askSource(access: SourceAccess): Promise<FoundImage> {
+    this.#context.limits.throwIfWaiting(access.registry, this.#context);
+    try {
+      return await this.#ask({ access, isPlainHttp: false });
+    } catch (error) {
+      if (!failsForPodmanToo(error)) throw error;
+      if (isAnswer(error) || error instanceof RegistryLimitError) this.#speaksTls.add(access);
+      if (!access.isInsecure || this.#speaksTls.has(access)) throw error;
+      return await this.#ask({ access, isPlainHttp: true });
+    }
+  }
+
+  async #ask(route: Route): Promise<FoundImage> {
+    const [context, stored] = [this.#context, this.#stored];
+    using run = openRun(context, route);
+    const session = openSession(context, run, route);
+    try {
+      if (stored !== undefined) await session.requireBlob(stored.config.digest);
+      const manifest = stored ?? await readImageManifest(session, run, route.access.target, context.architecture);
+      return { ...route, manifest };
+    } catch (error) {
+      throw noteLimit(context, route, error);
+    }
   }
 }
 
@@ -117,7 +188,7 @@ export async function findImage(
  *
  * @param onKept Receives the size of each new piece
  * @returns its path
- * @throws {FleetError} `E_FETCH_*`, `E_FS_*`, or a {@link LostDownloadError}
+ * @throws {FleetError} `E_FETCH_*`, `E_FS_*`, a {@link LostDownloadError} or a {@link RegistryLimitError}
  */
 export async function downloadBlob(
   context: DownloadContext,
@@ -146,15 +217,24 @@ async function* remainder(
   using idle = new IdleLimit(context.clock, BLOB_IDLE_MAX_MS, silent);
   let [heldBytes, repeatedBytes] = [offsetBytes, 0];
   using run = openRun({ ...context, signal: AbortSignal.any([context.signal, idle.signal]) }, found);
-  const session = openSession(run, found);
+  const session = openSession(context, run, found);
+  let receivedAtMs = context.clock.monotonicMs();
   // Only the transfer reports its bytes. The session's tokens are neither progress nor a repeated part of the blob.
   const onReceived = (sizeBytes: number) => {
     repeatedBytes += sizeBytes;
+    receivedAtMs = context.clock.monotonicMs();
     idle.renew();
   };
   const isLost = () => repeatedBytes > BLOB_REPEATED_MAX_BYTES;
   const source: TransferSource = {
-    run: { ...run, onReceived },
+    run: {
+      ...run,
+      onReceived,
+      // A busy registry is retried until then. A longer wait ends the try, so that other images get their turn.
+      get endsAtMs() {
+        return receivedAtMs + BUSY_PAUSES_MAX * run.resumeMaxMs;
+      },
+    },
     offsetBytes,
     maxBytes: size,
     chunkBytes: BLOB_CHUNK_BYTES,
@@ -176,6 +256,7 @@ async function* remainder(
   } catch (error) {
     context.signal.throwIfAborted();
     idle.signal.throwIfAborted();
-    throw isLost() && isFleetError(error) ? new LostDownloadError(error.message, error) : error;
+    if (isLost() && isFleetError(error)) throw new LostDownloadError(error.message, error);
+    throw noteLimit(context, found, error);
   }
 }

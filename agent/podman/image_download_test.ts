@@ -6,7 +6,22 @@ import { startScriptedRegistry } from "../../testing/servers/artifacts/scripted_
 import { createTestAuthority } from "../../testing/servers/https/test_authority.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { DownloadFolder } from "./download_folder.ts";
-import { downloadBlob, findImage } from "./image_download.ts";
+import { downloadBlob, type DownloadContext, ImageSearch, type SourceAccess } from "./image_download.ts";
+import { RegistryLimits } from "./registry_limits.ts";
+
+function contextOf(directory: string, ...sources: SourceAccess[]): DownloadContext {
+  return {
+    image: "r.example/app:1",
+    sources,
+    architecture: "amd64",
+    limits: new RegistryLimits(systemClock),
+    authorizations: new Map(),
+    folder: new DownloadFolder(directory, systemClock),
+    clock: systemClock,
+    bounds: { resumeMinMs: 1, resumeMaxMs: 1 },
+    signal: AbortSignal.timeout(30_000),
+  };
+}
 
 /** Sends one byte of a blob for each connection, and wants a new token of 60 KB for each. */
 function forgetfulRegistry(blob: Uint8Array): Deno.HttpServer<Deno.NetAddr> {
@@ -32,13 +47,7 @@ Deno.test("the tokens of a long download do not count as bytes that arrived twic
   await using temp = await tempFolder();
   const blob = { mediaType: "application/octet-stream", digest: `sha256:${sha256Hex(bytes)}`, size: bytes.length };
   const source = { registry: `127.0.0.1:${server.addr.port}`, repository: "app", target: "1", isInsecure: true };
-  const path = await downloadBlob({
-    image: "r.example/app:1",
-    folder: new DownloadFolder(temp.dir, systemClock),
-    clock: systemClock,
-    bounds: { resumeMinMs: 1, resumeMaxMs: 1 },
-    signal: AbortSignal.timeout(30_000),
-  }, {
+  const path = await downloadBlob(contextOf(temp.dir), {
     manifest: { mediaType: "", config: blob, layers: [] },
     access: { ...source, login: undefined, tls: { caCerts: [] } },
     isPlainHttp: true,
@@ -50,18 +59,11 @@ Deno.test("an insecure registry that answers over TLS is not asked again over pl
   const authority = await createTestAuthority();
   await using registry = startScriptedRegistry(await authority.issue());
   await using temp = await tempFolder();
-  const context = {
-    image: "r.example/app:1",
-    folder: new DownloadFolder(temp.dir, systemClock),
-    clock: systemClock,
-    bounds: { resumeMinMs: 1, resumeMaxMs: 1 },
-    signal: AbortSignal.timeout(30_000),
-  };
   const source = { registry: registry.host, repository: "app", target: "1", isInsecure: true };
   const access = { ...source, login: undefined, tls: { caCerts: [authority.caCert] } };
   for (const [status, code] of [[401, "E_FETCH_LOGIN"], [404, "E_FETCH_STATUS"]] as const) {
     registry.answer("/v2/app/manifests/1", () => Response.json({}, { status }));
-    const error = await assertRejects(() => findImage(context, [access], "amd64"), FleetError);
+    const error = await assertRejects(() => new ImageSearch(contextOf(temp.dir, access)).find(), FleetError);
     assertEquals(error.code, code);
   }
   assertEquals(registry.requests.length, 2);

@@ -6,7 +6,7 @@
  */
 import { type Clock, IdleLimit } from "../../lib/deadline.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
-import { engineError, pullFailure } from "./engine_error.ts";
+import { engineError, pullFailure, SilentPullError } from "./engine_error.ts";
 import { type PullLine, pullLine } from "./podman_answers.ts";
 import type { PodmanApi } from "./podman_api.ts";
 import type { PullOptions } from "./port.ts";
@@ -107,7 +107,8 @@ export async function confirmPull(api: PodmanApi, pull: PodmanPull, clock: Clock
 }
 
 function silentRegistry(image: string): Error {
-  return pullFailure(image, `Podman got no answer from the registry within ${PODMAN_METADATA_IDLE_MAX_MS} ms`);
+  const problem = `Podman got no answer from the registry within ${PODMAN_METADATA_IDLE_MAX_MS} ms`;
+  return new SilentPullError(`Cannot pull ${image}: ${problem}`);
 }
 
 /** Lets Podman download an image, for as long as bytes arrive. Only its imitation of Docker's API reports them. */

@@ -118,11 +118,13 @@ export type OnPulled = (id: string, image: string) => Promise<void>;
 export interface PullOptions {
   /** Used instead of the device's own login to the image's registry. */
   readonly login?: RegistryLogin | undefined;
+  /** That of the deployment. An unfinished pull reads the image's tag again when it changes. */
+  readonly generation?: number | undefined;
   /** Called whenever more has arrived. */
   readonly onProgress?: (progress: PullProgress) => void;
   /** Whether to keep what has arrived of another image. Default true. */
   readonly isWanted?: (image: string) => boolean;
-  /** Removes images that nothing needs. Called when space is tight. */
+  /** Removes images that nothing needs. Called when Podman has run out of space. */
   readonly makeRoom?: () => Promise<unknown>;
   readonly onPulled?: OnPulled;
 }

@@ -44,21 +44,3 @@ export function shortfallBytes({ isOneDisk, storageBytes }: DiskSpace, layerByte
 export function canHold({ downloadBytes, isOneDisk }: DiskSpace, remainingBytes: number): boolean {
   return isOneDisk || remainingBytes + DOWNLOAD_RESERVE_BYTES <= (downloadBytes ?? Infinity);
 }
-
-/** Whether Podman can unpack downloaded layers only if the agent gives up its copy of them. */
-export function fitsOnlyWithoutCopy(space: DiskSpace, layerBytes: number, unpackedBytes: number): boolean {
-  const freeBytes = space.storageBytes ?? Infinity;
-  return space.isOneDisk && freeBytes >= unpackedBytes && freeBytes < layerBytes + unpackedBytes;
-}
-
-/** The least that a layer takes once it is unpacked. A gzip file ends with that size, modulo 4 GiB. */
-export async function unpackedBytesOf(path: string): Promise<number> {
-  using file = await Deno.open(path);
-  const { size } = await file.stat();
-  const word = new DataView(new ArrayBuffer(4));
-  await file.read(new Uint8Array(word.buffer));
-  if (size < word.byteLength || word.getUint16(0) !== 0x1f8b) return size;
-  await file.seek(-word.byteLength, Deno.SeekMode.End);
-  await file.read(new Uint8Array(word.buffer));
-  return Math.max(size, word.getUint32(0, true));
-}

@@ -3,11 +3,12 @@ import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import type { LayerStorage } from "./carrier_pull.ts";
 import { engineError, LostDownloadError } from "./engine_error.ts";
 import type { PodmanRequest } from "./podman_http.ts";
 import { PODMAN_LAYERS_IDLE_MAX_MS, PODMAN_METADATA_IDLE_MAX_MS } from "./podman_pull.ts";
 import { podmanUserFiles } from "./podman_user_files.ts";
-import { type LayerStorage, ResumingPull } from "./resuming_pull.ts";
+import { ResumingPull } from "./resuming_pull.ts";
 
 const DOWNLOAD = "/images/create";
 const CONFIRM = "/libpod/images/pull";

@@ -23,7 +23,7 @@ import type { ContainerPlan, Problem } from "./plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "./plan_slots.ts";
 
 /** A deployment status without the device ID and timestamps. */
-export interface DeploymentView extends Pick<DeploymentStatus, "download" | "healthy" | "missed"> {
+export interface DeploymentView extends Pick<DeploymentStatus, "download" | "healthy" | "limitedBy" | "missed"> {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;
@@ -99,6 +99,13 @@ export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], f
 export function identityOf({ deploymentId, generation, name, revision, values, version }: HeldEntry) {
   const named = version === undefined ? {} : { version, revision };
   return defined({ deploymentId, name, generation, ...named, values: valuesDigest(values) });
+}
+
+/** The images that a view reports as failing to arrive, now or ahead of a change window. */
+export function missingImages({ containers, download }: DeploymentView, entry: HeldEntry | undefined): string[] {
+  const failed = containers.filter(({ reason }) => reason === "ImageUnavailable");
+  const ahead = download?.state === "failed" ? entry?.next?.images ?? [] : [];
+  return [...failed.flatMap(({ image, nextImage }) => nextImage ?? image ?? []), ...ahead.map(({ image }) => image)];
 }
 
 function removal(slots: readonly SlotPlan[], facts: SlotFacts): Omit<DeploymentView, "deploymentId"> {

@@ -4,17 +4,18 @@
  * @module
  */
 import { isFleetError } from "../../contracts/errors.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { FETCHED_IMAGES_MAX } from "../config.ts";
-import { LostDownloadError } from "../podman/engine_error.ts";
+import { DiskFullError, LostDownloadError, pullFailure, RegistryLimitError } from "../podman/engine_error.ts";
 import type { ContainerEngine, EngineContainer, PullOptions } from "../podman/port.ts";
 import type { KeptImages } from "./deployment_record.ts";
-import type { FetchedImage } from "./kept_workloads.ts";
+import type { FetchedImage, UnfitImage } from "./kept_workloads.ts";
 import type { PullReports } from "./pull_reports.ts";
 
-/** The first wait before an image that did not fit is downloaded again, in ms. It doubles each time. */
+/** The first wait before an image that did not fit is tried again, in ms. It doubles each time. */
 const FULL_RETRY_MIN_MS = 60 * 60_000;
 /** The first wait after a download that broke and cannot be resumed, in ms. It grows by {@link LOST_RETRY_FACTOR}. */
 const LOST_RETRY_MIN_MS = 60_000;
@@ -24,6 +25,8 @@ const LOST_RETRY_FACTOR = 4;
 const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
 /** Freed space that ends the wait, in bytes: more than a rotated log gives back. */
 const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
+/** Freed space that is worth another download once the wait is over, in bytes. */
+const FULL_RETRY_FREED_MIN_BYTES = 1_024 * 1_024;
 
 type ImageEngine = Pick<
   ContainerEngine,
@@ -51,6 +54,20 @@ interface Setback {
   readonly untilMs: number;
 }
 
+/** Whether Podman has had the layers and has run out of space, so that another try downloads them again. */
+function wasUnfit({ error }: Setback): boolean {
+  return error instanceof DiskFullError && error.missingBytes === 0;
+}
+
+/** @param freeBytes Null if unknown */
+function isOver(setback: Setback, nowMs: number, freeBytes: number | null): boolean {
+  const isDue = nowMs >= setback.untilMs;
+  if (setback.freeBytes === null || freeBytes === null) return isDue;
+  const freedBytes = freeBytes - setback.freeBytes;
+  if (freedBytes >= FULL_RETRY_FREED_BYTES) return true;
+  return isDue && (!wasUnfit(setback) || freedBytes >= FULL_RETRY_FREED_MIN_BYTES);
+}
+
 /** Tracks the images that the agent pulled. Other images are removed only if they hold a damaged layer. */
 export class FetchedImages {
   readonly #engine: ImageEngine;
@@ -63,6 +80,8 @@ export class FetchedImages {
   readonly #setbacks = new Map<string, Setback>();
   /** The images whose pull has begun and has not succeeded. */
   readonly #unfinished = new Set<string>();
+  /** By image reference: the registry that has refused its last try because of a limit. */
+  readonly #limitedBy = new Map<string, string>();
   #reserved: Reserved = { wanted: new Map(), isAllKnown: false, kept: { needed: new Set(), spare: new Set() } };
   /** Most recently used last. */
   #images: readonly FetchedImage[] = [];
@@ -87,9 +106,26 @@ export class FetchedImages {
     this.#save = save;
   }
 
-  /** Restores the list that the previous agent process saved. */
-  restore(images: readonly FetchedImage[]): void {
+  /** Restores the lists that the previous agent process saved. */
+  restore(images: readonly FetchedImage[], unfit: readonly UnfitImage[]): void {
     this.#images = images;
+    const wait = { waitMs: 0, untilMs: this.#clock.monotonicMs() };
+    for (const { freeBytes, generation, image } of unfit) {
+      const error = pullFailure(image, "no space left on device");
+      this.#setbacks.set(image, { ...wait, error, generation, freeBytes });
+    }
+  }
+
+  get unfitImages(): UnfitImage[] {
+    return [...this.#setbacks].flatMap(([image, setback]) => {
+      const { freeBytes, generation } = setback;
+      return wasUnfit(setback) && freeBytes !== null && generation ? [{ image, generation, freeBytes }] : [];
+    }).slice(0, DEVICE_CONTAINERS_MAX);
+  }
+
+  /** The registry whose limit keeps one of these images from arriving. */
+  limitOn(images: readonly string[]): string | undefined {
+    return images.map((image) => this.#limitedBy.get(image)).find((registry) => registry !== undefined);
   }
 
   get images(): FetchedImage[] {
@@ -100,8 +136,10 @@ export class FetchedImages {
   reserve(reserved: Reserved): void {
     this.#reserved = reserved;
     for (const [image, { generation }] of this.#setbacks) {
-      if (reserved.wanted.get(image) !== generation) this.#setbacks.delete(image);
+      const isUnknown = !reserved.isAllKnown && !reserved.wanted.has(image);
+      if (!isUnknown && reserved.wanted.get(image) !== generation) this.#setbacks.delete(image);
     }
+    for (const image of this.#limitedBy.keys()) if (!reserved.wanted.has(image)) this.#limitedBy.delete(image);
     for (const image of this.#unfinished) if (!reserved.wanted.has(image)) this.#unfinished.delete(image);
     this.#reports.keep((image) => this.#unfinished.has(image));
   }
@@ -144,7 +182,10 @@ export class FetchedImages {
     try {
       await this.#pullIntact(image, signal);
       this.#unfinished.delete(image);
+      this.#limitedBy.delete(image);
     } catch (error) {
+      if (error instanceof RegistryLimitError && error.registry) this.#limitedBy.set(image, error.registry);
+      else if (!signal.aborted) this.#limitedBy.delete(image);
       this.#reports.failed(image);
       throw error;
     }
@@ -168,6 +209,7 @@ export class FetchedImages {
     if (last !== undefined && await this.#mustWait(last)) throw last.error;
     const options: PullOptions = {
       login: await this.#loginFor(image),
+      generation: this.#reserved.wanted.get(image),
       onProgress: (progress) => this.#reports.progressed(image, progress),
       isWanted: (other) => this.#isWanted(other),
       makeRoom: () => this.#removeUnneeded(false),
@@ -204,10 +246,10 @@ export class FetchedImages {
     return await this.#engine.freeBytes();
   }
 
-  async #mustWait({ error, freeBytes, untilMs }: Setback): Promise<boolean> {
-    if (isFleetError(error, "E_ENGINE_DISK_FULL") && await this.#makeRoom()) return false;
-    if (this.#clock.monotonicMs() >= untilMs) return false;
-    return freeBytes === null || (await this.#engine.freeBytes() ?? 0) < freeBytes + FULL_RETRY_FREED_BYTES;
+  async #mustWait(setback: Setback): Promise<boolean> {
+    const isFull = isFleetError(setback.error, "E_ENGINE_DISK_FULL");
+    if (isFull && await this.#makeRoom()) return false;
+    return !isOver(setback, this.#clock.monotonicMs(), isFull ? await this.#engine.freeBytes() : null);
   }
 
   /** Removes every unused image, or if there is none, the spare ones. @returns whether any has gone */

@@ -3,7 +3,7 @@ import { assertEquals } from "@std/assert";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { containerOf, entryOf, IMAGE } from "../../testing/samples/workload_samples.ts";
 import { UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../config.ts";
-import { engineError } from "../podman/engine_error.ts";
+import { DiskFullError, engineError, RegistryLimitError } from "../podman/engine_error.ts";
 import { WATCH_MS } from "./deployment_record.ts";
 
 const versionOf = (version: number) => `registry.example/app:${version}`;
@@ -179,7 +179,7 @@ Deno.test("an image that does not fit gives its layers back, and that space does
   });
 });
 
-Deno.test("an image that does not fit is downloaded again only hours apart, on a retry, or when space is freed", async () => {
+Deno.test("an image that does not fit is downloaded again only on a retry, or when more space is free", async () => {
   await WorkloadWorld.use(async (world) => {
     world.begin();
     await deploy(world, 1);
@@ -190,12 +190,48 @@ Deno.test("an image that does not fit is downloaded again only hours apart, on a
       return pullsOf(world, image);
     };
     world.desire([entryOf(1, [containerOf("app", { image })], 2)]);
-    assertEquals([await pullsAfter(59), await pullsAfter(110), await pullsAfter(30)], [1, 2, 3]);
+    assertEquals(await pullsAfter(10), 1);
+    // A little more space counts only once the wait is over.
+    world.engine.free += 2e6;
+    assertEquals([await pullsAfter(49), await pullsAfter(10), await pullsAfter(300)], [1, 2, 2]);
+    await world.end();
+    world.begin();
+    assertEquals(await pullsAfter(90), 2);
     assertEquals(world.life.view("web-1")?.error, `app: Cannot pull ${image}: no space left on device`);
     world.desire([entryOf(1, [containerOf("app", { image })], 3)]);
-    assertEquals(await pullsAfter(30), 4);
+    assertEquals(await pullsAfter(30), 3);
     limitDisk(world, 2);
     world.engine.free += 100e6;
-    assertEquals([await pullsAfter(6), world.life.view("web-1")?.phase], [5, "ready"]);
+    assertEquals([await pullsAfter(6), world.life.view("web-1")?.phase], [4, "ready"]);
+  });
+});
+
+Deno.test("an image that is refused before its download is checked again hours apart", async () => {
+  await WorkloadWorld.use(async (world) => {
+    const image = versionOf(1);
+    world.engine.registry.set(image, () => Promise.reject(new DiskFullError("Cannot pull: it needs more", 1)));
+    world.desire([entryOf(1, [containerOf("app", { image })], 1)]);
+    world.begin();
+    await world.clock.advance(170 * 60_000);
+    assertEquals(pullsOf(world, image), 2);
+  });
+});
+
+Deno.test("the status names a registry that limits pulls, for as long as that is why the image is missing", async () => {
+  await WorkloadWorld.use(async (world) => {
+    const limited = () => Promise.reject(new RegistryLimitError("Cannot pull: it limits pulls", "registry.example"));
+    const limitAfter = async (answer: Parameters<typeof world.engine.registry.set>[1]) => {
+      world.engine.registry.set(versionOf(2), answer);
+      await world.clock.advance(6 * 60_000);
+      return world.life.view("web-1")?.limitedBy;
+    };
+    world.begin();
+    await deploy(world, 1);
+    world.desire([entryOf(1, [containerOf("app", { image: versionOf(2) })], 2)]);
+    const seen = [];
+    for (const answer of [limited, { error: "manifest unknown" }, limited, "image"] as const) {
+      seen.push(await limitAfter(answer));
+    }
+    assertEquals(seen, ["registry.example", undefined, "registry.example", undefined]);
   });
 });

@@ -67,6 +67,16 @@ const fetchedImage = object({
 });
 export type FetchedImage = Decoded<typeof fetchedImage>;
 
+/** An image that Podman had no room to unpack. A restart or a reboot must not download it again. */
+const unfitImage = object({
+  image: text({ what: "an image", maxChars: IMAGE_MAX_CHARS }),
+  /** The deployment's generation. */
+  generation: integer(1),
+  /** What was free after the failure. */
+  freeBytes: integer(0),
+});
+export type UnfitImage = Decoded<typeof unfitImage>;
+
 /** An anonymous volume that a slot's containers have had. */
 export const keptVolume = object({
   /** The slot's key. */
@@ -207,6 +217,7 @@ export const keptWorkloads = object({
   refusals: list(keptRollback, DEVICE_CONTAINERS_MAX),
   /** Most recently used last. */
   images: list(fetchedImage, FETCHED_IMAGES_MAX),
+  unfitImages: optional(list(unfitImage, DEVICE_CONTAINERS_MAX)),
   volumes: optional(list(keptVolume, KEPT_VOLUMES_MAX)),
   endedJobs: optional(list(endedJob, DEVICE_CONTAINERS_MAX)),
   deployments: optional(deploymentRecords),

@@ -2,6 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { EXPIRED_START_BY } from "../../contracts/fleet_deployment.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
+import { RegistryLimitError } from "../podman/engine_error.ts";
 
 const NEW_IMAGE = "registry.example/app:2";
 const OLD = entryOf(1, [containerOf("app")]);
@@ -22,12 +23,14 @@ Deno.test("the next images are downloaded, also after a failure, while no contai
   WorkloadWorld.use(async (world) => {
     await install(world);
     const before = world.changes();
+    world.engine.registry.set(NEW_IMAGE, () => Promise.reject(new RegistryLimitError("Cannot pull", "r.example")));
     world.desire([{ ...OLD, next: NEXT }]);
     await world.until("the download fails", () => viewOf(world)?.download?.state === "failed");
+    assertEquals(viewOf(world)?.limitedBy, "r.example");
     world.engine.registry.set(NEW_IMAGE, "image");
     await world.until("the download is over", () => viewOf(world)?.download?.state === "done");
     assert(world.engine.images.has(NEW_IMAGE));
-    assertEquals([viewOf(world)?.phase, world.changes()], ["ready", before]);
+    assertEquals([viewOf(world)?.phase, viewOf(world)?.limitedBy, world.changes()], ["ready", undefined, before]);
   }));
 
 Deno.test("a change whose download ends after the window waits for the next one, also through a restart", () =>

@@ -31,7 +31,7 @@ import { ContainerSurvey } from "./container_survey.ts";
 import { DeliveredSecrets, type ReadDelivered } from "./delivered_secrets.ts";
 import { changesOf, DeploymentChanges, type Trial } from "./deployment_changes.ts";
 import { keptImages } from "./deployment_record.ts";
-import { awaitsHealth } from "./deployment_view.ts";
+import { awaitsHealth, missingImages } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type FormerIds, listOwn } from "./former_ids.ts";
 import { FullLayers } from "./full_layers.ts";
@@ -155,7 +155,7 @@ export class WorkloadLoop {
     this.#keptRestarts = restarts;
     this.#restarts.restore(restarts);
     this.#changes.restore(kept);
-    this.#images.restore(images);
+    this.#images.restore(images, kept.unfitImages ?? []);
     this.#volumes.restore(volumes);
     this.#survey.restore(endedJobs);
     this.#interrupted.restore(kept);
@@ -199,11 +199,13 @@ export class WorkloadLoop {
     return this.#saved = this.#saved.then(() => {
       const { endedJobs } = this.#survey;
       const volumes = this.#volumes.kept;
+      const { unfitImages } = this.#images;
       return this.#options.kept.write({
         schema: KEPT_WORKLOADS_SCHEMA,
         images: this.#images.images,
         ...this.#changes.kept,
         ...this.#interrupted.kept,
+        ...unfitImages.length > 0 && { unfitImages },
         ...volumes.length > 0 && { volumes },
         ...endedJobs.length > 0 && { endedJobs },
         ...this.#keptRestarts.length > 0 && { restarts: this.#keptRestarts },
@@ -516,10 +518,11 @@ export class WorkloadLoop {
     const withWindows = this.#requested.steadied(views).map((view) => {
       const [entry, change] = [desired.entries.get(view.deploymentId), plan.deployments.get(view.deploymentId)?.change];
       const isMissed = change !== undefined && !trials.has(view.deploymentId) && this.#isTooLate(desired, change);
-      return defined({
+      const shown = defined({
         ...isMissed ? missedView(view, entry?.startBy) : view,
         download: this.#prefetch.reportOn(entry),
       });
+      return defined({ ...shown, limitedBy: this.#images.limitOn(missingImages(shown, entry)) });
     });
     this.#options.statuses.show(withWindows, desired.whole);
   }

@@ -14,6 +14,7 @@ import { decodeEntry, type ImageGroup, type Listing, reportedValue } from "../fl
 /** Decoding a fleet's statuses in full would take longer. */
 const statusImages = object({
   name: optional(resourceName),
+  limitedBy: optional(reportedImage),
   containers: list(
     object({ image: optional(reportedImage), digest: optional(shortText), imageId: optional(shortText) }),
     DEPLOYMENT_CONTAINERS_MAX,
@@ -28,7 +29,8 @@ export async function readImageGroups(bus: Bus): Promise<Listing<ImageGroup[]>> 
     const images = reportedValue(decodeEntry(entry.deleted ? null : entry, statusImages, DEPLOYMENT_STATUS_MAX_BYTES));
     if (images === undefined) return void membersByKey.delete(entry.key);
     const content = JSON.stringify(images);
-    const group = groups.get(content) ?? { deployment: images.name, containers: images.containers, deviceIds: [] };
+    const { containers, limitedBy, name } = images;
+    const group = groups.get(content) ?? { deployment: name, containers, limitedBy, deviceIds: [] };
     groups.set(content, group);
     membersByKey.set(entry.key, group.deviceIds);
   });

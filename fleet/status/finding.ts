@@ -51,6 +51,7 @@ export const FINDING_CODES = [
   "AgentsBlocked",
   "ClocksWrong",
   "UpgradesStalled",
+  "RegistryLimits",
   "DeploymentStuck",
   "WindowProblem",
   "UpdaterPackageFailed",

@@ -69,7 +69,7 @@ export class FleetView {
   /** What a sample of the silent and crashing devices installed shortly before, by device. */
   recentChanges: ReadonlyMap<string, readonly DeviceChange[]> = new Map();
 
-  /** Findings about tags that stand for several images. They are cached, because finding them needs every status. */
+  /** Findings about images and registries. They are cached, because finding them needs every status. */
   imageFindings: readonly Finding[] = [];
 
   readonly counts = new FleetCounts();

@@ -1,6 +1,6 @@
 /**
- * Finds tags that stand for different images on devices of one architecture. That happens when someone pushes a tag again:
- * a device keeps the image that it has, and one that pulls later gets the new one.
+ * Finds registries that limit the pulls of devices, and tags that stand for different images on devices of one
+ * architecture.
  *
  * @module
  */
@@ -27,28 +27,60 @@ function canMove(image: string): boolean {
 }
 
 /** Whether it is worth reading every device's statuses. */
-export function mayImagesDiffer(deployments: Iterable<FleetDeployment>): boolean {
-  const tagged = [...deployments].filter(({ spec }) => spec.podmanV0.containers.some(({ image }) => canMove(image)));
+export function mayHaveImageFindings(deployments: Iterable<FleetDeployment>): boolean {
+  const all = [...deployments];
+  // A device that downloads ahead of its change window counts as pending, even if that download fails.
+  if (all.some(({ status }) => status?.failed || (status?.window && status.pending))) return true;
+  const tagged = all.filter(({ spec }) => spec.podmanV0.containers.some(({ image }) => canMove(image)));
   return tagged.reduce((sum, { status }) => sum + (status?.targets ?? 0), 0) > 1;
 }
 
-/** One finding for each tag, however many architectures it affects. */
-export function imageFindings(
-  groups: readonly ImageGroup[],
-  devices: ReadonlyMap<string, Device>,
-): Finding[] {
+export function imageFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<string, Device>): Finding[] {
+  return [...limitFindings(groups, devices), ...movedTagFindings(groups, devices)];
+}
+
+/** One finding for each registry. The status of a device that is offline may be long out of date, and is left out. */
+function limitFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<string, Device>): Finding[] {
+  const isOnline = (id: string) => devices.get(id)?.status?.liveness === "Online" && !devices.get(id)?.spec.retired;
+  return [...Map.groupBy(groups, ({ limitedBy }) => limitedBy)].flatMap(([registry, limited]): Finding[] => {
+    if (registry === undefined) return [];
+    const names = [...new Set(limited.flatMap(({ deviceIds }) => deviceIds))].filter(isOnline).sort();
+    if (names.length === 0) return [];
+    return [{
+      code: "RegistryLimits",
+      urgent: false,
+      subject: subjectOf(limited.filter(({ deviceIds }) => deviceIds.some(isOnline))),
+      what: `The registry ${registry} limits the pulls of ${counted(names.length, "device")}`,
+      why: [`It tells ${someNames(names)} to wait`],
+      since: undefined,
+      next:
+        "The devices wait as long as it asks, and then pull again. A login or a mirror at the site avoids the limit",
+      command: shell`fleetctl describe device ${names[0] ?? ""}`,
+    }];
+  });
+}
+
+function subjectOf(affected: readonly { readonly deployment: string | undefined }[]): string {
+  const [deployment, ...others] = new Set(affected.map((one) => one.deployment));
+  return deployment !== undefined && others.length === 0 ? `deployment/${deployment}` : "fleet";
+}
+
+/**
+ * One finding for each tag that someone has pushed again, however many architectures it affects. A device keeps the image
+ * that it has, and one that pulls later gets the new one.
+ */
+function movedTagFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<string, Device>): Finding[] {
   const uses = groups.flatMap((group) => usesIn(group, devices));
   return [...Map.groupBy(uses, ({ image }) => image)].flatMap(([image, ofTag]): Finding[] => {
     const variants = [...Map.groupBy(ofTag, ({ arch }) => arch).values()]
       .map((ofArch) => [...Map.groupBy(ofArch, ({ imageId }) => imageId).values()])
       .filter((ofArch) => ofArch.length > 1).flat().sort((a, b) => usersOf(b).size - usersOf(a).size);
     if (variants.length === 0) return [];
-    const [deployment, ...others] = new Set(variants.flat().map((use) => use.deployment));
     const more = variants.length - REASONS_SHOWN_MAX;
     return [{
       code: "ImagesDiffer",
       urgent: false,
-      subject: deployment !== undefined && others.length === 0 ? `deployment/${deployment}` : "fleet",
+      subject: subjectOf(variants.flat()),
       what: `The tag ${image} stands for different images on devices of one architecture`,
       why: [...variants.slice(0, REASONS_SHOWN_MAX).map(variantText), ...more > 0 ? [`and ${more} more`] : []],
       since: undefined,

@@ -22,7 +22,7 @@ import { lateFromMs } from "../tasks/history.ts";
 import { hasOperatorCapability, isUnseenReboot } from "../old_operator.ts";
 import { readChangesOfSample } from "./change_sample.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
-import { imageFindings, mayImagesDiffer } from "./image_findings.ts";
+import { imageFindings, mayHaveImageFindings } from "./image_findings.ts";
 import { DEPLOYMENT_STUCK_AFTER_MS } from "./obstacle_findings.ts";
 import { talliedDeployments } from "./rollout_findings.ts";
 import { RunTally } from "./run_tally.ts";
@@ -126,7 +126,7 @@ export async function readDeadlyRollouts(view: FleetView, fleet: FleetAccess): P
 }
 
 export async function readImages(view: FleetView, fleet: FleetAccess): Problem {
-  const groups = mayImagesDiffer(view.deployments.values()) ? await fleet.imageGroups() : undefined;
+  const groups = mayHaveImageFindings(view.deployments.values()) ? await fleet.imageGroups() : undefined;
   view.imageFindings = imageFindings(groups?.found ?? [], view.devices);
   return groups?.problem;
 }

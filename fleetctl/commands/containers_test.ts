@@ -96,6 +96,15 @@ pure("status notes a tag that stands for several images, but only within one arc
   );
 });
 
+pure("status names a registry that limits pulls, and the devices that wait for it", async () => {
+  const limited = { digit: "a", changes: { limitedBy: "docker.io" } };
+  assertNotMatch(await (await shop([{ digit: "a" }, { digit: "a" }]))("status"), /RegistryLimits/);
+  assertMatch(
+    await (await shop([limited, { digit: "a" }, limited]))("status"),
+    /deployment\/web: The registry docker.io limits the pulls of 2 devices \(RegistryLimits\)\n Why: It tells till-1, till-3 /,
+  );
+});
+
 pure("status and the devices of a release do not load whole deployment statuses", async () => {
   const fleet = await MemoryFleet.open();
   const counts = { targets: 2, ready: 2, failed: 0, pending: 0 };

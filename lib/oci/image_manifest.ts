@@ -34,6 +34,12 @@ export interface ImageManifest {
 
 const imageIndex = object({ manifests: list(ociIndexEntry, OCI_INDEX_MANIFESTS_MAX) });
 const imageManifest = object({ config: ociDescriptor, layers: list(ociDescriptor, OCI_LAYERS_MAX, 1) });
+/** Decodes an {@link ImageManifest} that a device has stored. */
+export const storedManifest: Decoder<ImageManifest> = object({
+  mediaType: text({ what: "a media type", maxChars: 256 }),
+  config: ociDescriptor,
+  layers: list(ociDescriptor, OCI_LAYERS_MAX, 1),
+});
 
 /** Decodes an image's configuration. `diff_ids` are the digests of its layers once they are decompressed. */
 export const imageConfig: Decoder<{ rootfs: { diff_ids: string[] } }> = object({

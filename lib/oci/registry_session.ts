@@ -37,7 +37,14 @@ export const OCI_REDIRECTS_MAX = 3;
 /** Maximum size of a token service's answer, in bytes. */
 export const OCI_TOKEN_ANSWER_MAX_BYTES = 64 * 1_024;
 
+/** The token or login that sessions for one repository share. It is used until the registry refuses it. */
+export interface KeptAuthorization {
+  header?: string | undefined;
+}
+
 interface RegistrySessionOptions {
+  /** Default one of its own. */
+  readonly authorization?: KeptAuthorization;
   /** Default anonymous. */
   readonly login?: RegistryLogin | undefined;
   /** Whether to follow blob redirects. Default true. */
@@ -75,7 +82,7 @@ export class RegistrySession {
   readonly #base: string;
   readonly #reference: Pick<OciReference, "host" | "repository">;
   readonly #options: RegistrySessionOptions;
-  #authorization: string | undefined;
+  readonly #authorization: KeptAuthorization;
 
   constructor(
     run: FetchRun,
@@ -86,13 +93,12 @@ export class RegistrySession {
     this.#base = `${options.insecure?.isPlainHttp ? "http" : "https"}://${reference.host}`;
     this.#reference = reference;
     this.#options = options;
+    this.#authorization = options.authorization ?? {};
   }
 
   /** The same session, with its token, under another run's deadline. */
   within(run: FetchRun): RegistrySession {
-    const session = new RegistrySession(run, this.#reference, this.#options);
-    session.#authorization = this.#authorization;
-    return session;
+    return new RegistrySession(run, this.#reference, { ...this.#options, authorization: this.#authorization });
   }
 
   get #isInsecure(): boolean {
@@ -215,6 +221,16 @@ export class RegistrySession {
   }
 
   /**
+   * Checks that the registry has a blob, without asking its storage. Registries do not count that as a pull.
+   *
+   * @throws {FleetError} `E_FETCH_*`
+   */
+  async requireBlob(digest: string): Promise<void> {
+    const { headers, status } = await this.request({ method: "HEAD", url: this.url(`blobs/${digest}`) }, 0);
+    if (status !== 200 && !REDIRECTS.has(status)) throw this.#statusError(status, headers);
+  }
+
+  /**
    * Requests a blob, following redirects to the registry's storage. The caller checks the status.
    *
    * @throws {FleetError} `E_FETCH_*`; `E_FETCH_REDIRECT` for a redirect that is not allowed
@@ -252,12 +268,14 @@ export class RegistrySession {
   }
 
   #authorized(request: ServerRequest): ServerRequest {
-    if (this.#authorization === undefined || !this.#isRegistry(request.url)) return request;
-    return { ...request, headers: { ...request.headers, authorization: this.#authorization } };
+    if (this.#authorization.header === undefined || !this.#isRegistry(request.url)) return request;
+    return { ...request, headers: { ...request.headers, authorization: this.#authorization.header } };
   }
 
   #statusError(status: number, headers: Headers) {
     if (status === 401 || status === 403) {
+      // Some registries refuse an expired token without a new challenge.
+      this.#authorization.header = undefined;
       const who = this.#options.login === undefined ? "anonymous access" : "this login";
       return fetchError(this.#run, "E_FETCH_LOGIN", `the registry refuses ${who} (status ${status})`, "policy");
     }
@@ -269,12 +287,12 @@ export class RegistrySession {
     const challenges = parseChallenges(headers.get("www-authenticate"));
     const bearer = challenges.find((challenge) => challenge.kind === "bearer");
     if (bearer !== undefined) {
-      this.#authorization = `Bearer ${await this.#token(bearer)}`;
+      this.#authorization.header = `Bearer ${await this.#token(bearer)}`;
       return true;
     }
     const basic = this.#basic();
-    if (basic === undefined || this.#authorization === basic || challenges.length === 0) return false;
-    this.#authorization = basic;
+    if (basic === undefined || this.#authorization.header === basic || challenges.length === 0) return false;
+    this.#authorization.header = basic;
     return true;
   }
 

@@ -1,6 +1,6 @@
 /** Pulls over a link that breaks, with a real Podman and a real registry. */
 import { assert, assertEquals, assertLess, assertRejects, assertStringIncludes } from "@std/assert";
-import { LostDownloadError } from "../../../agent/podman/engine_error.ts";
+import { LostDownloadError, RegistryLimitError } from "../../../agent/podman/engine_error.ts";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { PODMAN_METADATA_IDLE_MAX_MS } from "../../../agent/podman/podman_pull.ts";
 import type { PullOptions, PullProgress } from "../../../agent/podman/port.ts";
@@ -191,6 +191,28 @@ const STEPS: Readonly<Record<string, (world: World) => Promise<void>>> = {
     registry.intercept = () => undefined;
     assertEquals(await pull(), await engine.imageId(image));
     assertEquals(registry.requests.filter((request) => request.endsWith(sha256Hex(layer))).length, 1);
+  },
+
+  async "a limit that only Podman's final pull meets is obeyed, and the next try costs one pull"(world) {
+    const { downloads, registry, socket } = world.podman;
+    const clock = new SkippingClock();
+    const engine = new PodmanEngine(socket, { downloads: { ...downloads, clock } });
+    const image = registry.add("limited", await world.noise(0));
+    const pull = () => engine.pull(image, AbortSignal.timeout(60_000));
+    const reads = () => registry.requests.filter((request) => request.includes("/limited/manifests/")).length;
+    registry.intercept = ({ headers, url }) => {
+      if (!url.includes("/manifests/") || reads() === 1) return undefined;
+      const errors = [{ code: "TOOMANYREQUESTS", message: "wait" }];
+      // Podman would sleep between its own retries.
+      const waitS = headers.get("user-agent") === "harmony-fleet-agent" ? "600" : "0";
+      return Response.json({ errors }, { status: 429, headers: { "retry-after": waitS } });
+    };
+    await assertRejects(pull, RegistryLimitError, "asks to wait 600 s");
+    registry.intercept = () => undefined;
+    const before = reads();
+    await assertRejects(pull, RegistryLimitError);
+    clock.skip(600_000);
+    assertEquals([await pull(), reads()], [await engine.imageId(image), before + 1]);
   },
 
   async "layers come through the device's proxy"(world) {

@@ -1,0 +1,52 @@
+/**
+ * Decides what becomes of a pull that gets nowhere: when its tag is read again, and when Podman gets a try. Podman may
+ * have a route to the registry that the agent lacks, but it starts every layer from its first byte.
+ *
+ * @module
+ */
+import type { PullRecord } from "./download_folder.ts";
+
+/** How long a pull may get nowhere before the agent doubts its stored manifest and its own route, in ms. */
+export const PULL_DOUBT_MS = 60 * 60_000;
+/** The pause after Podman's first try at a registry that sends no blobs, in ms. It grows fourfold with each try. */
+export const PODMAN_RETRY_MIN_MS = 60_000;
+
+/**
+ * Whether to read an image's tag again although its manifest is stored.
+ *
+ * @param idleMs Time since the last byte of a layer, or the last read of the tag
+ */
+export function isManifestStale(
+  record: Pick<PullRecord, "generation" | "isUnpacked">,
+  generation: number | undefined,
+  idleMs: number,
+): boolean {
+  // Only Podman's pull is left, which reads the tag itself. Under a limit, it must get the next pull that comes free.
+  if (record.isUnpacked) return false;
+  return record.generation !== generation || idleMs >= PULL_DOUBT_MS;
+}
+
+/** A try that the link or a server has interrupted. */
+export interface Interruption {
+  /** Whether the agent has ever read this image's manifest. */
+  readonly isReached: boolean;
+  /** Whether part of a layer has arrived, which Podman would download again. */
+  readonly hasLayerBytes: boolean;
+  /** How often in a row the registry has just answered, and has then failed to send a blob. */
+  readonly answeredTries: number;
+  /** Since the first interruption without progress, or since Podman's last try. */
+  readonly outageMs: number;
+  /** Podman's tries since the last progress. */
+  readonly podmanTries: number;
+}
+
+export function afterInterruption(facts: Interruption): "try-again" | "ask-podman" | "report" {
+  const { answeredTries, hasLayerBytes, isReached, outageMs, podmanTries } = facts;
+  if (!isReached || outageMs >= PULL_DOUBT_MS) return "ask-podman";
+  if (hasLayerBytes || answeredTries === 0) return "report";
+  // Blobs often come from another host, which perhaps only Podman can reach or trusts. A firewall may also block that
+  // host for both, and then each of Podman's tries costs several pulls.
+  if (podmanTries > 0 && outageMs < PODMAN_RETRY_MIN_MS * 4 ** (podmanTries - 1)) return "report";
+  // The link may have failed just after the registry's answer, and a second try shows that.
+  return answeredTries === 1 ? "try-again" : "ask-podman";
+}
