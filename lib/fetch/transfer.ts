@@ -12,7 +12,6 @@ import { IdleLimit } from "../deadline.ts";
 import { DIGEST_CHUNK_BYTES } from "../durable/file_system.ts";
 import {
   bodyError,
-  BusyError,
   encodingError,
   fetchError,
   type FetchSubject,
@@ -20,7 +19,7 @@ import {
   pageError,
   statusError,
 } from "../http/fetch_error.ts";
-import { type FetchRun, pauseBeforeRetry } from "../http/fetch_run.ts";
+import { FETCH_RESUMES_MAX, type FetchRun, pauseBeforeRetry } from "../http/fetch_run.ts";
 import { encodingOf, isPage } from "../http/request.ts";
 import { cancelOnAbort } from "../http/response_body.ts";
 
@@ -57,6 +56,8 @@ interface Transfer extends FetchSubject {
   offsetBytes: number;
   /** Whether the bytes come from more than one response, counting earlier fetches. */
   isPieced: boolean;
+  /** How many {@link POSSIBLE_REFUSALS} have come since the last usable response. */
+  serverErrors: number;
 }
 
 /**
@@ -68,12 +69,12 @@ interface Transfer extends FetchSubject {
 export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Array, void, void> {
   const { run, offsetBytes, isWhole, progressMinBytes = FETCH_PROGRESS_MIN_BYTES } = source;
   const { shownUrl, action = "fetch" } = run;
-  const state: Transfer = { source, shownUrl, action, offsetBytes, isPieced: offsetBytes > 0 };
+  const state: Transfer = { source, shownUrl, action, offsetBytes, isPieced: offsetBytes > 0, serverErrors: 0 };
   for (let fruitless = 0;;) {
     const before = state.offsetBytes;
     let encoding: string | undefined;
     try {
-      encoding = yield* transferOnce(state, fruitless >= run.resumesMax);
+      encoding = yield* transferOnce(state);
     } catch (error) {
       if (state.offsetBytes > before && isWhole?.() === true) return;
       fruitless = state.offsetBytes - before >= progressMinBytes ? 0 : fruitless + 1;
@@ -151,13 +152,9 @@ class WatchedBody {
 
 /**
  * Requests the remainder, or the whole artifact if the server refuses the range. A few hosts refuse with a server error,
- * which only the last try takes for a refusal. A host that is down then fails the request for the whole too.
+ * so a long run of those is tested once as a refusal. A host that is down fails the request for the whole too.
  */
-async function openBody(
-  state: Transfer,
-  connection: AbortController,
-  isLastTry: boolean,
-): Promise<[Response, BodyPlan]> {
+async function openBody(state: Transfer, connection: AbortController): Promise<[Response, BodyPlan]> {
   const { source: { maxBytes, send, isSlice }, offsetBytes } = state;
   if (isSlice) {
     const response = await send({ range: `bytes=${offsetBytes}-${maxBytes - 1}` }, connection);
@@ -166,9 +163,11 @@ async function openBody(
   for (let isRange = offsetBytes > 0;; isRange = false) {
     const response = await send(isRange ? { range: `bytes=${offsetBytes}-` } : {}, connection);
     try {
-      return [response, planBody({ ...state, maxBytes, isRange }, response.status, response.headers)];
+      const plan = planBody({ ...state, maxBytes, isRange }, response.status, response.headers);
+      state.serverErrors = 0;
+      return [response, plan];
     } catch (error) {
-      const isLasting = isLastTry && response.status >= 500 && !(error instanceof BusyError);
+      const isLasting = POSSIBLE_REFUSALS.has(response.status) && state.serverErrors++ === FETCH_RESUMES_MAX;
       if (!isRange || !(isLasting || isFleetError(error, "E_FETCH_RANGE"))) throw error;
       await response.body?.cancel();
     }
@@ -180,17 +179,14 @@ async function openBody(
  *
  * @returns the declared content encoding, if any
  */
-async function* transferOnce(
-  state: Transfer,
-  isLastTry: boolean,
-): AsyncGenerator<Uint8Array, string | undefined, void> {
+async function* transferOnce(state: Transfer): AsyncGenerator<Uint8Array, string | undefined, void> {
   const { run: { signal, clock, stallTimeoutMs }, isWhole } = state.source;
   const before = state.offsetBytes;
   signal.throwIfAborted();
   const connection = new AbortController();
   using _ = onAbort(signal, () => connection.abort(signal.reason));
   try {
-    const [response, plan] = await openBody(state, connection, isLastTry);
+    const [response, plan] = await openBody(state, connection);
     let endBytes = 0;
     if (response.body !== null) {
       const stalled = fetchError(state, "E_FETCH_TIMEOUT", `no data within ${stallTimeoutMs} ms`, "environment");
@@ -300,6 +296,8 @@ export interface BodyPlan {
   readonly isPage: boolean;
 }
 
+/** The server errors with which some hosts and gateways answer every range. */
+const POSSIBLE_REFUSALS: ReadonlySet<number> = new Set([500, 501, 502]);
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
 
 /** Undefined for a missing or malformed length. */
