@@ -147,7 +147,8 @@ pure("a deployment status validates every field", () => {
   };
   const containers = [{ name: "app", state: "failed", reason: "ImageUnavailable", restarts: 1, pull, ...running }];
   const windowed = { missed: CLOSES_AT, download: { version: "0123456789ab", state: "failed", error: "not found" } };
-  assertStrictDecoder(deploymentStatus, { ...deploymentFailed, ...windowed, values: "0123456789ab", containers });
+  const whole = { ...deploymentFailed, ...windowed, values: "0123456789ab", limitedBy: "registry.example", containers };
+  assertStrictDecoder(deploymentStatus, whole);
   for (const phase of DEPLOYMENT_PHASES) deploymentStatus({ ...deploymentFailed, phase }, "");
   for (const reason of DEPLOYMENT_REASONS) deploymentStatus({ ...deploymentFailed, reason }, "");
   for (const state of CONTAINER_STATES) {
