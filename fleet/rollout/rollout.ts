@@ -13,7 +13,8 @@ import { holdRule, nextHold, type Problem } from "./holds.ts";
 import { followPlaces, stillSoaking, type WaveFacts, waveStatus } from "./places.ts";
 import { assignSlots } from "./slots.ts";
 import { nextPhase } from "./transitions.ts";
-import { advanceWaves, excuseLosses, waveProblem } from "./waves.ts";
+import { waveProblem } from "./wave_holds.ts";
+import { advanceWaves, excuseLosses } from "./waves.ts";
 
 export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): boolean {
   return record.releaseUid === uid && record.identity === identity;

@@ -17,7 +17,6 @@ import {
 } from "../../testing/samples/rollout_samples.ts";
 import type { RolloutFacts } from "./change.ts";
 import { HOLD_RULES } from "./holds.ts";
-import { newCohort } from "./places.ts";
 import { nextPhase, OBSERVATION_MS, type Phase, TRANSITIONS } from "./transitions.ts";
 
 /** The type makes sure that none is missing. */

@@ -1,0 +1,73 @@
+/**
+ * The holds that a wave raises: `WaveFailed` and `WaveStuck`.
+ *
+ * @module
+ */
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { someNames } from "../display/format.ts";
+import { placesOf } from "./gate.ts";
+import { BRAKE_FAILURES_MIN } from "./groups.ts";
+import type { Problem } from "./holds.ts";
+import { isIdle, type WaveFacts } from "./places.ts";
+import { isTrying } from "./target.ts";
+import {
+  areAtMost,
+  having,
+  LOST_ONE_IN,
+  lostIn,
+  type Place,
+  roomIn,
+  SLOW_ONE_IN,
+  type Wave,
+  wavesOf,
+} from "./wave_state.ts";
+
+/** Why a wave cannot widen, or has not survived its soak. */
+export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | undefined {
+  for (const wave of wavesOf(record, facts)) {
+    const isAwaited = wave.waiting.some(([, { isOnline }]) => isOnline);
+    const problem = restartsIn(wave, record) ?? (isAwaited ? blockageIn(wave) : totalFailureIn(wave, facts));
+    if (problem !== undefined) return problem;
+  }
+  return undefined;
+}
+
+/** This applies even if no device waits. Otherwise any change would succeed in a fleet that fits into one wave. */
+function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
+  const restarted = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");
+  const areFew = restarted.length - wave.excused < BRAKE_FAILURES_MIN && areAtMost(wave, restarted.length, LOST_ONE_IN);
+  if (areFew || phase === "Succeeded") return undefined;
+  return problemIn(wave, "WaveFailed", restarted, "restarted during the soak");
+}
+
+/** Why a full wave keeps online devices waiting, unless it can still pass. */
+function blockageIn(wave: Wave): Problem | undefined {
+  if (roomIn(wave) > 0) return undefined;
+  const failed = having(wave, "failed");
+  if (!areAtMost(wave, failed.length, LOST_ONE_IN)) return problemIn(wave, "WaveFailed", failed, "failed or restarted");
+  const stuck = having(wave, "late", "gone");
+  const late = having(wave, "late").length;
+  const mayPass = areAtMost(wave, late + lostIn(wave).length, late > 0 ? SLOW_ONE_IN : LOST_ONE_IN);
+  if (mayPass || stuck.length === 0) return undefined;
+  return problemIn(wave, "WaveStuck", stuck, "have made no progress for an hour");
+}
+
+/** Finds a wave in which every device that could try the change has failed, even if those devices were failing before. */
+function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
+  const tried = [...wave.places, ...wave.spared].filter(({ role, target }) =>
+    role === "passed" || !isIdle(target, facts)
+  );
+  const haveAllFailed = tried.every(({ role, target }) => role === "failed" && target?.stage === "failed");
+  if (!haveAllFailed || tried.length - wave.excused < BRAKE_FAILURES_MIN) return undefined;
+  // A few devices of one architecture that cannot run the change must not hold the other architectures.
+  const goesOnElsewhere = facts.targets.values().some((target) => target.stage === "done" || isTrying(target));
+  return wave.refusesFailing || !goesOnElsewhere ? problemIn(wave, "WaveFailed", tried, "failed") : undefined;
+}
+
+function problemIn(wave: Wave, reason: Problem["reason"], places: readonly Place[], what: string): Problem {
+  const devices = places.map(({ id }) => id);
+  const names = wave.cohorts.filter((cohort) => placesOf(cohort).length > 0).map(({ name }) => name).join(" and ");
+  const size = new Set([...wave.places, ...places]).size;
+  const where = `${size} devices in wave ${wave.number} of ${names}`;
+  return { reason, message: `${devices.length} of ${where} ${what} (${someNames(devices)})`, devices };
+}

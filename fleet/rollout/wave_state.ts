@@ -1,0 +1,155 @@
+/**
+ * How each wave stands at this moment: who has a place in it, how those devices are doing, and who waits for a place.
+ *
+ * @module
+ */
+import type { Cohort, RolloutRecord } from "../../contracts/rollout.ts";
+import { WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
+import { isLate, type Result } from "./attempt.ts";
+import { isTurnOf, placesOf } from "./gate.ts";
+import { isHoldInherited } from "./migration.ts";
+import { attemptIn, type WaveFacts } from "./places.ts";
+import type { Member } from "./sample.ts";
+import { isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
+
+/** A wave widens without waiting for one in this many of its devices. Some are always slow. */
+export const SLOW_ONE_IN = 5;
+/** It widens although one in this many is lost. If the change is to blame, the analysis acts sooner. */
+export const LOST_ONE_IN = 2;
+
+/**
+ * What a device means to its wave.
+ *
+ * * `busy`: it is online and at work. After an hour without progress it is `late`.
+ * * `paused`: it is offline, or fails in an outage. After an hour, not counting its usual hours, it is `gone`.
+ * * `failed`: its attempt has ended without a pass, for any reason.
+ */
+type Role = "passed" | "busy" | "late" | "paused" | "gone" | "failed";
+
+export interface Place {
+  readonly id: string;
+  readonly target: Target | undefined;
+  readonly result: Result;
+  readonly role: Role;
+}
+
+/** The cohorts whose places count together, as they stand now. */
+export interface Wave {
+  readonly cohorts: readonly Cohort[];
+  readonly number: number;
+  readonly size: number;
+  readonly places: readonly Place[];
+  /** The devices whose attempts say nothing about the change. Other devices get their places. */
+  readonly spared: readonly Place[];
+  /** How many of its devices a person has accepted as lost. */
+  readonly excused: number;
+  /** The devices whose turn it would be if they had a place. */
+  readonly waiting: readonly Member[];
+  /** Whether failing devices would wait too, if the change had worked anywhere. */
+  readonly refusesFailing: boolean;
+}
+
+/** The waves that have a limit. The last wave has none, and lists no devices. */
+export function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
+  const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];
+  const architecture = ({ name }: Cohort) => name.split(" ")[0];
+  // A device that has never reported may turn out to have any architecture.
+  const shareFirstWave = (a: Cohort, b: Cohort) =>
+    a.wave === 1 && b.wave === 1 &&
+    (architecture(a) === architecture(b) || architecture(a) === UNKNOWN_ARCHITECTURE);
+  const pools = limited.map((cohort) => limited.filter((other) => other === cohort || shareFirstWave(cohort, other)));
+  const distinct = new Map(pools.map((pool) => [pool.map(({ name }) => name).join(), pool]));
+  return [...distinct.values()].map((pool) => waveOf(pool, record, facts));
+}
+
+function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFacts): Wave {
+  const { size = 0, wave: number = 1 } = cohorts[0] ?? {};
+  const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
+  const excused = cohorts.reduce((sum, { excused = 0 }) => sum + excused, 0);
+  const hasPass = all.some(({ role }) => role === "passed");
+  // If no device gets the change to run, or too many do not, the cause may well be the change.
+  const spared = sparedAmong(all, record, hasPass && !isHoldInherited(record) ? size : 0);
+
+  const listed = new Set(record.cohorts?.flatMap(placesOf));
+  const names = cohorts.map(({ name }) => name);
+  const needsPlace = ([id, target]: Member) =>
+    target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
+    !listed.has(id) && isTurnOf(record, id, target.skipsCanaries);
+  const candidates = facts.targets.entries().filter(needsPlace).toArray();
+  // An impaired device may start by itself later, so only a few may be left with a change that has worked nowhere.
+  const takesImpaired = hasPass || all.length - excused < size;
+  return {
+    cohorts,
+    number,
+    size,
+    places: all.filter((place) => !spared.has(place)),
+    spared: [...spared],
+    excused,
+    waiting: takesImpaired ? candidates : candidates.filter(([, target]) => !isImpaired(target)),
+    refusesFailing: !takesImpaired && candidates.some(([, { isOnline, prior }]) => isOnline && prior === "failing"),
+  };
+}
+
+/** @param healthyMax How many may be spared that were not impaired before */
+function sparedAmong(places: readonly Place[], { phase }: RolloutRecord, healthyMax: number): Set<Place> {
+  // After success, many new devices are switched off for shipping as soon as they are ready.
+  const isShipped = ({ result, target }: Place) =>
+    phase === "Succeeded" && result !== "passed" && target?.stage === "done" && !target.isOnline;
+  const { impaired = [], healthy = [] } = Object.groupBy(
+    places.filter((place) => place.result === "inconclusive" || isShipped(place)),
+    ({ target }) => target !== undefined && isImpaired(target) ? "impaired" : "healthy",
+  );
+  return new Set([...impaired, ...healthy.slice(0, healthyMax)]);
+}
+
+export function judgePlaces(cohort: Cohort, facts: WaveFacts): Place[] {
+  const { leaving = [], offered, started, succeeded } = cohort;
+  const placeOf = (id: string, result: Result): Place => {
+    const target = facts.targets.get(id);
+    return { id, target, result, role: roleOf(result, target, facts.nowMs) };
+  };
+  return [
+    ...succeeded.map((id) => placeOf(id, "passed")),
+    ...started.map((id) => placeOf(id, attemptIn(cohort, id, facts).result)),
+    ...offered.map((id) => placeOf(id, "underWay")),
+    ...leaving.map((id) => placeOf(id, "paused")),
+  ];
+}
+
+function roleOf(result: Result, target: Target | undefined, nowMs: number): Role {
+  if (result === "passed") return "passed";
+  const hasWaitedLong = target !== undefined && isLate(target, nowMs);
+  if (result === "underWay") return hasWaitedLong && target.isOnline ? "late" : "busy";
+  // A device that has restarted and then fallen silent may be in an outage like any other silent device.
+  if (result === "paused" || (result === "restarted" && !target?.isOnline)) return hasWaitedLong ? "gone" : "paused";
+  return "failed";
+}
+
+export function having({ places }: Wave, ...roles: Role[]): Place[] {
+  return places.filter(({ role }) => roles.includes(role));
+}
+
+/** How many places are free. The record lists the spared devices too, and has only so much room. */
+export function roomIn({ places, size, spared }: Wave): number {
+  return Math.min(size, WAVE_SIZE_MAX - spared.length) - places.length;
+}
+
+/** Whether that many devices, less those that a person has accepted, are at most one in `oneIn` of the wave. */
+export function areAtMost({ excused, places }: Wave, devices: number, oneIn: number): boolean {
+  return (devices - excused) * oneIn <= places.length;
+}
+
+/**
+ * The devices from which the wave expects no pass. A few paused devices are among them. If there are more, the wave
+ * waits, because an outage may hide that the change took them down.
+ */
+export function lostIn(wave: Wave): Place[] {
+  const areFew = areAtMost(wave, having(wave, "paused").length, SLOW_ONE_IN);
+  return areFew ? having(wave, "failed", "gone", "paused") : having(wave, "failed", "gone");
+}
+
+/** Four in five of its devices have passed, or half have and the others are lost. */
+export function hasPassed(wave: Wave): boolean {
+  const unfinished = wave.places.length - having(wave, "passed").length;
+  return areAtMost(wave, unfinished, lostIn(wave).length === unfinished ? LOST_ONE_IN : SLOW_ONE_IN);
+}
