@@ -1,5 +1,13 @@
 /**
- * Makes a device's entry from the gates of its workload and its values.
+ * Makes a device's entry. It is the device's *turn* in a rollout if the record lets it start (`gateOf`). The first of
+ * these *moves* that applies gives the entry:
+ *
+ * 1. `takeBack` withdraws a change from an offline device that has lost its turn.
+ * 2. `presentWorkload` sends the spec's workload on the device's turn.
+ * 3. `stableWorkload` sends the newest stable workload to a device that waits with an older one, or with none.
+ * 4. `latestValues` sends edited secrets and labels on the device's turn.
+ * 5. `stableValues` sends the values that have become stable to a device that still lacks them.
+ * 6. `presentSettings` updates what restarts nothing.
  *
  * A device moves only forward: to the present workload or the latest values when its turn comes, and until then to the
  * stable ones. It keeps a change that another has overtaken, because the stable workload may not read the data that
@@ -8,31 +16,17 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import {
-  type DeviceEntry,
-  type EntryContent,
-  RAN_WELL_MAX,
-  type StagedEntry,
-  type Suspect,
-} from "../../contracts/deployment_rollout.ts";
+import { type EntryContent, RAN_WELL_MAX, type StagedEntry } from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, entrySchemaOf } from "../../contracts/fleet_deployment.ts";
-import { type DeviceValues, VALUES_ENTRY_SCHEMA, valuesDigest } from "../../contracts/secrets.ts";
+import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
+import { type Blame, blameOf, isSuspectUnproven, nextBlame, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
-import {
-  canTakeBack,
-  type DeploymentStanding,
-  isFailing,
-  isSuspectUnproven,
-  isUntaken,
-  ranWell,
-  standingOf,
-  suspectOf,
-} from "./standing.ts";
+import { canTakeBack, type DeploymentStanding, isUntaken, ranWell, standingOf } from "./standing.ts";
 import { valuesFor, valuesWith } from "./values.ts";
 
 type Turn = "open" | "closed" | "undecided";
@@ -41,7 +35,7 @@ type Turn = "open" | "closed" | "undecided";
 export interface Assignment {
   readonly put?: StagedEntry;
   readonly withdraw?: true;
-  /** What a record must still say for this to be right. */
+  /** What a record must still say for this to be right. The operator checks that before it writes. */
   readonly reliesOn?: readonly [Part, Turn];
 }
 
@@ -192,25 +186,6 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   // If a failing device gets a stable version and still fails, the fault is the device's.
   const isCleared = blame.suspect === "version" && blame.wasFailing && isStableVersion(deployment, document.version);
   return withPast(deployment, view, next, isCleared ? { ...blame, suspect: "device" } : blame);
-}
-
-/** What an entry says about whose fault a failure would be. */
-interface Blame {
-  readonly suspect?: Suspect;
-  readonly wasFailing?: boolean | undefined;
-}
-
-function blameOf(deployment: StagedDeployment, entry: DeviceEntry): Blame {
-  return { suspect: suspectOf(deployment, entry), wasFailing: entry.wasFailing };
-}
-
-/** A device that is well gets the changed part as its suspect. A failing device keeps a suspect that is not stable. */
-function nextBlame(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Blame {
-  if (view.entry === undefined || !isFailing(deployment, view)) return { suspect: changed };
-  return {
-    suspect: isSuspectUnproven(deployment, view) ? suspectOf(deployment, view.entry) : "device",
-    wasFailing: true,
-  };
 }
 
 /** Leaves out what is the default, so that the devices of a fleet without secrets get the same bytes. */

@@ -8,15 +8,14 @@
  * |---|---|
  * | answered | the device's report is about its workload and its values |
  * | untaken | it is not answered, and the device has been offline since before it was written |
- * | unproven | the part that is asked about is not stable |
- * | failing | its containers have failed, or did so under the entry before and have not been ready since |
+ * | ready, failed | it is answered, and the report says so |
+ * | pending | it is neither ready nor failed |
  *
- * An entry's *suspect* is the part that changed last while the device was well. It is `device` if the device was failing
- * on something stable.
+ * `blame.ts` says whose fault a failure is.
  *
  * @module
  */
-import type { DeviceEntry, EntryContent, Suspect } from "../../contracts/deployment_rollout.ts";
+import type { EntryContent } from "../../contracts/deployment_rollout.ts";
 import { whyUnfit } from "../../contracts/device_fitness.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
@@ -25,9 +24,9 @@ import { joined } from "../display/format.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { cohortName, type PriorState, silenceOf, type Target } from "../rollout/target.ts";
-import { isStable } from "../rollout/transitions.ts";
 import { sameJson } from "../same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
+import { faultOf, isFailing, isSuspectUnproven, isUnproven, suspectOf } from "./blame.ts";
 import { reportedEntry } from "./entries.ts";
 import { isUnhealthy } from "./health.ts";
 import { areValuesHeld } from "./migration.ts";
@@ -39,7 +38,6 @@ import {
   hasAnswered,
   hasCrashed,
   hasWorkload,
-  isBroken,
   type Report,
   reportedVersion,
   valuesMayFix,
@@ -198,14 +196,6 @@ function tookAt(deployment: StagedDeployment, { entry, report }: WorkloadView, p
   return isLongAgo ? 0 : changedAtMs(entry, report);
 }
 
-/** A failure to start belongs to the suspect. A crash can come long after its cause, so it counts against both parts. */
-function faultOf(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part): Target["fault"] {
-  if (entry === undefined || !isBroken(report)) return "device";
-  const suspect = suspectOf(deployment, entry);
-  if (!hasCrashed(report)) return suspect === part ? "change" : "device";
-  return suspect === part || (suspect !== "device" && !entry.wasFailing) ? "crash" : "device";
-}
-
 function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {
   const { device: { status }, entry, unknown } = view;
   // A device that has stayed on a workload while the spec went away and back has run it before this rollout.
@@ -221,32 +211,6 @@ function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, is
   if (isOwn) return suspect === "device" ? "failing" : "healthy";
   if (isFailing(deployment, view)) return suspect === part && isUnproven(deployment, view, part) ? "broken" : "failing";
   return isUnproven(deployment, view, part) ? "unproven" : "healthy";
-}
-
-export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Suspect {
-  return entry.suspect ?? (isInRound(deployment, entry) ? "values" : "version");
-}
-
-/** A device that was failing before counts as such until it has been ready, or has lost its entry and so its containers. */
-export function isFailing(deployment: StagedDeployment, { entry, report, unknown }: WorkloadView): boolean {
-  if (entry === undefined) return unknown !== undefined && isBroken(report);
-  return isBroken(report) || (suspectOf(deployment, entry) === "device" && report?.phase !== "ready");
-}
-
-function isUnproven(deployment: StagedDeployment, { entry, unknown }: WorkloadView, suspect: Suspect): boolean {
-  if (entry === undefined || suspect === "device") return false;
-  if (suspect === "version") return !isStableVersion(deployment, entry.version);
-  return unknown === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
-}
-
-/** Whether a failure on the device would be that of a change which is not stable. */
-export function isSuspectUnproven(deployment: StagedDeployment, view: WorkloadView): boolean {
-  return view.entry !== undefined && isUnproven(deployment, view, suspectOf(deployment, view.entry));
-}
-
-/** Whether a change that is not stable has broken the device's containers. Such a device needs its fix at once. */
-export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadView): boolean {
-  return isFailing(deployment, view) && isSuspectUnproven(deployment, view);
 }
 
 export function contentName(version: string, values: string | undefined): string {

@@ -10,17 +10,11 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { EXPIRED_START_BY, type FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
+import { isBrokenByChange, suspectOf } from "../deployments/blame.ts";
 import { recover } from "../deployments/recovery.ts";
 import { isBroken, type Report, reportedVersion } from "../deployments/reports.ts";
 import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
-import {
-  contentName,
-  type DeploymentStanding,
-  isBrokenByChange,
-  ranWell,
-  standingOf,
-  suspectOf,
-} from "../deployments/standing.ts";
+import { contentName, type DeploymentStanding, ranWell, standingOf } from "../deployments/standing.ts";
 import { valuesFor, valuesWith } from "../deployments/values.ts";
 import { wasAbsentDuring } from "../devices/absences.ts";
 import { cohortName, isCanary, SITE_LABEL, type Target } from "../rollout/target.ts";

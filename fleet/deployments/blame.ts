@@ -1,0 +1,69 @@
+/**
+ * Whose fault it is if a device's containers fail: the workload's, its values', or the device's own.
+ *
+ * Each entry names a *suspect*. That is the part that changed last while the device was well, or `device` if the device
+ * was failing on something stable. The operator decides this when it writes the entry, because the device's next report
+ * no longer says how it was before.
+ *
+ * @module
+ */
+import type { DeviceEntry, Suspect } from "../../contracts/deployment_rollout.ts";
+import type { Target } from "../rollout/target.ts";
+import { isStable } from "../rollout/transitions.ts";
+import { hasCrashed, isBroken } from "./reports.ts";
+import { isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import { isInRound } from "./values.ts";
+
+export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Suspect {
+  return entry.suspect ?? (isInRound(deployment, entry) ? "values" : "version");
+}
+
+/** A device that was failing before counts as such until it has been ready, or has lost its entry and so its containers. */
+export function isFailing(deployment: StagedDeployment, { entry, report, unknown }: WorkloadView): boolean {
+  if (entry === undefined) return unknown !== undefined && isBroken(report);
+  return isBroken(report) || (suspectOf(deployment, entry) === "device" && report?.phase !== "ready");
+}
+
+/** Whether the part of the device's entry is not stable. */
+export function isUnproven(deployment: StagedDeployment, { entry, unknown }: WorkloadView, suspect: Suspect): boolean {
+  if (entry === undefined || suspect === "device") return false;
+  if (suspect === "version") return !isStableVersion(deployment, entry.version);
+  return unknown === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
+}
+
+/** Whether a failure on the device would be that of a change which is not stable. */
+export function isSuspectUnproven(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return view.entry !== undefined && isUnproven(deployment, view, suspectOf(deployment, view.entry));
+}
+
+/** Whether a change that is not stable has broken the device's containers. Such a device needs its fix at once. */
+export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return isFailing(deployment, view) && isSuspectUnproven(deployment, view);
+}
+
+/** What an entry says about whose fault a failure would be. */
+export interface Blame {
+  readonly suspect?: Suspect;
+  readonly wasFailing?: boolean | undefined;
+}
+
+export function blameOf(deployment: StagedDeployment, entry: DeviceEntry): Blame {
+  return { suspect: suspectOf(deployment, entry), wasFailing: entry.wasFailing };
+}
+
+/** A device that is well gets the changed part as its suspect. A failing device keeps a suspect that is not stable. */
+export function nextBlame(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Blame {
+  if (view.entry === undefined || !isFailing(deployment, view)) return { suspect: changed };
+  return {
+    suspect: isSuspectUnproven(deployment, view) ? suspectOf(deployment, view.entry) : "device",
+    wasFailing: true,
+  };
+}
+
+/** A failure to start belongs to the suspect. A crash can come long after its cause, so it counts against both parts. */
+export function faultOf(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part): Target["fault"] {
+  if (entry === undefined || !isBroken(report)) return "device";
+  const suspect = suspectOf(deployment, entry);
+  if (!hasCrashed(report)) return suspect === part ? "change" : "device";
+  return suspect === part || (suspect !== "device" && !entry.wasFailing) ? "crash" : "device";
+}
