@@ -1,0 +1,68 @@
+import { assertEquals } from "@std/assert";
+import { BUILDS, type Flaw, type Kind, specOf } from "./changes.ts";
+import { World } from "./world.ts";
+
+const HOUR_MS = 3_600_000;
+
+/** Four shops of four tills, which have run a release and a workload for a day. */
+async function shops(): Promise<World> {
+  const world = new World(100);
+  for (let index = 0; index < 16; index++) {
+    await world.add(`till-${index}`, { build: BUILDS[0], isOld: false, installS: 10, site: `shop-${index % 4}` });
+  }
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  for (const kind of ["release", "deployment"] as const) await change(world, kind, 1);
+  await world.run(240);
+  await world.skip(24 * HOUR_MS);
+  await world.startOperator();
+  await world.run(30);
+  return world;
+}
+
+async function change(world: World, kind: Kind, content: number, flaw?: Flaw): Promise<void> {
+  if (flaw !== undefined) world.flaws.set(content, flaw);
+  await world.command("apply -f -", await world.edited(kind, specOf(kind, content)));
+}
+
+async function standing(world: World, kind: Kind) {
+  const { hold, phase } = (await world.resource(kind))?.status?.rollout ?? {};
+  return [phase, hold?.reason];
+}
+
+Deno.test("a workload that crashes every ten minutes stays held between crashes, until a secret is corrected", async () => {
+  await using world = await shops();
+  await change(world, "deployment", 2, { symptom: "crashes", afterS: 600 });
+  await world.run(300);
+  assertEquals(await standing(world, "deployment"), ["Observing", undefined]);
+
+  await world.run(480);
+  world.flaws.delete(2);
+  await world.run(420);
+  assertEquals((await world.store.get("FleetDeployment", "web"))?.status?.ready, 16);
+  assertEquals(await standing(world, "deployment"), ["Waves", "DevicesRestarting"]);
+
+  await world.setSecret("--group edge", "second");
+  await world.run(300);
+  assertEquals(await standing(world, "deployment"), ["Observing", undefined]);
+});
+
+Deno.test("a release that runs well wherever a bad workload has not arrived keeps its standing", async () => {
+  await using world = await shops();
+  await change(world, "release", 2);
+  await world.run(180);
+  await change(world, "deployment", 3, { symptom: "silences", afterS: 20 });
+  await world.run(360);
+  assertEquals(await standing(world, "deployment"), ["Waves", "DevicesSilent"]);
+  assertEquals(await standing(world, "release"), ["Observing", undefined]);
+});
+
+Deno.test("a shop that loses power in the middle of a good rollout does not hold it", async () => {
+  await using world = await shops();
+  await change(world, "deployment", 2);
+  await world.run(30);
+  for (const till of world.machines.values()) till.hasNetwork = till.traits.site !== "shop-0";
+  await world.run(360);
+  assertEquals((await standing(world, "deployment"))[1], undefined);
+});
