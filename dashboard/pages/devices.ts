@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { usuallyBackByMs } from "../../fleet/devices/absences.ts";
+import { usuallyBackByMs } from "../../fleet/absences.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import { deviceSearch } from "../../fleet/devices/search.ts";
 import { type CellValue, type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";

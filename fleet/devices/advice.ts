@@ -15,7 +15,7 @@ import type { Advice } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, joined, withCause, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
-import { usuallyBackByMs } from "./absences.ts";
+import { usuallyBackByMs } from "../absences.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
 import { extraSilenceMs } from "../liveness.ts";
 import { hostLogCommand } from "../logs_command.ts";

@@ -25,7 +25,7 @@ import { type DesiredRelease, releaseTarget, selectRelease } from "../releases/d
 import { candidateOf } from "../releases/rollout.ts";
 import type { Candidate, Gate } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
-import { withAbsences } from "./absences.ts";
+import { withAbsences } from "../absences.ts";
 import { type Damage, recentDamage } from "./damage.ts";
 import {
   type DesiredReport,

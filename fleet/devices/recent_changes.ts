@@ -11,7 +11,7 @@ import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fle
 import { extraSilenceMs } from "../liveness.ts";
 import { agentChangedAtMs, SOON_AFTER_MS } from "../rollout/target.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
-import { usuallyBackByMs } from "./absences.ts";
+import { usuallyBackByMs } from "../absences.ts";
 import { isSilent } from "./health.ts";
 
 export interface DeviceChange {

@@ -9,7 +9,7 @@ import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import type { StoredMetadata } from "../../contracts/resource.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
-import { usuallyBackByMs } from "../devices/absences.ts";
+import { usuallyBackByMs } from "../absences.ts";
 import { extraSilenceMs } from "../liveness.ts";
 
 /** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device, DeviceStatus, Liveness } from "../../contracts/device_resource.ts";
-import { USUAL_HOURS_SLACK_MS, usuallyBackByMs } from "../devices/absences.ts";
+import { USUAL_HOURS_SLACK_MS, usuallyBackByMs } from "../absences.ts";
 import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "../devices/health.ts";
 import { extraSilenceMs } from "../liveness.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
