@@ -182,7 +182,7 @@ function* replicas({ replicas }: ControlPlane): Iterable<Finding> {
       what: `Its copy of ${which} ${isOffline ? "is offline" : "does not catch up"}`,
       why: [
         isOffline
-          ? "The server is down, cut off or stuck, or has stopped JetStream on a full disk; start or restart it"
+          ? "The server is down, stuck or cut off from the others, or its disk is full; restart it, or repair its routes"
           : "Restart this server; a cluster needs nats-server 2.11 or newer, or this can recur at any start",
       ],
       since,

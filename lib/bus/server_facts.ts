@@ -18,9 +18,38 @@ const SILENT_AFTER_NS = 10e9;
 const MARKED_WITHIN_NS = 300e9;
 
 /** In the server's own format. It omits what is false or 0. */
-interface ClusterInfo {
-  readonly leader?: string;
-  readonly replicas?: readonly { name: string; current?: boolean; offline?: boolean; active?: number; lag?: number }[];
+interface StreamInfo {
+  /** The time of the answer. */
+  readonly ts?: string;
+  readonly cluster?: {
+    readonly leader?: string;
+    /** Older servers leave it out. */
+    readonly leader_since?: string;
+    readonly replicas?: readonly {
+      name: string;
+      current?: boolean;
+      offline?: boolean;
+      active?: number;
+      lag?: number;
+    }[];
+  };
+}
+
+export function replicasIn({ cluster = {}, ts }: StreamInfo): Replica[] {
+  const { leader, leader_since: since, replicas = [] } = cluster;
+  // Only a leader knows how far the others are.
+  if (!leader) return [];
+  const ledForNs = ts && since ? (Date.parse(ts) - Date.parse(since)) * 1e6 : 0;
+  return replicas.map(({ active = 0, current = false, lag = 0, name, offline = false }) => {
+    // When a leader is cut off, its successor never hears from it, and reports no time at all.
+    const silentNs = active === 0 && !current ? ledForNs : active;
+    return {
+      name,
+      lag,
+      isCurrent: current,
+      isOffline: offline || (silentNs > SILENT_AFTER_NS && silentNs < MARKED_WITHIN_NS),
+    };
+  });
 }
 
 export class NatsServerFacts implements ServerFacts {
@@ -40,13 +69,9 @@ export class NatsServerFacts implements ServerFacts {
   async replicas(bucket: BucketName): Promise<Replica[]> {
     if (!this.#core.clustered || this.#unavailable.has(bucket)) return [];
     const subject = `${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`;
-    const { cluster } = await this.#core.apiCall(subject, null, `look up the replicas of bucket ${bucket}`);
-    const { leader, replicas = [] } = (cluster ?? {}) as ClusterInfo;
-    // Only a leader knows how far the others are.
-    if (!leader) return [];
-    return replicas.map(({ active = 0, current = false, lag = 0, name, offline = false }) => (
-      { name, lag, isCurrent: current, isOffline: offline || (active > SILENT_AFTER_NS && active < MARKED_WITHIN_NS) }
-    ));
+    return replicasIn(
+      await this.#core.apiCall(subject, null, `look up the replicas of bucket ${bucket}`) as StreamInfo,
+    );
   }
 
   async certificates(signal: AbortSignal): Promise<Map<string, number>> {

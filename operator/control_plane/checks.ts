@@ -130,7 +130,7 @@ interface Lagging {
   readonly since: string;
 }
 
-/** Reports each server once, however many of its replicas lag. */
+/** Reports each server once, however many of its replicas lag. If it is offline, that explains why others are behind. */
 export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Clock): Check<"replicas"> {
   let lagging = new Map<string, Lagging>();
   return async () => {
@@ -151,7 +151,7 @@ export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Cloc
     );
     const lasting = [...now.values()].filter(({ isOffline, sinceMs }) =>
       clock.monotonicMs() - sinceMs >= (isOffline ? REPLICA_OFFLINE_AFTER_MS : REPLICA_BEHIND_AFTER_MS)
-    ).sort((a, b) => Number(a.isOffline) - Number(b.isOffline) || a.bucket.localeCompare(b.bucket));
+    ).sort((a, b) => Number(b.isOffline) - Number(a.isOffline) || a.bucket.localeCompare(b.bucket));
     const found: AlarmOf["replicas"]["servers"] = [];
     for (const { bucket, isOffline, name, since } of lasting) {
       const shown = bounded(name, SHORT_TEXT_MAX_CHARS);

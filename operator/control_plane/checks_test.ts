@@ -40,6 +40,16 @@ Deno.test("a replica is behind if its lag does not shrink or stays large, but no
   assertEquals(await secondsUntilBehind((check) => check % 10 === 0 ? 0 : 3), undefined);
 });
 
+Deno.test("a server is reported as offline, although another of its replicas only looks behind", async () => {
+  const clock = new FakeClock();
+  const check = replicaCheck({
+    replicas: async (bucket) => [{ name: "n1", isOffline: bucket === BUCKETS.desiredState, isCurrent: false, lag: 3 }],
+  }, clock);
+  await check();
+  await clock.advance(60_000);
+  assertEquals((await check())?.servers.map(({ isOffline, name }) => [name, isOffline]), [["n1", true]]);
+});
+
 Deno.test("the disk alarm needs three unanswered writes, and ignores a full bucket", async () => {
   const clock = new FakeClock();
   let failure: Error | undefined = storeError("task-history", "maximum bytes exceeded");
