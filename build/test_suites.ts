@@ -63,6 +63,7 @@ const LONG_TESTS: readonly string[] = [
   "tests/conformance/resource_store_kubernetes_test.ts",
   "tests/conformance/bus_nats_test.ts",
   "tests/integration/nats/cut_points_test.ts",
+  "tests/integration/cluster/cut_off_test.ts",
   "tests/simulation/fleet/fleet_model_test.ts",
   "tests/simulation/crash/power_cut_test.ts",
   "tests/simulation/pulls/pull_faults_test.ts",

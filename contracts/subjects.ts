@@ -69,6 +69,9 @@ export const RESTORE_HOLD_STREAM = "FLEET_RESTORE_HOLD";
 /** Subject that returns a connection's user, its permissions and the server's time. */
 export const USER_INFO_SUBJECT = "$SYS.REQ.USER.INFO";
 
+/** Subject of the system account on which every server answers with its own connections. */
+export const CONNZ_SUBJECT = "$SYS.REQ.SERVER.PING.CONNZ";
+
 /**
  * Prefix of the delivery subjects of a device's consumers. These are not inboxes: the account import must cover all
  * devices, and a wildcard cannot match part of the token `_INBOX_<device>`.

@@ -5,7 +5,7 @@
  */
 import { errorText, type FleetError, isFleetError } from "../contracts/errors.ts";
 import { joined } from "../fleet/display/format.ts";
-import { BusConnectError, type ConnectStep, ServerStorageError } from "../lib/bus/bus_error.ts";
+import { BusConnectError, type ConnectStep, ServerFullError, ServerStorageError } from "../lib/bus/bus_error.ts";
 import type { BusAuth } from "../lib/bus/nats_settings.ts";
 import { ReadOnlyError } from "../lib/bus/read_only.ts";
 import { EXIT_CODES } from "../lib/program.ts";
@@ -99,6 +99,7 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   E_BUS_NO_LEADER: [
     EXIT.unreachable,
     "the NATS cluster has no leader; try again, and check that a majority of its servers is running",
+    "if they are, this server is cut off from the others; pass the URLs of all servers with --server",
   ],
   E_BUS_FULL: [
     EXIT.error,
@@ -143,6 +144,9 @@ function connectionHints(error: FleetError, settings: ConnectionSettings | undef
     return error.isDiskFull
       ? ["free space on the disk of the NATS server's store_dir, or enlarge that disk"]
       : ["the NATS server cannot store more; check its log, its disk and JetStream's limits in its configuration"];
+  }
+  if (error instanceof ServerFullError) {
+    return ["raise max_connections in the server's configuration; 'fleetctl nats init' derives it from --fleet-size"];
   }
   if (error.code === "E_BUS_AUTH") return [loginHint(settings?.auth ?? { kind: "none" })];
   if (!(error instanceof BusConnectError) || error.code !== "E_BUS_UNREACHABLE") return undefined;

@@ -53,6 +53,12 @@ export class WakeUp {
     // Without a reason, the runtime builds an exception with a stack trace for each pause.
     waiting.abort("the pause is over");
   }
+
+  /** Like {@link pause}, without a time limit and so without a timer. */
+  async untilWoken(signal: AbortSignal): Promise<void> {
+    await untilAborted(this.#woken.promise, signal).catch(() => {});
+    this.#woken = Promise.withResolvers();
+  }
 }
 
 /** The pauses of a retry loop: they grow with each failure, with jitter, until a success resets them. */

@@ -8,6 +8,7 @@ import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.
 import { flowControlSubjects } from "../../contracts/flow_control.ts";
 import {
   API_PREFIX,
+  CONNZ_SUBJECT,
   deviceAccount,
   devicePermissions,
   keySubject,
@@ -20,7 +21,7 @@ import {
 } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
 import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
-import { CONNZ_SUBJECT, kickSubject } from "../../lib/bus/server_connections.ts";
+import { kickSubject } from "../../lib/bus/server_connections.ts";
 
 export const ACCOUNTS = {
   fleet: "FLEET",

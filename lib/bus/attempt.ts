@@ -8,7 +8,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { NATS_SERVER_VERSION_MIN } from "../../contracts/limits.ts";
 import { isWebSocketUrl } from "../../contracts/server_url.ts";
 import { onAbort, untilAborted } from "../async.ts";
-import { BusConnectError, type ConnectStep } from "./bus_error.ts";
+import { BusConnectError, type ConnectStep, SERVER_FULL_REGEXP, ServerFullError } from "./bus_error.ts";
 import { Connection } from "./connection.ts";
 import { dial, dialAnnounced, type DialContext, type Dialed, dialWebSocket, hostOf, targetOf } from "./dial.ts";
 import { errors, isOlderVersion, logIn } from "./nats_core.ts";
@@ -26,6 +26,8 @@ interface AttemptOptions {
    * slow link or an overloaded server has just completed.
    */
   readonly isTimeoutPerStep?: boolean;
+  /** The attempt fails at this server's greeting. */
+  readonly avoidedServerId?: string | undefined;
   readonly signal: AbortSignal | undefined;
 }
 
@@ -34,7 +36,7 @@ interface AttemptOptions {
  * @throws {BusConnectError} with the step that failed, also if the signal aborts
  */
 export async function attemptConnection(server: PoolServer, attempt: AttemptOptions): Promise<Connection> {
-  const { isTimeoutPerStep = false, options, timeoutMs } = attempt;
+  const { avoidedServerId, isTimeoutPerStep = false, options, timeoutMs } = attempt;
   const hooks = "source" in options.auth ? options.auth.source : undefined;
   const ending = new AbortController();
   const { signal } = ending;
@@ -51,7 +53,7 @@ export async function attemptConnection(server: PoolServer, attempt: AttemptOpti
   try {
     if (hooks !== undefined) await untilAborted(hooks.beforeLogin(), signal);
     const { authorities, caFile, tlsRequired } = options;
-    const dialed = await dialServer(server, { authorities, caFile, tlsRequired, onStep, signal });
+    const dialed = await dialServer(server, { authorities, avoidedServerId, caFile, tlsRequired, onStep, signal });
     onStep("nats");
     return await logInTo(server, new BusTransport(dialed), attempt, signal);
   } catch (error) {
@@ -104,6 +106,7 @@ function connectError(cause: unknown, step: ConnectStep, timeoutMs: number): Bus
   if (isLoginRefusal(cause)) {
     return new BusConnectError("nats", `Cannot log in to NATS: ${errorText(cause)}`, { code: "E_BUS_AUTH", cause });
   }
+  if (SERVER_FULL_REGEXP.test(errorText(cause))) return new ServerFullError();
   const hops: Partial<Record<ConnectStep, string>> = {
     proxy: " from the proxy",
     websocket: " to the WebSocket upgrade",

@@ -56,7 +56,7 @@ export const API_ERROR = {
 export const CONFLICT_CODES: ReadonlySet<number | undefined> = new Set([10_071, 10_164]);
 
 /** `system temporarily unavailable`, `cluster can not handle request`, `stream is offline`. */
-const NO_LEADER_CODES: ReadonlySet<number> = new Set([10_008, 10_009, 10_118]);
+export const NO_LEADER_CODES: ReadonlySet<number> = new Set([10_008, 10_009, 10_118]);
 
 /** Stream or account limits: `insufficient resources`, `maximum bytes exceeded`, memory and storage resources. */
 const FULL_CODES: ReadonlySet<number> = new Set([10_023, 10_028, 10_047, API_ERROR.storeFailed]);
@@ -124,5 +124,14 @@ export class BusConnectError extends FleetError {
     const { code = "E_BUS_UNREACHABLE", cause } = options;
     super(message, { code, retry: "transient", failureClass: "environment", cause });
     this.step = step;
+  }
+}
+
+/** What a server says to a client beyond its `max_connections`, before it hangs up. */
+export const SERVER_FULL_REGEXP = /maximum connections exceeded/i;
+
+export class ServerFullError extends BusConnectError {
+  constructor() {
+    super("nats", "Cannot connect to NATS: the server is full, it has reached its max_connections");
   }
 }

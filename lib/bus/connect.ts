@@ -12,6 +12,7 @@ import { NatsBus } from "./nats_bus.ts";
 import { type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
 import { ReconnectPace } from "./reconnect_pace.ts";
 import { ServerPool } from "./server_pool.ts";
+import { leaveIfCutOff } from "./server_search.ts";
 
 /** A failed attempt, for STATUS and the log. */
 export interface FailedAttempt {
@@ -96,7 +97,9 @@ async function connectToAny(
     if (furthest !== undefined && shareMs <= 0) break;
     const timeoutMs = Math.max(1, Math.min(options.bounds.connectTimeoutMs, shareMs));
     try {
-      const connection = await attemptConnection(pool.next(), { options, authenticate, timeoutMs, signal });
+      const first = await attemptConnection(pool.next(), { options, authenticate, timeoutMs, signal });
+      const client = { options, authenticate, pool };
+      const connection = options.bounds.leaderWaitMs > 0 ? await leaveIfCutOff(first, client, signal) : first;
       return new NatsBus(new BusCore({ connection, pool, authenticate }, options));
     } catch (error) {
       signal?.throwIfAborted();

@@ -47,6 +47,9 @@ export class Connection implements LoggedIn {
   readonly ended: Promise<void>;
   /** Receives the errors that the server reports. */
   onServerError: (error: Error) => void = () => {};
+  /** Called when the server reports that nobody has received a request. */
+  onUnheard: () => void = () => {};
+  readonly #openedAtMs = systemClock.monotonicMs();
   readonly #isDevice: boolean;
   readonly #inbox: RequestInbox;
   readonly #backlog: Backlog;
@@ -54,6 +57,7 @@ export class Connection implements LoggedIn {
   /** The `reject` function of each call in flight. */
   readonly #pending = new Set<(error: Error) => void>();
   #info: ServerInfo | undefined;
+  #announced: readonly string[] | undefined;
   #overdueRequests = 0;
 
   constructor({ gotNonce, nats, server, transport }: LoggedIn, options: ResolvedBusOptions) {
@@ -80,6 +84,20 @@ export class Connection implements LoggedIn {
   /** What the server last said about itself. The package forgets it when the connection ends. */
   get info(): ServerInfo | undefined {
     return this.nats.info ?? this.#info;
+  }
+
+  /**
+   * The addresses that the server last announced for its cluster. Undefined if it has not said yet: a cluster announces its
+   * servers only after the login, so a short connection may not have heard of them.
+   */
+  get announced(): readonly string[] | undefined {
+    this.#noteAnnouncement();
+    return this.#announced;
+  }
+
+  /** The time from the login until the server last sent anything. The silence before a timeout does not count. */
+  get workedForMs(): number {
+    return this.transport.heardAtMs - this.#openedAtMs;
   }
 
   /**
@@ -115,6 +133,7 @@ export class Connection implements LoggedIn {
       send().then(resolve, reject);
       return await promise;
     } finally {
+      this.#noteAnnouncement();
       this.#pending.delete(reject);
     }
   }
@@ -138,7 +157,11 @@ export class Connection implements LoggedIn {
     this.#timeouts.set(onOverdue, firstPingMs);
     try {
       return await outcome.promise;
+    } catch (error) {
+      if (error instanceof errors.NoRespondersError) this.onUnheard();
+      throw error;
     } finally {
+      this.#noteAnnouncement();
       overdue?.abort("the request has ended");
       forget();
       this.#timeouts.clear(onOverdue);
@@ -149,6 +172,17 @@ export class Connection implements LoggedIn {
   /** Waits until what the server has sent so far has arrived, or it has been silent for longer than `timeoutMs` allows. */
   async untilBacklogArrived(timeoutMs: number): Promise<void> {
     await this.#backlog.untilArrived(this.#patience(timeoutMs, timeoutMs));
+  }
+
+  /**
+   * A server that is cut off announces only itself, just when the client needs the others. So that announcement is
+   * ignored. The package keeps only the latest announcement, which is why this looks after every call.
+   */
+  #noteAnnouncement(): void {
+    const { info } = this;
+    if (info === undefined) return;
+    const { cluster, connect_urls: addresses = [] } = info;
+    if (!cluster || addresses.length > 1) this.#announced = addresses;
   }
 
   #patience(timeoutMs: number, waitedMs: number): Patience {

@@ -10,7 +10,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { onAbort, untilAborted } from "../async.ts";
 import { environment, type Proxy, proxyFor } from "../http/proxy.ts";
 import { trustedAuthorities } from "../http/trusted_authorities.ts";
-import { BusConnectError, type ConnectStep } from "./bus_error.ts";
+import { BusConnectError, type ConnectStep, SERVER_FULL_REGEXP, ServerFullError } from "./bus_error.ts";
 import { isLoopbackAddress } from "./clear_login.ts";
 import type { Endpoints } from "./nats_settings.ts";
 import { type ByteStream, HttpRefusal, openTunnel, openWebSocket } from "./websocket.ts";
@@ -19,6 +19,10 @@ import { type ByteStream, HttpRefusal, openTunnel, openWebSocket } from "./webso
 export const NATS_INFO_MAX_BYTES = 64 * 1_024;
 /** Most greetings fit into one read of this size. */
 const GREETING_READ_BYTES = 1_024;
+/** How the runtime reports plain text where it expects the TLS handshake. */
+const PLAIN_TEXT_REGEXP = /InvalidContentType/;
+/** How long a full server may take to say so after its greeting, in ms. It sends both at once. */
+const FULL_NOTICE_WAIT_MS = 500;
 export const NATS_DEFAULT_PORT = 4222;
 
 interface DialTarget {
@@ -33,6 +37,10 @@ export interface DialContext extends Omit<Endpoints, "servers"> {
   readonly tlsRequired: boolean;
   /** Reports progress, so that a timeout can name its step. */
   readonly onStep: (step: ConnectStep) => void;
+  /** Dialing fails at this server's greeting, which spares it a handshake and a login. */
+  readonly avoidedServerId?: string | undefined;
+  /** Returns the IP addresses of a name. Default: the system's resolver. */
+  readonly addressesOf?: (hostname: string) => Promise<string[]>;
 }
 
 export interface Dialed {
@@ -54,6 +62,11 @@ interface Greeting {
   readonly offersTls: boolean;
 }
 
+interface Greeted {
+  readonly conn: Deno.TcpConn;
+  readonly greeting: Greeting;
+}
+
 /**
  * Resolves the name, connects, reads the greeting, and upgrades to TLS whenever the server offers it. The certificate
  * is verified against the name or IP address that was dialed.
@@ -63,11 +76,9 @@ interface Greeting {
 export async function dial(target: DialTarget, context: DialContext): Promise<Dialed> {
   // Read these first: the server allows two seconds for the handshake, and a slow device needs all of it.
   const authorities = context.tlsRequired ? readAuthorities(context) : null;
-  const conn = await connectDirectly(target, context);
+  const { conn, greeting } = await greetAnyAddress(target, context);
   using _ = onAbort(context.signal, () => closeQuietly(conn));
   try {
-    context.onStep("nats");
-    const greeting = await readGreeting(conn);
     context.onStep("tls");
     if (!greeting.offersTls) {
       if (context.tlsRequired) throw new BusConnectError("tls", "Cannot connect to NATS: the server offers no TLS");
@@ -87,7 +98,65 @@ export async function dial(target: DialTarget, context: DialContext): Promise<Di
     return { conn: tlsConn, greeting: line, encrypted: true, inClear: false };
   } catch (error) {
     closeQuietly(conn);
+    const gotPlainText = PLAIN_TEXT_REGEXP.test(errorText(error));
+    throw gotPlainText && await saysThatItIsFull(conn.remoteAddr, context.signal) ? new ServerFullError() : error;
+  }
+}
+
+/**
+ * The runtime tries the addresses of a name only until one accepts the connection. A proxy without a server behind it
+ * accepts and then hangs up, so the other addresses get their turn here.
+ *
+ * @throws the failure of the first address
+ */
+async function greetAnyAddress(target: DialTarget, context: DialContext): Promise<Greeted> {
+  const { addresses, conn } = await connectDirectly(target, context);
+  context.onStep("nats");
+  try {
+    return await awaitGreeting(conn, context);
+  } catch (error) {
+    for (const address of addresses.filter((address) => address !== conn.remoteAddr.hostname)) {
+      try {
+        return await awaitGreeting(await connectTcp(address, target.port, context.signal), context);
+      } catch {
+        // The next address may work.
+      }
+    }
     throw error;
+  }
+}
+
+/** Closes the connection if it fails. */
+async function awaitGreeting(conn: Deno.TcpConn, context: DialContext): Promise<Greeted> {
+  using _ = onAbort(context.signal, () => closeQuietly(conn));
+  try {
+    return { conn, greeting: await readGreeting(conn, context) };
+  } catch (error) {
+    closeQuietly(conn);
+    throw error;
+  }
+}
+
+/**
+ * A full server sends its error in plain text right after the greeting. If the handshake has begun by then, the runtime
+ * has consumed that text, so a second connection without TLS has to read it.
+ */
+async function saysThatItIsFull({ hostname, port }: Deno.NetAddr, signal: AbortSignal): Promise<boolean> {
+  let conn: Deno.TcpConn | undefined;
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  try {
+    conn = await connectTcp(hostname, port, signal);
+    using _ = onAbort(signal, () => closeQuietly(conn));
+    await readGreeting(conn, {});
+    timer = setTimeout(() => closeQuietly(conn), FULL_NOTICE_WAIT_MS);
+    const buffer = new Uint8Array(GREETING_READ_BYTES);
+    const count = await conn.read(buffer) ?? 0;
+    return SERVER_FULL_REGEXP.test(new TextDecoder().decode(buffer.subarray(0, count)));
+  } catch (error) {
+    return error instanceof ServerFullError;
+  } finally {
+    clearTimeout(timer);
+    closeQuietly(conn);
   }
 }
 
@@ -118,8 +187,9 @@ export async function dialWebSocket(server: string, context: DialContext): Promi
   const target = { hostname: hostOf(server), port: Number(url.port || 443), tlsName: "" };
   const authorities = readAuthorities(context);
   const proxy = proxyFor(server, environment);
-  const tcp =
-    await (proxy ? connectThrough(proxy, `${url.hostname}:${target.port}`, context) : connectDirectly(target, context));
+  const tcp = proxy
+    ? await connectThrough(proxy, `${url.hostname}:${target.port}`, context)
+    : (await connectDirectly(target, context)).conn;
   onStep("tls");
   const tls = await openTls(tcp, target, authorities, signal);
   using _ = onAbort(signal, () => closeQuietly(tls));
@@ -132,7 +202,7 @@ export async function dialWebSocket(server: string, context: DialContext): Promi
       throw new BusConnectError("websocket", message, { cause });
     });
     onStep("nats");
-    return { conn, greeting: (await readGreeting(conn)).bytes, encrypted: true, inClear: false };
+    return { conn, greeting: (await readGreeting(conn, context)).bytes, encrypted: true, inClear: false };
   } catch (error) {
     closeQuietly(tls);
     throw error;
@@ -184,11 +254,12 @@ async function connectThrough(proxy: Proxy, hostAndPort: string, context: DialCo
   }
 }
 
-async function connectDirectly(target: DialTarget, { onStep, signal }: DialContext): Promise<Deno.TcpConn> {
-  onStep("dns");
-  await resolveName(target.hostname, signal);
-  onStep("network");
-  return await openTcp(target, signal);
+/** @returns the connection, and all addresses of the name */
+async function connectDirectly(target: DialTarget, context: DialContext) {
+  context.onStep("dns");
+  const addresses = await resolveName(target.hostname, context);
+  context.onStep("network");
+  return { addresses, conn: await openTcp(target, context.signal) };
 }
 
 /** The host and port of a `nats://` or `tls://` URL. */
@@ -209,10 +280,20 @@ export function closeQuietly(conn: ByteStream | undefined): void {
   }
 }
 
-async function resolveName(hostname: string, signal: AbortSignal): Promise<void> {
-  if (isIP(hostname) !== 0) return;
+/** @returns nothing for an IP address */
+async function lookUpAddresses(hostname: string): Promise<string[]> {
+  if (isIP(hostname) !== 0) return [];
+  return (await lookup(hostname, { all: true })).map(({ address }) => address);
+}
+
+async function resolveName(
+  hostname: string,
+  { addressesOf = lookUpAddresses, signal }: DialContext,
+): Promise<string[]> {
   try {
-    await untilAborted(lookup(hostname, { all: true }), signal);
+    const addresses = addressesOf(hostname);
+    await untilAborted(addresses, signal);
+    return await addresses;
   } catch (cause) {
     throw new BusConnectError("dns", `Cannot connect to NATS: cannot resolve ${hostname}`, { cause });
   }
@@ -249,7 +330,19 @@ async function openTcp({ hostname, port }: DialTarget, signal: AbortSignal): Pro
 }
 
 /** Reads the server's `INFO` line. */
-async function readGreeting(conn: ByteStream): Promise<Greeting> {
+async function readGreeting(
+  conn: ByteStream,
+  { avoidedServerId }: Pick<DialContext, "avoidedServerId">,
+): Promise<Greeting> {
+  const greeting = parseGreeting(await readFirstLine(conn));
+  if (avoidedServerId !== undefined && greeting.info.server_id === avoidedServerId) {
+    throw new BusConnectError("nats", "Cannot connect to another NATS server: this address leads to the same one");
+  }
+  return greeting;
+}
+
+/** @returns the line, and any bytes that arrived with it */
+async function readFirstLine(conn: ByteStream): Promise<Uint8Array> {
   const buffer = new Uint8Array(GREETING_READ_BYTES);
   let bytes = Buffer.alloc(0);
   while (!bytes.includes(0x0a)) {
@@ -261,7 +354,12 @@ async function readGreeting(conn: ByteStream): Promise<Greeting> {
     if (count === null) throw new BusConnectError("nats", "Cannot connect to NATS: the server hung up before greeting");
     bytes = Buffer.concat([bytes, buffer.subarray(0, count)]);
   }
+  return bytes;
+}
+
+function parseGreeting(bytes: Uint8Array): Greeting {
   const text = new TextDecoder().decode(bytes);
+  if (SERVER_FULL_REGEXP.test(text)) throw new ServerFullError();
   const json = /^INFO\s+(\{.*\})\s*\r?\n/i.exec(text)?.[1];
   try {
     const info: Record<string, unknown> = JSON.parse(json ?? "");

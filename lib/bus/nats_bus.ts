@@ -78,8 +78,11 @@ export class NatsBus implements Bus {
   }
 
   sendHeartbeat(key: string, value: Uint8Array): void {
-    const { connected, connection, pace } = this.core;
+    const { clustered, connected, connection, pace } = this.core;
     if (!connected) return;
+    // A server that is cut off from its cluster would drop the heartbeat and still answer the ping. Only a write that asks
+    // for an answer shows that, and the connection acts on the failure by itself.
+    if (clustered) return void new NatsBucket(this.core, BUCKETS.deviceHeartbeat).put(key, value).catch(() => {});
     connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
     pace.onUnacknowledged();
     // Nothing answers this heartbeat, so a ping goes in the same packet. That costs far less than a separate ping from

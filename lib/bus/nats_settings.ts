@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import {
   accepts,
   type Decoded,
@@ -47,6 +48,11 @@ export const SNAPSHOT_STALL_TIMEOUT_MS = 10_000;
  * consumer on a live one, at the cost of one message per watch and device.
  */
 export const WATCH_HEARTBEAT_MS = 30_000;
+/**
+ * How long a server may be without a leader before its clients look for another, in ms. An election takes 4 to 9 s. A
+ * leader that has lost its quorum goes on answering for up to 20 s, and would attract the clients meanwhile.
+ */
+const LEADERLESS_MS = 20_000;
 /** Maximum number of server URLs per configuration. */
 export const NATS_SERVERS_MAX = 16;
 
@@ -155,9 +161,19 @@ export interface BusBounds {
   readonly maxPingsOut: number;
   readonly snapshotStallMs: number;
   readonly watchHeartbeatMs: number;
-  /** How long a read waits for a cluster to elect a leader. Default 0, for programs that retry by themselves. */
+  /**
+   * How long a read waits for a cluster to elect a leader. Default 0, for programs that retry by themselves. A program that
+   * sets it also checks its server when it connects, because it would give up before `leaderlessMs` has passed.
+   */
   readonly leaderWaitMs: number;
+  readonly leaderlessMs: number;
 }
+
+/**
+ * How a program finds out that its server is cut off from the cluster: it asks for the leader of a bucket, or, in the
+ * system account, whether other servers answer.
+ */
+export type ServerCheck = BucketName | "peers";
 
 /** How a server is reached: on its own port, or by WebSocket. */
 export type Route = "nats" | "websocket";
@@ -188,6 +204,8 @@ export interface BusOptions {
   };
   /** Default: `nats`, and forgotten with the bus. */
   readonly lastRoute?: LastRoute;
+  /** Default: the bucket `resources`. A device has a check of its own. */
+  readonly serverCheck?: ServerCheck;
   readonly bounds?: Partial<BusBounds>;
   /** Source of randomness in [0, 1) for pauses. Default `Math.random`. */
   readonly random?: () => number;
@@ -203,6 +221,7 @@ const DEFAULT_BOUNDS: BusBounds = {
   snapshotStallMs: SNAPSHOT_STALL_TIMEOUT_MS,
   watchHeartbeatMs: WATCH_HEARTBEAT_MS,
   leaderWaitMs: 0,
+  leaderlessMs: LEADERLESS_MS,
 };
 
 /** The servers to dial, and the CAs to trust in addition to the system's. */
@@ -229,6 +248,7 @@ export interface ResolvedBusOptions extends Endpoints {
   /** As `Bus.setMetered` last said. */
   readonly isMetered: boolean;
   readonly lastRoute: LastRoute;
+  readonly serverCheck: ServerCheck;
   readonly bounds: BusBounds;
   /** Delays between attempts to connect, reconnect or reopen a watch. */
   readonly backoff: Required<BackoffOptions>;
@@ -265,6 +285,7 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
     tlsRequired: tls.required ?? requiresTls(endpoints),
     isMetered: false,
     lastRoute: options.lastRoute ?? { route: "nats" },
+    serverCheck: options.serverCheck ?? BUCKETS.resources,
     bounds,
     backoff: { minMs: bounds.reconnectMinMs, maxMs: bounds.reconnectMaxMs, random: options.random ?? Math.random },
   };

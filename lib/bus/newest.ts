@@ -9,7 +9,7 @@ import type { BucketName } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer, searchSubject } from "./bus_core.ts";
-import { API_ERROR, apiError, busError } from "./bus_error.ts";
+import { API_ERROR, apiError, busError, NO_LEADER_CODES } from "./bus_error.ts";
 import { acrossFailover } from "./failover.ts";
 import type { BusEntry } from "./port.ts";
 
@@ -60,6 +60,9 @@ async function readFromLeader(
   const answer = await core.request({ subject: leaderSubject(bucket), what, data: body, timeoutMs });
   const { error, message } = jsonAnswer(answer, what);
   if (error?.err_code === API_ERROR.messageNotFound) return null;
+  if (NO_LEADER_CODES.has(error?.err_code ?? 0)) {
+    throw busError("E_BUS_NO_LEADER", `Cannot ${what}: NATS server ${core.serverInfo?.server_name} reaches no leader`);
+  }
   if (error) throw apiError(error, what);
   const { seq, subject, time, data = "", hdrs = "" } = (message ?? {}) as Record<string, unknown>;
   if (typeof seq !== "number" || typeof data !== "string" || typeof hdrs !== "string") {

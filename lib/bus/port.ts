@@ -151,8 +151,8 @@ export interface Bus {
   /** On a metered link a device pings later, and its watches reread less often. Changes arrive as fast as ever. */
   setMetered?(isMetered: boolean): void;
   /**
-   * Writes a heartbeat without asking for an acknowledgement, so nobody learns whether it was stored. A ping goes with
-   * it, whose reply shows that the link is alive. Absent if no real server is behind the bus.
+   * Writes a heartbeat, and does not tell whether it was stored. To a single server it goes with a ping instead of a request
+   * for an acknowledgement, because that costs less. Absent if no real server is behind the bus.
    */
   sendHeartbeat?(key: string, value: Uint8Array): void;
   /** Waits until everything written has reached the server. */

@@ -17,6 +17,8 @@ export const RECONNECT_SPREAD_PER_DEVICE_MS = 5;
 export const RECONNECT_SPREAD_MAX_MS = 45_000;
 /** Doublings of a device's pause while a server accepts connections but stalls: 2 to 3 minutes at most. */
 const STALLED_DOUBLINGS_MAX = 2;
+/** Doublings of a device's pause while no server of a cluster has a leader: 5 minutes, and up to 17 in a large fleet. */
+const SEARCH_DOUBLINGS_MAX = 4;
 
 /** Why a connection or an attempt ended. `stalled`: it reached the server, and failed only after a long wait. */
 export type EndCause = "refused" | "stalled" | "expired" | "other";
@@ -30,6 +32,8 @@ export class ReconnectPace {
   readonly #options: PaceOptions;
   #pauses = 0;
   #stalls = 0;
+  /** Connections in a row that have ended soon after their login. */
+  #shortConnections = 0;
   /** 0 until the second heartbeat. */
   #devices = 0;
   #revision: number | null = null;
@@ -59,9 +63,31 @@ export class ReconnectPace {
     this.#unacknowledged++;
   }
 
-  onConnected(): void {
+  /**
+   * A login does not prove that a route works. A connection is good once it has worked for as long as the longest backoff,
+   * because dialing again at once then costs no more than an outage does.
+   */
+  isGood(workedForMs: number): boolean {
+    return workedForMs >= this.#options.backoff.maxMs;
+  }
+
+  onDisconnected(workedForMs: number): void {
+    this.#shortConnections = this.isGood(workedForMs) ? 0 : this.#shortConnections + 1;
     this.#pauses = 0;
     this.#stalls = 0;
+    this.#revision = null;
+  }
+
+  /**
+   * The pause before a client whose server has no leader looks for another server. A program keeps its pace, because
+   * programs are few and the fleet needs them.
+   *
+   * @param searches How often it has looked in vain
+   */
+  searchMs(leaderlessMs: number, searches: number): number {
+    const { backoff, deviceId } = this.#options;
+    if (deviceId === undefined) return leaderlessMs;
+    return (leaderlessMs + backoff.random() * this.#spreadMs()) * 2 ** Math.min(searches, SEARCH_DOUBLINGS_MAX);
   }
 
   /** The pause after a failed attempt. */
@@ -79,11 +105,14 @@ export class ReconnectPace {
 
   /** The pause before each attempt to restore a lost connection, where `servers` are tried in turn. */
   reconnectMs(cause: EndCause, servers: number): number {
-    this.#revision = null;
+    const { backoff } = this.#options;
     const spreadMs = this.#spreadMs();
     if (this.#pauses === 0) {
+      this.#pauses++;
+      // One short connection is no pattern yet: the server may just have restarted soon after the login.
+      const usualMs = backoffMs(this.#shortConnections - 1, backoff);
       // A reload logs devices out with the error of a refusal. An expired login concerns this device alone.
-      return Math.max(this.retryMs("other"), cause === "expired" ? 0 : this.#options.backoff.random() * spreadMs);
+      return Math.max(usualMs, cause === "expired" ? 0 : backoff.random() * spreadMs);
     }
     // Each device waits for the whole spread, which keeps its position in the spread. So devices arrive evenly,
     // whenever the server returns.

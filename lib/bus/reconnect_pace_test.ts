@@ -27,10 +27,37 @@ Deno.test("a device pauses widely after a refused login, but not after being log
   const pace = deviceAmong(5);
   const pauses = (["refused", "refused", "other"] as const).map((cause) => pace.reconnectMs(cause, 1));
   assertEquals(pauses, [500, 30_000, 2_000]);
-  pace.onConnected();
+  pace.onDisconnected(BACKOFF.maxMs);
   assertEquals(pace.reconnectMs("refused", 1), 500);
   assertEquals(deviceAmong(0).retryMs("refused"), 30_000);
   assertEquals(new ReconnectPace({ deviceId: undefined, backoff: BACKOFF }).retryMs("refused"), 500);
+});
+
+Deno.test("pauses grow while connections end soon after their login, until one has lasted", () => {
+  const pausesAfter = (pace: ReconnectPace, lifetimesMs: number[]) =>
+    lifetimesMs.map((workedForMs) => {
+      pace.onDisconnected(workedForMs);
+      return pace.reconnectMs("other", 3);
+    });
+  assertEquals(pausesAfter(deviceAmong(5), [0, 1_000, 29_999, 30_000, 0, 0, 30_001]), [
+    500,
+    1_000,
+    2_000,
+    500,
+    500,
+    1_000,
+    500,
+  ]);
+  assertEquals(pausesAfter(deviceAmong(5), Array(20).fill(0)).at(-1), 30_000);
+  // A rolling restart can hit a device twice within seconds, and with it a part of the fleet.
+  assertEquals(pausesAfter(deviceAmong(10_000), [60_000, 1_000]), [45_000, 45_000]);
+});
+
+Deno.test("devices spread their searches for a working server and slow them down, but programs do not", () => {
+  const seconds = (pace: ReconnectPace) => [0, 1, 3, 4, 5].map((searches) => pace.searchMs(20_000, searches) / 1_000);
+  assertEquals(seconds(deviceAmong(100_000, () => 0)), [20, 40, 160, 320, 320]);
+  assertEquals(seconds(deviceAmong(100_000)), [65, 130, 520, 1_040, 1_040]);
+  assertEquals(seconds(new ReconnectPace({ deviceId: undefined, backoff: BACKOFF })), [20, 20, 20, 20, 20]);
 });
 
 Deno.test("a stalling server widens the pauses, unless the fleet is known to be small", () => {
@@ -47,8 +74,7 @@ Deno.test("a dead server of a cluster does not cost another spread", () => {
 
 Deno.test("neither an outage nor an emptied bucket distorts the estimate", () => {
   const pace = deviceAmong(1_000);
-  pace.reconnectMs("other", 1);
-  pace.onConnected();
+  pace.onDisconnected(BACKOFF.maxMs);
   for (const revision of [9_000_000, 1, 2]) pace.onHeartbeat(revision);
   const spreadMs = pace.reconnectMs("other", 1);
   assert(spreadMs > 4_500 && spreadMs <= 5_000, `${spreadMs}`);

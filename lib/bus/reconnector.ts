@@ -1,6 +1,7 @@
 /**
  * Keeps a program connected. This loop is the only owner of reconnecting: it waits for the connection to end, then pauses
- * and tries one server after another until a login succeeds. It keeps time by the monotonic clock only.
+ * and tries one server after another until a login succeeds. In a cluster it also leaves a server that is cut off. It keeps
+ * time by the monotonic clock only.
  *
  * @module
  */
@@ -17,6 +18,7 @@ import type { BusStatus } from "./port.ts";
 import { type EndCause, ReconnectPace } from "./reconnect_pace.ts";
 import { untilStranded } from "./safety_net.ts";
 import { addressOf, type ServerPool } from "./server_pool.ts";
+import { watchServer } from "./server_search.ts";
 
 /** The reason with which the keepalive ends a connection. */
 export const SILENT_SERVER = "the server has gone silent";
@@ -38,8 +40,8 @@ export class Reconnector {
   readonly pace: ReconnectPace;
   readonly pool: ServerPool;
   readonly keepalive: Keepalive;
+  readonly authenticate: Authenticator;
   readonly #owner: Owner;
-  readonly #authenticate: Authenticator;
   #connection: Connection;
   #attemptedAtMs = 0;
 
@@ -47,7 +49,7 @@ export class Reconnector {
     this.pace = new ReconnectPace(owner.options);
     this.pool = pool;
     this.#owner = owner;
-    this.#authenticate = authenticate;
+    this.authenticate = authenticate;
     this.#connection = connection;
     const link = {
       isConnected: () => this.#connection.isOpen,
@@ -57,6 +59,10 @@ export class Reconnector {
       drop: () => this.#connection.transport.end(SILENT_SERVER),
     };
     this.keepalive = new Keepalive(link, owner.options.bounds, systemClock);
+  }
+
+  get options(): ResolvedBusOptions {
+    return this.#owner.options;
   }
 
   /** The open connection, or else the last one. */
@@ -69,11 +75,9 @@ export class Reconnector {
     using _ = onAbort(signal, () => this.#connection.transport.end());
     void this.keepalive.run(signal);
     while (true) {
-      const cause = await this.#untilEnded(signal);
-      const connection = await this.#connectAgain(cause, signal);
-      if (connection === null) return;
+      const connection = await this.#untilEnded(signal) ?? await this.#connectAgain(signal);
+      if (connection === null || signal.aborted) return connection?.transport.end();
       this.#connection = connection;
-      this.pace.onConnected();
       this.#owner.emit({ kind: "connected", server: addressOf(connection.server) });
     }
   }
@@ -92,42 +96,56 @@ export class Reconnector {
     return untilStranded(watched, systemClock, signal);
   }
 
-  async #untilEnded(signal: AbortSignal): Promise<EndCause> {
+  /** Ends the connection itself if its server is cut off. @returns the connection to a working server in that case */
+  async #untilEnded(signal: AbortSignal): Promise<Connection | null> {
     const connection = this.#connection;
     this.pool.onConnected(connection.server);
     connection.onServerError = (error) => this.#report(error);
+    const successor = connection.info?.cluster ? await this.#watchServer(connection) : null;
+    if (successor !== null) {
+      const message = `Leaving NATS server ${connection.info?.server_name}: it is cut off from its cluster`;
+      if (connection.isOpen) this.#owner.emit({ kind: "error", message });
+      connection.transport.end();
+    }
     await connection.ended;
-    if (signal.aborted) return "other";
+    if (signal.aborted) return successor;
     this.keepalive.onDisconnected();
-    this.#learnServers(connection);
+    this.pace.onDisconnected(connection.workedForMs);
+    this.pool.announce(connection.server, connection.announced);
+    if (this.pace.isGood(connection.workedForMs)) this.pool.startRound(connection.server);
     this.#owner.emit({ kind: "disconnected" });
-    const cause = causeOfEnd(await connection.nats.closed());
-    const { auth } = this.#owner.options;
+    // Whatever used the old connection must see the outage before the next connection takes over.
+    if (successor !== null) await pause(systemClock, 0, signal);
+    return successor;
+  }
+
+  #watchServer(connection: Connection): Promise<Connection | null> {
+    const ended = new AbortController();
+    void connection.ended.then(() => ended.abort("the connection has ended"));
+    return watchServer(connection, this, this.pace, ended.signal);
+  }
+
+  async #endCause(): Promise<EndCause> {
+    const cause = causeOfEnd(await this.#connection.nats.closed());
+    const { auth } = this.options;
     if (cause === "refused" && "source" in auth) auth.source?.onRefusal();
     return cause;
   }
 
-  #learnServers({ info, server }: Connection): void {
-    if (info === undefined) return;
-    // A cluster announces its servers only after the login, so a short connection may not have heard of them.
-    if (info.connect_urls !== undefined || !info.cluster) this.pool.announce(server, info.connect_urls ?? []);
-  }
-
   /** @returns null once the signal has aborted */
-  async #connectAgain(endCause: EndCause, signal: AbortSignal): Promise<Connection | null> {
-    let cause = endCause;
+  async #connectAgain(signal: AbortSignal): Promise<Connection | null> {
+    if (signal.aborted) return null;
+    let cause = await this.#endCause();
     while (true) {
       await pause(systemClock, this.pace.reconnectMs(cause, this.pool.size), signal);
       if (signal.aborted) return null;
       const { options } = this.#owner;
       const timeoutMs = options.bounds.connectTimeoutMs;
-      const attempt = { options, authenticate: this.#authenticate, timeoutMs, isTimeoutPerStep: true, signal };
+      const attempt = { options, authenticate: this.authenticate, timeoutMs, isTimeoutPerStep: true, signal };
       this.#attemptedAtMs = systemClock.monotonicMs();
       this.#owner.emit({ kind: "reconnecting" });
       try {
-        const connection = await attemptConnection(this.pool.next(), attempt);
-        if (!signal.aborted) return connection;
-        connection.transport.end();
+        return await attemptConnection(this.pool.next(), attempt);
       } catch (error) {
         if (!(error instanceof BusConnectError)) throw error;
         cause = causeOfFailure(error, systemClock.monotonicMs() - this.#attemptedAtMs, timeoutMs);

@@ -3,11 +3,10 @@
  *
  * @module
  */
+import { CONNZ_SUBJECT } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
 import { apiError } from "./bus_error.ts";
 
-/** Every server answers with its own connections. */
-export const CONNZ_SUBJECT = "$SYS.REQ.SERVER.PING.CONNZ";
 export const kickSubject = (serverId: string) => `$SYS.REQ.SERVER.${serverId}.KICK`;
 
 /** How long a silent server holds up the answers of the others, in ms. */

@@ -44,9 +44,10 @@ export class ServerPool {
    * Replaces the announced servers. Announcements over a WebSocket are ignored, because they name the ports behind the
    * reverse proxy. So are those of a server that has left the pool, because the fleet has moved away from its cluster.
    *
-   * @param addresses Each is `host:port`
+   * @param addresses Each is `host:port`. Undefined if the server has announced nothing yet
    */
-  announce(by: PoolServer, addresses: readonly string[]): void {
+  announce(by: PoolServer, addresses: readonly string[] | undefined): void {
+    if (addresses === undefined) return;
     const announcedBy = by.announcedBy ?? by.url;
     if (isWebSocketUrl(announcedBy) || !this.#configured.includes(announcedBy)) return;
     const known = new Set(this.#configured.filter((url) => !isWebSocketUrl(url)).map((url) => new URL(url).host));
@@ -71,9 +72,15 @@ export class ServerPool {
 
   onConnected({ url }: PoolServer): void {
     this.#last.route = routeOf(url);
+  }
+
+  /**
+   * Starts a new round when the client leaves a server that it has used. A login alone starts no round, so a route that
+   * ends every connection soon after its login is followed by the next route.
+   */
+  startRound({ url }: PoolServer): void {
     this.#tried.clear();
-    // When this connection ends, its server is the most likely to be down, so it comes after the servers that were
-    // never tried.
+    // That server is the most likely to be down, so it comes after the servers that were never tried.
     this.#attempts.set(url, 1);
   }
 

@@ -10,6 +10,12 @@ function attempts(pool: ServerPool, length = pool.size): string[] {
   return Array.from({ length }, () => pool.next().url);
 }
 
+/** A connection that has lasted, and then ended. */
+function use(pool: ServerPool, url: string): void {
+  pool.onConnected({ url });
+  pool.startRound({ url });
+}
+
 Deno.test("the first connection tries the route that worked last before the other", () => {
   const urls = ["wss://a", "tls://a", "tls://b"];
   assertEquals(attempts(poolOf(urls)), ["tls://a", "tls://b", "wss://a"]);
@@ -19,16 +25,22 @@ Deno.test("the first connection tries the route that worked last before the othe
 Deno.test("a round of reconnects tries each server once: the last route first, and failing servers last", () => {
   const pool = poolOf(["tls://dead", "wss://a", "tls://a"]);
   attempts(pool, 9);
-  pool.onConnected({ url: "tls://a" });
+  use(pool, "tls://a");
   assertEquals(attempts(pool, 4), ["tls://a", "tls://dead", "wss://a", "tls://a"]);
-  pool.onConnected({ url: "wss://a" });
+  use(pool, "wss://a");
   assertEquals(attempts(pool), ["wss://a", "tls://a", "tls://dead"]);
 });
 
 Deno.test("the server whose connection has ended comes after those that were never tried", () => {
   const pool = poolOf(["tls://a", "tls://b"]);
-  pool.onConnected(pool.next());
+  use(pool, pool.next().url);
   assertEquals(attempts(pool), ["tls://b", "tls://a"]);
+});
+
+Deno.test("after a login that was of no use, the round goes on with the other route", () => {
+  const pool = poolOf(["tls://a", "wss://a"]);
+  pool.onConnected(pool.next());
+  assertEquals(pool.next().url, "wss://a");
 });
 
 Deno.test("announced servers join the pool once each, until the next announcement", () => {

@@ -1,8 +1,9 @@
+import { BUCKETS } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/defined.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import { connectBusWithin } from "../../lib/bus/connect.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
-import { natsAuth, type NatsSettings } from "../../lib/bus/nats_settings.ts";
+import { natsAuth, type NatsSettings, type ServerCheck } from "../../lib/bus/nats_settings.ts";
 import type { Logger } from "../../lib/log.ts";
 
 const BOUNDS = {
@@ -12,14 +13,24 @@ const BOUNDS = {
   watchHeartbeatMs: 1_000,
 };
 
-/** Opens one of the callout's connections, however long that takes, and logs its state. */
-export async function connectCallout(nats: NatsSettings, log: Logger, signal: AbortSignal): Promise<NatsBus> {
+/**
+ * Opens one of the callout's connections, however long that takes, and logs its state.
+ *
+ * @param serverCheck The default also suits the account without JetStream, where the cluster's leader answers with an error
+ */
+export async function connectCallout(
+  nats: NatsSettings,
+  log: Logger,
+  signal: AbortSignal,
+  serverCheck: ServerCheck = BUCKETS.logins,
+): Promise<NatsBus> {
   const { servers, user } = nats;
   const bus = await connectBusWithin({
     servers,
     name: "fleet-operator auth-callout",
     auth: natsAuth(nats),
     tls: defined({ caFile: nats.caFile }),
+    serverCheck,
     bounds: BOUNDS,
   }, {
     windowMs: Number.MAX_SAFE_INTEGER,

@@ -29,7 +29,7 @@ export interface Servers {
 
 /** Call it before the registry runs. Ends when the signal aborts, or the connection is closed for good. */
 export async function evict(registry: Registry, system: NatsSettings, log: Logger, signal: AbortSignal): Promise<void> {
-  const connecting = connectCallout(system, log, signal);
+  const connecting = connectCallout(system, log, signal, "peers");
   const evictions = new Evictions(
     registry,
     {

@@ -6,11 +6,11 @@
 import type { BucketName, BucketSpec } from "../../../contracts/buckets.ts";
 import { errorText } from "../../../contracts/errors.ts";
 import { API_PREFIX, streamName } from "../../../contracts/subjects.ts";
+import { fleetAccounts, type ServerUser } from "../../../fleetctl/nats/accounts.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import { findClusterServer } from "./find_nats_server.ts";
 import { type NatsServer, type NatsServerOptions, startNatsServer } from "./nats_server.ts";
 import { RouteRelay } from "./route_relay.ts";
-import { fleetAccountsConfig, type ServerUser } from "./server_config.ts";
 import { openTestBus, type TestBus } from "./test_bus.ts";
 import { waitUntil } from "../../wait_until.ts";
 
@@ -19,9 +19,14 @@ export const RECOVERY_TIMEOUT_MS = 120_000;
 /** Of every user. */
 export const PASSWORD = "password";
 
+type Login = Omit<ServerUser, "password">;
+
 interface ClusterOptions {
   /** Logins besides `operator`. */
-  readonly programs?: readonly Omit<ServerUser, "password">[];
+  readonly programs?: readonly Login[];
+  readonly viewers?: readonly Login[];
+  /** More accounts, without JetStream, and their logins. `$SYS` is the system account. */
+  readonly accounts?: Readonly<Record<string, readonly Login[]>>;
   readonly deviceIds?: readonly string[];
 }
 
@@ -93,19 +98,25 @@ export class NatsCluster implements AsyncDisposable {
     return cluster;
   }
 
-  static async #launch({ programs = [], deviceIds = [] }: ClusterOptions): Promise<NatsCluster> {
+  static async #launch(options: ClusterOptions): Promise<NatsCluster> {
+    const { accounts: more = {}, deviceIds = [], programs = [], viewers = [] } = options;
     const self = new NatsCluster(deviceIds);
-    const accounts = fleetAccountsConfig({
-      programs: [{ user: "operator" }, ...programs].map((program) => ({ ...program, password: PASSWORD })),
+    const withPasswords = (logins: readonly Login[]) => logins.map((login) => ({ ...login, password: PASSWORD }));
+    const accounts = fleetAccounts({
+      programs: withPasswords([{ user: "operator" }, ...programs]),
+      viewers: withPasswords(viewers),
       devices: deviceIds.map((deviceId) => ({ deviceId, password: PASSWORD })),
     });
+    for (const [name, logins] of Object.entries(more)) accounts[name] = { users: withPasswords(logins) };
     const relays = Array.from({ length: 3 }, () => new RouteRelay((name) => name === self.#lagging));
     const addresses = await Promise.all(relays.map((relay) => relay.listen()));
     for (const [index, relay] of relays.entries()) {
       const name = `n${index}`;
       const routes = addresses.toSpliced(index, 1).map((address) => `nats://${address}`);
       const cluster = { name: "fleet", listen: "127.0.0.1:-1", advertise: addresses[index], routes, pool_size: 1 };
-      const config = `server_name: ${name}\ncluster: ${JSON.stringify(cluster)}\n${accounts}`;
+      const config = `server_name: ${name}\ncluster: ${JSON.stringify(cluster)}\naccounts: ${
+        JSON.stringify(accounts)
+      }\n`;
       const node = { name, relay, server: await startClusterServer({ config }) };
       self.nodes.push(node);
       await openRelay(node);
@@ -169,6 +180,11 @@ export class NatsCluster implements AsyncDisposable {
   lag({ name }: ClusterNode): Disposable {
     this.#lagging = name;
     return { [Symbol.dispose]: () => this.#lagging = undefined };
+  }
+
+  /** Leaves these servers, and no others, without routes. They go on serving clients. */
+  cutOff(...nodes: readonly ClusterNode[]): void {
+    for (const { relay } of this.nodes) relay.cutOff(nodes.map(({ name }) => name));
   }
 
   async kill(node: ClusterNode): Promise<void> {
