@@ -98,6 +98,8 @@ pure("FleetDeployment validates every field", () => {
   assertStrictDecoder(fleetDeploymentStatus, {
     ...deployment.status,
     waiting: 1,
+    unhealthy: 1,
+    outageSince: at,
     rollout,
     window: {
       waiting: 1,
@@ -147,7 +149,14 @@ pure("a deployment status validates every field", () => {
   };
   const containers = [{ name: "app", state: "failed", reason: "ImageUnavailable", restarts: 1, pull, ...running }];
   const windowed = { missed: CLOSES_AT, download: { version: "0123456789ab", state: "failed", error: "not found" } };
-  const whole = { ...deploymentFailed, ...windowed, values: "0123456789ab", limitedBy: "registry.example", containers };
+  const whole = {
+    ...deploymentFailed,
+    ...windowed,
+    values: "0123456789ab",
+    healthy: false,
+    limitedBy: "registry.example",
+    containers,
+  };
   assertStrictDecoder(deploymentStatus, whole);
   for (const phase of DEPLOYMENT_PHASES) deploymentStatus({ ...deploymentFailed, phase }, "");
   for (const reason of DEPLOYMENT_REASONS) deploymentStatus({ ...deploymentFailed, reason }, "");

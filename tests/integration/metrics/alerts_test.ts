@@ -211,10 +211,13 @@ fires("ReleaseStuck", 61, "an online device never starts", async (fleet) => {
 });
 
 fires("DeploymentFailing", 16, "containers do not start", async (fleet) => {
-  for (const { id } of await fleet.addIdleDevices(3)) fleet.world.workloads(id, { outcome: () => "failed" });
+  // One device runs them, because a first wave that fails everywhere is held, which has an alert of its own.
+  for (const [index, { id }] of (await fleet.addIdleDevices(4)).entries()) {
+    fleet.world.workloads(id, index === 0 ? {} : { outcome: () => "failed" });
+  }
   await fleet.world.deployment("web");
   await fleet.startOperator();
-  await fleet.world.untilDeployment("web", { failed: 3, unhealthy: 3 });
+  await fleet.world.untilDeployment("web", { ready: 1, failed: 3, unhealthy: 3 });
 });
 
 fires("RemovalPending", 2, "a misspelt group leaves a running deployment without targets", async (fleet) => {
