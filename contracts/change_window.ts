@@ -3,13 +3,12 @@
  *
  * @module
  */
-import { decodeError, integer, list, object, oneOf, optional, refined, text } from "./codec.ts";
+import { decodeError, integer, list, object, optional, refined, text } from "./codec.ts";
 import { detail, deviceId, instant, shortText } from "./formats.ts";
 import { timeZoneName } from "./inventory.ts";
 import { described, withRules } from "./schema.ts";
+import { SHORT_WEEKDAYS, weekdayAs } from "./weekdays.ts";
 
-/** In the order of `Date.getUTCDay()`. */
-export const WEEKDAYS = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"] as const;
 /** How many time zones a status lists, and how many devices it names for each problem. */
 export const WINDOW_LISTED_MAX = 5;
 
@@ -18,7 +17,10 @@ const start = text({ what: TIME, maxChars: 16, pattern: /^([01][0-9]|2[0-3]):[0-
 const end = text({ what: TIME, maxChars: 16, pattern: /^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$/ });
 
 const windowFields = object({
-  days: described("The days on which the window opens. By default every day.", optional(list(oneOf(WEEKDAYS), 7, 1))),
+  days: described(
+    "The days on which the window opens. By default every day.",
+    optional(list(weekdayAs(SHORT_WEEKDAYS), 7, 1)),
+  ),
   start: described("When it opens, such as 02:00.", start),
   end: described("When it closes, at the latest 24:00. A time before the start is on the next day.", end),
   timeZone: described("An IANA name such as Europe/Berlin. By default each device's own.", optional(timeZoneName)),

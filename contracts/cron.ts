@@ -4,7 +4,8 @@
  * @module
  */
 import { decodeError } from "./codec.ts";
-import { type Recurrence, WEEKDAYS } from "./task_schedule.ts";
+import type { Recurrence } from "./task_schedule.ts";
+import { SHORT_WEEKDAYS, WEEKDAYS } from "./weekdays.ts";
 
 export const MONTHS = ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
 const MONTH_DAYS_MAX = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
@@ -22,7 +23,7 @@ const FIELDS: readonly CronField[] = [
   { what: "day of month", min: 1, max: 31 },
   { what: "month", min: 1, max: 12, names: MONTHS },
   // Not 7: it is Sunday to some programs, Saturday to others, and an error to Kubernetes.
-  { what: "day of week", min: 0, max: 6, names: WEEKDAYS.map((day) => day.slice(0, 3).toUpperCase()) },
+  { what: "day of week", min: 0, max: 6, names: SHORT_WEEKDAYS.map((day) => day.toUpperCase()) },
 ];
 
 /**

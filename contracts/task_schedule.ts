@@ -21,12 +21,10 @@ import { type Condition, conditions, observedGeneration, type StoredResource } f
 import { described, withRules } from "./schema.ts";
 import { writtenTime } from "./spec_fields.ts";
 import { TASK_RUN_PHASES, taskRunSpec } from "./task_run.ts";
+import { weekdayAs, WEEKDAYS, withShortWeekdays } from "./weekdays.ts";
 
 /** The label on a run that holds the UID of the schedule that created it. */
 export const SCHEDULE_UID_LABEL = "fleet.nationtech.io/schedule-uid";
-
-/** Days of the week, indexed by their number in a cron expression. */
-export const WEEKDAYS = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"] as const;
 
 const timeOfDay = text({
   what: "a UTC time of day from 00:00 to 23:59",
@@ -59,7 +57,7 @@ const at = described('The time of day in UTC, such as "02:30".', timeOfDay);
 
 const forms = object({
   daily: described("Fires every day.", optional(object({ at }))),
-  weekly: described("Fires every week.", optional(object({ day: described("The weekday.", oneOf(WEEKDAYS)), at }))),
+  weekly: described("Fires every week.", optional(object({ day: described("The weekday.", weekdayAs(WEEKDAYS)), at }))),
   yearly: described(
     "Fires every year.",
     optional(object({
@@ -71,7 +69,7 @@ const forms = object({
   cron: described(
     "Fires whenever the time matches.",
     optional(withRules(
-      cronExpression,
+      refined(cronExpression, withShortWeekdays),
       { rule: "!self.contains('TZ=')", message: "must not name a time zone: schedules are always UTC" },
       { rule: String.raw`self.matches(r'^\s*(\S+\s+){4}\S+\s*$')`, message: FIVE_FIELDS },
       {

@@ -17,6 +17,7 @@ import { JSONPATH, jsonPrinter, OUTPUT_FORMATS, type OutputFormat } from "./rend
 
 /** Largest value of `fleetctl --timeout`, in s: an hour. */
 const COMMAND_TIMEOUT_MAX_S = 3_600;
+const HOST_NAME_REGEXP = /^\w[\w.-]{0,252}$/;
 
 export interface Target<K extends ResourceKind = ResourceKind> {
   readonly kind: K;
@@ -124,19 +125,30 @@ export function parseSelector(text: string, previous: Labels, option = "--select
 }
 
 /** Parses `KIND [NAME...]` or `KIND/NAME...`. */
-export function targetOf(command: Command, first: string, rest: readonly string[]): Target {
+export function targetOf(
+  command: Command,
+  first: string,
+  rest: readonly string[],
+  { orHostName = false } = {},
+): Target {
   const kind = kindOf(command, first);
   const names = !first.includes("/") ? rest : [first, ...rest].map((text) => {
     if (!text.includes("/")) command.error(`${JSON.stringify(text)} must be KIND/NAME, like the first argument`);
     if (kindOf(command, text) !== kind) command.error("all names must be of one kind");
     return text.slice(text.indexOf("/") + 1);
   });
+  if (orHostName && kind === "Device") return { kind, names: names.map((name) => idOrHostName(command, name)) };
   return { kind, names: names.map((name) => checkedName(command, kind, name)) };
 }
 
 /** Like {@link targetOf}, but requires a name. */
-export function namedTargetOf(command: Command, first: string, rest: readonly string[]): Target {
-  const target = targetOf(command, first, rest);
+export function namedTargetOf(
+  command: Command,
+  first: string,
+  rest: readonly string[],
+  { orHostName = false } = {},
+): Target {
+  const target = targetOf(command, first, rest, { orHostName });
   const { singular, plural } = KINDS[target.kind];
   if (target.names.length === 0) {
     command.error(`missing ${singular} name; '${shell`fleetctl get ${plural}`}' lists them`);
@@ -187,8 +199,13 @@ export function kindOf(command: Command, text: string): ResourceKind {
 export function checkedName(command: Command, kind: ResourceKind, given: string, { isNew = false } = {}): string {
   const [, prefix = "", rest = ""] = /^([^/]*)\/(.*)$/.exec(given) ?? [];
   const name = findKind(prefix) === kind ? rest : given;
-  const hint = kind === "Device" && !isNew && /^\w[\w.-]{0,252}$/.test(name) ? hostNameHint(name) : "";
+  const hint = kind === "Device" && !isNew && HOST_NAME_REGEXP.test(name) ? hostNameHint(name) : "";
   return checked(command, () => KINDS[kind].name(name, JSON.stringify(name)), (message) => message + hint);
+}
+
+/** For a command that looks up a name that is no device's id among the host names. */
+export function idOrHostName(command: Command, given: string): string {
+  return HOST_NAME_REGEXP.test(given) ? given : checkedName(command, "Device", given);
 }
 
 /** Turns a decoder's error into a usage error. */

@@ -110,7 +110,7 @@ Deno.test("fleetctl explains an invalid command line, and suggests a correction"
     "watch devices -o yaml": "Allowed choices are table, json, name",
     "describe device": "missing device name",
     "describe device/": '"": must be a device id',
-    "describe device Bad_Name": '"Bad_Name": is not a device id (lower-case letters',
+    "get device Bad_Name": '"Bad_Name": is not a device id (lower-case letters',
     "get release a..b": '"a..b": is not a resource name',
     "release pause A": '"A": is not a resource name',
     "release devices A": '"A": is not a resource name',

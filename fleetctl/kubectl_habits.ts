@@ -12,6 +12,7 @@ import { findKind } from "./arguments.ts";
 /** Each gets the words that follow the command, up to the first option. */
 const HABITS: Readonly<Record<string, (words: readonly string[]) => string>> = {
   rollout: rolloutAdvice,
+  list: ([kind = "KIND"]) => `use '${shell`fleetctl get ${kind}`}'`,
   diff: () => "use 'fleetctl apply -f FILE --dry-run'",
   cordon: ([name = "NAME"]) => `use '${shell`fleetctl device hold ${name} --reason TEXT`}'`,
   uncordon: ([name = "NAME"]) => `use '${shell`fleetctl device unhold ${name}`}'`,

@@ -7,6 +7,7 @@ Deno.test("kubectl's commands are usage errors that name ours", async () => {
     "rollout undo release agent --to-revision=2": "'fleetctl release undo agent'",
     "-n shop rollout history deployment web": "'fleetctl deployment history web'",
     "diff -f a.yaml": "'fleetctl apply -f FILE --dry-run'",
+    "list devices": "'fleetctl get devices'",
     "cordon d1": "'fleetctl device hold d1 --reason TEXT'",
     "task status patch-june": "'fleetctl describe task patch-june'",
     "schedule status -o json": "'fleetctl describe schedule NAME'",

@@ -21,7 +21,7 @@ import { addDescribe } from "./commands/describe.ts";
 import { addDevice } from "./commands/device.ts";
 import { addExplain } from "./commands/explain.ts";
 import { addExport, addImport } from "./commands/export_import.ts";
-import { addGet } from "./commands/get.ts";
+import { addGet, addKindLists } from "./commands/get.ts";
 import { addLabel } from "./commands/label.ts";
 import { addLogs } from "./commands/logs.ts";
 import { addNats } from "./commands/nats.ts";
@@ -152,6 +152,7 @@ export function addCommands(root: Command, runner: CommandRunner): void {
     root.commandsGroup(heading);
     for (const add of commands) add(root, runner);
   }
+  addKindLists(root, runner);
   root.helpCommand("help [command]", "show a command's options and examples");
 }
 

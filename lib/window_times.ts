@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { type ChangeWindow, WEEKDAYS } from "../contracts/change_window.ts";
+import type { ChangeWindow } from "../contracts/change_window.ts";
+import { SHORT_WEEKDAYS } from "../contracts/weekdays.ts";
 import { decodeError } from "../contracts/codec.ts";
 import type { FleetError } from "../contracts/errors.ts";
 import { isBuiltInTimeZone, loadTimeZone } from "./time_zones.ts";
@@ -76,7 +77,7 @@ function* openingsFrom(window: ChangeWindow, timeZone: string, atMs: number, ste
   const [startMs, endMs] = [sinceMidnightMs(window.start), sinceMidnightMs(window.end)];
   for (let days = -2; days <= SEARCHED_DAYS; days++) {
     const midnightMs = (Math.floor(atMs / DAY_MS) + step * days) * DAY_MS;
-    const weekday = WEEKDAYS[new Date(midnightMs).getUTCDay()];
+    const weekday = SHORT_WEEKDAYS[new Date(midnightMs).getUTCDay()];
     if (window.days?.every((day) => day !== weekday)) continue;
     const opensMs = instantOf(timeZone, midnightMs + startMs);
     const closesMs = instantOf(timeZone, midnightMs + endMs + (endMs < startMs ? DAY_MS : 0));
@@ -103,7 +104,7 @@ export function windowEpoch(window: ChangeWindow | undefined, atMs: number): str
 /** Such as `Tue 2026-06-02 02:00`. */
 export function localTimeText(timeZone: string, atMs: number): string {
   const local = new Date(atMs + offsetMs(timeZone, atMs));
-  return `${WEEKDAYS[local.getUTCDay()]} ${local.toISOString().slice(0, 16).replace("T", " ")}`;
+  return `${SHORT_WEEKDAYS[local.getUTCDay()]} ${local.toISOString().slice(0, 16).replace("T", " ")}`;
 }
 
 /** What the decoder cannot know without the runtime's list of zones. A manifest is valid on every machine or on none. */

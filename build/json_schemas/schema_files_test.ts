@@ -163,7 +163,7 @@ Deno.test("the schemas accept the spellings that fleetctl apply corrects, and wh
 
 Deno.test("the schemas check a change window", () => {
   const window = { days: ["Sat"], start: "22:00", end: "04:00", timeZone: "Europe/Berlin" };
-  const windows = [window, { ...window, days: ["Saturday"] }, { ...window, start: "24:00" }];
+  const windows = [window, { ...window, days: ["Samstag"] }, { ...window, start: "24:00" }];
   const accepted = verdicts([["FleetDeployment", "spec.window", windows]])
     .map(({ apply, schema }) => [apply === undefined, schema === undefined]);
   assertEquals(accepted, [[true, true], [false, false], [false, false]]);

@@ -30,10 +30,15 @@ function wordMatcher(word: string): Matcher {
   };
 }
 
-/** A short number must stand alone. Otherwise "till 7" would find every till, because most ids contain a 7. */
+/**
+ * A short number at the end of a word must match a whole number. Otherwise "till-1" would find till-12, and "till 7"
+ * every till, because most ids contain a 7. In a mix of letters and digits, such as the start of an id, it need not.
+ */
 function wordPattern(word: string): RegExp {
-  if (/^\d{1,3}$/.test(word)) return new RegExp(`(?<![\\d.])0*${word}(?![\\da-z])`, "i");
-  return new RegExp(word.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "i");
+  const escaped = (text: string) => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+  const [, start = "", number] = /^((?:.*[^\da-z])?[a-z]*)(\d{1,3})$/i.exec(word) ?? [];
+  if (number === undefined) return new RegExp(escaped(word), "i");
+  return new RegExp(`${escaped(start) || "(?<![\\d.])"}0*${number}(?![\\da-z])`, "i");
 }
 
 function addressMatcher(word: string): Matcher {
@@ -73,7 +78,13 @@ export function imageUsers(groups: readonly ImageGroup[], wanted: string) {
   return { found, unknown: devicesWith(({ image }) => image === undefined).difference(found) };
 }
 
-/** Ends a message about an unknown device. A device can claim any host name, so no command looks one up and acts on it. */
+/** A retired device does not count, because its successor usually has the same host name. */
+export function withHostName(devices: readonly Device[], hostName: string): Device[] {
+  const wanted = hostName.toLowerCase();
+  return devices.filter(({ spec, status }) => !spec.retired && status?.inventory?.hostName?.toLowerCase() === wanted);
+}
+
+/** Ends a message about an unknown device. */
 export function hostNameHint(name: string): string {
   return ` (if that is a host name, find the id with: ${shell`fleetctl get devices --search ${name}`})`;
 }

@@ -7,7 +7,8 @@
 import { Cron } from "croner";
 import { asCron, cronValues, MONTHS } from "../../contracts/cron.ts";
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type Recurrence, WEEKDAYS } from "../../contracts/task_schedule.ts";
+import type { Recurrence } from "../../contracts/task_schedule.ts";
+import { SHORT_WEEKDAYS } from "../../contracts/weekdays.ts";
 
 /** How late a tick may still get its run, in percent of the time from it to the next tick. */
 const TICK_LATE_MAX_PERCENT = 25;
@@ -81,5 +82,5 @@ export function recurrenceText(schedule: Recurrence): string {
 
 /** `Sat 2026-01-31 02:00` */
 export function tickText(tick: string): string {
-  return `${WEEKDAYS[new Date(tick).getUTCDay()]?.slice(0, 3)} ${tick.slice(0, 10)} ${tick.slice(11, 16)}`;
+  return `${SHORT_WEEKDAYS[new Date(tick).getUTCDay()]} ${tick.slice(0, 10)} ${tick.slice(11, 16)}`;
 }

@@ -82,7 +82,7 @@ pure("a command that is given a host name says in one line how to find the devic
     const hint = "(if that is a host name, find the id with: fleetctl get devices --search bakery-7)";
     assertEquals([code, err], [3, `fleetctl: device "bakery-7" not found ${hint}\n`], line);
   }
-  assertMatch((await parseLine("logs Bakery.local")).text, /fleetctl get devices --search Bakery.local/);
+  assertMatch((await parseLine("restart Bakery.local web")).text, /fleetctl get devices --search Bakery.local/);
   assertNotMatch((await parseLine("device enroll Bakery.local")).text, /--search/);
 });
 

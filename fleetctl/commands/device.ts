@@ -28,7 +28,7 @@ Examples:
   fleetctl device replace device-1 device-9               move groups, labels and secrets to new hardware
   fleetctl device revoke device-1 --reason stolen         disconnect a device, and refuse its logins
 
-To list or inspect devices, use 'fleetctl get devices' and 'fleetctl describe device NAME'.`;
+To inspect a device, use 'fleetctl describe device NAME'.`;
 
 const CONFIRM_HELP = `
 Examples:

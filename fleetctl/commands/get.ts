@@ -1,15 +1,16 @@
 /**
- * `fleetctl get`
+ * `fleetctl get`, and `fleetctl KIND list`
  *
  * @module
  */
 import { type Command, Option } from "commander";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
 import { KINDS, kindsText, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { MalformedChange, ResourceOf, UnreadableResource } from "../../fleet/resource_store.ts";
 import { isUnreadable, storedDocument } from "../../fleet/stores/unreadable.ts";
+import { shell } from "../../lib/shell_command.ts";
 import { ofKind } from "../changes/plan.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
@@ -42,29 +43,53 @@ Examples:
   fleetctl get devices -o jsonpath='{.items[?(@.status.liveness=="Stale")].metadata.name}'
   fleetctl get devices -l site=lab -o name | xargs fleetctl describe`;
 
-type GetOptions = TableOptions & DeviceFilters & { readonly containers?: boolean };
+type GetOptions = TableOptions & DeviceFilters & { readonly containers?: boolean; readonly watch?: boolean };
 
 export function addGet(root: Command, runner: CommandRunner): void {
-  const get = root.command("get").description(`list ${kindsText("plural")}`)
-    .addArgument(kindArgument()).argument("[names...]", "resource names (default: all)")
+  const get = root.command("get").description(`list ${kindsText("plural")}`).addArgument(kindArgument());
+  addListOptions(get, true).addHelpText("after", HELP)
+    .action((kind: string, names: string[], options: GetOptions) => {
+      const query = { ...options, ...targetOf(root, kind, names) };
+      return runList(root, query, runner);
+    });
+}
+
+/** Adds `list` to the command of each kind, as secrets and tokens have it, and lets the kind's plural name that command. */
+export function addKindLists(root: Command, runner: CommandRunner): void {
+  for (const kind of RESOURCE_KINDS) {
+    const { plural, singular } = KINDS[kind];
+    const noun = root.commands.find((command) => command.name() === singular)?.alias(plural);
+    if (noun === undefined) throw new TypeError(`${kind} has no command`);
+    const list = noun.command("list").description(`list ${plural}; same as '${shell`fleetctl get ${plural}`}'`);
+    addListOptions(list, kind === "Device")
+      .action((names: string[], options: GetOptions) =>
+        runList(root, { ...options, ...targetOf(root, singular, names) }, runner)
+      );
+  }
+}
+
+function addListOptions(command: Command, isForDevices: boolean): Command {
+  command.argument("[names...]", "resource names (default: all)")
     .addOption(selectorOption()).addOption(outputOption())
     .option("-w, --watch", "keep running, and print a resource again whenever it changes");
-  addDeviceFilters(get)
-    .addOption(
+  if (isForDevices) {
+    addDeviceFilters(command).addOption(
       new Option("--containers", "list the devices' containers, one per row").conflicts(["watch", "showLabels"]),
-    )
-    .option("--show-labels", "add a column of labels")
-    .option("--no-headers", "leave out the table's header")
-    .addHelpText("after", HELP)
-    .action((kind: string, names: string[], options: GetOptions & { watch?: boolean }) => {
-      const query = { ...options, ...targetOf(root, kind, names) };
-      const filter = firstDeviceFilter(options);
-      if (filter !== undefined && query.kind !== "Device") root.error(`${filter} is only for devices`);
-      if (query.containers && (query.kind !== "Device" || query.output === "name")) {
-        root.error("--containers is only for devices, and not for -o name");
-      }
-      return options.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
-    });
+    );
+  }
+  return command.option("--show-labels", "add a column of labels").option(
+    "--no-headers",
+    "leave out the table's header",
+  );
+}
+
+function runList(root: Command, query: Target & GetOptions, runner: CommandRunner): Promise<void> {
+  const filter = firstDeviceFilter(query);
+  if (filter !== undefined && query.kind !== "Device") root.error(`${filter} is only for devices`);
+  if (query.containers && (query.kind !== "Device" || query.output === "name")) {
+    root.error("--containers is only for devices, and not for -o name");
+  }
+  return query.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
 }
 
 /** Unlike `fleetctl watch`, it does not wait for a name to appear. */

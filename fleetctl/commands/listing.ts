@@ -52,15 +52,28 @@ export async function findResources(
   return { found, missing };
 }
 
-/** A {@link suggestion} from the stored names of the kind. */
-export async function similarName(kind: ResourceKind, name: string, context: CommandContext): Promise<string> {
-  const all = await withProgress(context.terminal, "looking for a similar name", () => context.fleet.store.list(kind));
+type Named = readonly Pick<Device, "metadata">[];
+
+/** A {@link suggestion} from the stored names of the kind. @param known All resources of the kind, if they were read */
+export async function similarName(
+  kind: ResourceKind,
+  name: string,
+  context: CommandContext,
+  known?: Named,
+): Promise<string> {
+  const all = known ??
+    await withProgress(context.terminal, "looking for a similar name", () => context.fleet.store.list(kind));
   return suggestion(name, all.map(({ metadata }) => metadata.name));
 }
 
 /** Reports a missing resource, suggesting a similar name, and returns the exit code for it. */
-export async function notFound(kind: ResourceKind, name: string, context: CommandContext): Promise<ExitCode> {
-  const hint = await similarName(kind, name, context);
+export async function notFound(
+  kind: ResourceKind,
+  name: string,
+  context: CommandContext,
+  known?: Named,
+): Promise<ExitCode> {
+  const hint = await similarName(kind, name, context, known);
   const search = kind === "Device" ? hostNameHint(name) : "";
   await note(context.terminal, `${KINDS[kind].singular} ${JSON.stringify(name)} not found${hint}${search}`);
   return EXIT.notFound;

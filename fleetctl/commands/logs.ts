@@ -17,13 +17,14 @@ import {
   type LogRequest,
   LOGS_SCHEMA,
 } from "../../contracts/logs.ts";
-import { containerName } from "../../contracts/podman_workload.ts";
+import type { RestartTarget } from "../../contracts/restart.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { printableLogLine } from "../../lib/printable.ts";
-import { checked, checkedName, parseSpanSeconds } from "../arguments.ts";
+import { idOrHostName, parseSpanSeconds } from "../arguments.ts";
 import { askForLogs, requireLogs } from "../connection/device_logs.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";
+import { findLogSource, parseContainers } from "./device_lookup.ts";
 
 const TAIL_DEFAULT = 100;
 /** Pause between the requests of `--follow`, in ms. */
@@ -59,11 +60,11 @@ interface LogsOptions {
 
 export function addLogs(root: Command, runner: CommandRunner): void {
   const logs = root.command("logs").description("show the logs of a container, or of a device's agent or host")
-    .argument("<device>", "device name", (name) => checkedName(root, "Device", name))
+    .argument("<device>", "device name, or the host name of one device", (name) => idOrHostName(root, name))
     .argument(
-      "[deployment/container]",
-      "the container to read (default: the agent's own log)",
-      (text) => parseContainer(root, text),
+      "[deployment[/container]]",
+      "the container to read, or a deployment that has only one (default: the agent's own log)",
+      (text) => parseContainers(root, text),
     )
     .addOption(new Option("--host <log>", "read this log from the device's systemd journal").choices(HOST_LOGS))
     .option(
@@ -79,28 +80,20 @@ export function addLogs(root: Command, runner: CommandRunner): void {
     )
     .option("--timestamps", "start each line with the device's time, as is always done for the agent and the host")
     .addHelpText("after", HELP);
-  logs.action((device: string, container: ContainerPath | undefined, options: LogsOptions) => {
+  logs.action((name: string, target: RestartTarget | undefined, options: LogsOptions) => {
     const isForHost = options.host !== undefined;
-    if (isForHost && container !== undefined) logs.error("--host cannot be combined with a DEPLOYMENT/CONTAINER");
-    if (options.previous && container === undefined && !isForHost) {
+    if (isForHost && target !== undefined) logs.error("--host cannot be combined with a DEPLOYMENT/CONTAINER");
+    if (options.previous && target === undefined && !isForHost) {
       logs.error("--previous needs a DEPLOYMENT/CONTAINER or --host");
     }
     return runner.onServer(async (core, { timeoutMs }) => {
+      const { container, device } = await findLogSource(name, target, core, runner);
       await requireLogs(core, device, isForHost);
       const waitMs = timeoutMs + (isForHost ? HOST_LOG_TIMEOUT_MS : 0);
       const ask = (request: LogRequest, id?: string) => askForLogs(core, device, request, waitMs, id);
       await showLogs(ask, container, options, runner.world);
     });
   });
-}
-
-function parseContainer(command: Command, text: string): ContainerPath {
-  const [deployment = "", name, ...more] = text.split("/");
-  if (name === undefined || more.length > 0) throw new InvalidArgumentError("Expected two names, such as web/nginx.");
-  return {
-    deployment: checkedName(command, "FleetDeployment", deployment),
-    name: checked(command, () => containerName(name, JSON.stringify(name))),
-  };
 }
 
 function parseTail(text: string): number {

@@ -3,14 +3,13 @@
  *
  * @module
  */
-import { type Command, InvalidArgumentError } from "commander";
+import type { Command } from "commander";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { type ChangeAuthor, HISTORY_SCHEMA } from "../../contracts/history.ts";
 import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
-import { containerName } from "../../contracts/podman_workload.ts";
 import {
   RESTART_ANSWER_MAX_BYTES,
   RESTART_BEGINS_WITHIN_MS,
@@ -25,10 +24,11 @@ import { restartTargetText } from "../../fleet/history/restarts.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { checked, checkedName } from "../arguments.ts";
+import { checkedName } from "../arguments.ts";
 import { DeviceRequests } from "../connection/device_requests.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandRunner } from "../runner.ts";
+import { parseContainers } from "./device_lookup.ts";
 
 /** How long a device may need to create containers again, and to see whether they stay up, in ms. */
 const START_WAIT_MS = 30_000;
@@ -56,7 +56,7 @@ interface Restart {
 export function addRestart(root: Command, runner: CommandRunner): void {
   root.command("restart").description("restart a deployment's containers on one device")
     .argument("<device>", "device name", (name) => checkedName(root, "Device", name))
-    .argument("<deployment[/container]>", "what to restart", (text) => parseTarget(root, text))
+    .argument("<deployment[/container]>", "what to restart", (text) => parseContainers(root, text))
     .option("--recreate", "create the containers again: keeps their volumes, and deletes all their other files")
     .addHelpText("after", HELP)
     .action((deviceId: string, named: RestartTarget, { recreate }: { recreate?: true }) =>
@@ -66,14 +66,6 @@ export function addRestart(root: Command, runner: CommandRunner): void {
         return restart({ deviceId, target, timeoutMs, author: runner.author(settings) }, core, runner.world.terminal);
       })
     );
-}
-
-function parseTarget(command: Command, text: string): RestartTarget {
-  const [name = "", container, ...more] = text.split("/");
-  if (more.length > 0) throw new InvalidArgumentError("Expected one or two names, such as web or web/nginx.");
-  const deployment = checkedName(command, "FleetDeployment", name);
-  if (container === undefined) return { deployment };
-  return { deployment, container: checked(command, () => containerName(container, JSON.stringify(container))) };
 }
 
 async function restart({ author, deviceId, target, timeoutMs }: Restart, core: BusCore, terminal: Terminal) {

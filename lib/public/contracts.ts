@@ -560,8 +560,8 @@ export {
   type SkipReason,
   type TaskScheduleStatus,
   taskScheduleStatus,
-  WEEKDAYS,
 } from "../../contracts/task_schedule.ts";
+export { WEEKDAYS } from "../../contracts/weekdays.ts";
 export {
   type TaskHistoryRecord,
   taskHistoryRecord,

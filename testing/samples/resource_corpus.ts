@@ -134,7 +134,9 @@ export const GOOD: readonly Changes[] = [
   ["FleetDeployment", APP, [STACK_CONTAINER]],
   ["FleetDeployment", "spec.window", [{ start: "00:00", end: "24:00" }, { ...NIGHT, timeZone: "Europe/Berlin" }]],
   ["TaskSchedule", "spec.schedule", [{ daily: { at: "23:59" } }, { yearly: { month: 12, day: 31, at: "00:00" } }]],
-  ["TaskSchedule", "spec.schedule", crons("0 2 * * 1-5", " 0  2 1,15 * * ")],
+  ["FleetDeployment", "spec.window", [{ ...NIGHT, days: ["Saturday", "Sun"] }]],
+  ["TaskSchedule", "spec.schedule", crons("0 2 * * 1-5", " 0  2 1,15 * * ", "0 2 * * Monday-friday")],
+  ["TaskSchedule", "spec.schedule", [{ weekly: { day: "Sat", at: "02:00" } }]],
 ];
 
 export const BAD: readonly Changes[] = [

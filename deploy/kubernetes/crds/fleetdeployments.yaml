@@ -955,6 +955,13 @@ spec:
                           - Thu
                           - Fri
                           - Sat
+                          - Sunday
+                          - Monday
+                          - Tuesday
+                          - Wednesday
+                          - Thursday
+                          - Friday
+                          - Saturday
                     start:
                       description: When it opens, such as 02:00. A time of day such as 02:30, up to 16 characters.
                       type: string

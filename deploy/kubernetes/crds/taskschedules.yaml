@@ -109,6 +109,13 @@ spec:
                           description: The weekday.
                           type: string
                           enum:
+                            - Sun
+                            - Mon
+                            - Tue
+                            - Wed
+                            - Thu
+                            - Fri
+                            - Sat
                             - Sunday
                             - Monday
                             - Tuesday

@@ -3,6 +3,7 @@ import { assert, assertEquals, assertMatch } from "@std/assert";
 import { agentConfig } from "../../../agent/config.ts";
 import { deviceLogs } from "../../../agent/logs/device_logs.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { fleetAccounts } from "../../../fleetctl/nats/accounts.ts";
 import { runFleetctl } from "../../../fleetctl/run_fleetctl.ts";
 import { systemClock } from "../../../lib/deadline.ts";
@@ -10,9 +11,10 @@ import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
-import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
+import { MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { memoryWorld } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { deployment } from "../../../testing/samples/operator_samples.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { type Link, startSlowLink } from "../../../testing/servers/slow_link.ts";
@@ -31,7 +33,7 @@ async function startFleet(accounts?: string, link?: Link) {
   const server = stack.adopt(await startNatsServer({ config }), (started) => started.stop());
   const auth = (user: string) => ({ kind: "password", user, password: { value: "x" } } as const);
   const admin = stack.adopt(await openTestBus(server, { auth: auth("admin") }), (bus) => bus.close());
-  await admin.ensureBuckets(BUCKET_SPECS.filter(({ name }) => name === BUCKETS.deviceInfo), 1, 1);
+  await admin.ensureBuckets(BUCKET_SPECS, 1, 1);
   const report = async (logs?: boolean, hostLogs?: boolean) =>
     await (await admin.bucket(BUCKETS.deviceInfo)).put("d", bytesOf({ ...INFO, logs, hostLogs }));
   await report(true);
@@ -59,6 +61,7 @@ async function startFleet(accounts?: string, link?: Link) {
   return {
     logs: `--server ${server.url} --user admin --password-file ${file} logs`,
     connection: { servers: [server.url], serversFrom: "--server", auth: auth("admin"), timeoutMs: 30_000 } as const,
+    admin,
     log,
     report,
     serve,
@@ -78,6 +81,17 @@ Deno.test("fleetctl logs", async (t) => {
     assertMatch(await succeeds(`${logs} d`), /^\S+Z INFO {2}first\n\S+Z WARN {2}second\n$/);
     assertMatch(await succeeds(`${logs} d --tail 1 --since 1h`), /^\S+Z WARN {2}second\n$/);
     await fails(`${logs} d web/app`, 3, "Podman is not enabled");
+  });
+  await t.step("takes a host name, and a deployment that has one container", async () => {
+    await using _ = await fleet.serve();
+    const store = new EmbeddedStore(await fleet.admin.bucket(BUCKETS.resources));
+    const created = await store.create("Device", { name: "d", labels: {}, spec: { groups: [] } });
+    assert(created.ok);
+    const status = sampleDeviceStatus({ inventory: { hostName: "till-1" } });
+    await store.replaceStatus("Device", "d", status, created.resource.metadata.resourceVersion);
+    await store.create("FleetDeployment", { name: "pos", labels: {}, spec: deployment({ name: "pos" }).spec });
+    assertEquals(await succeeds(`${logs} till-1`), await succeeds(`${logs} d`));
+    await fails(`${logs} TILL-1 pos`, 3, "showing d,", "Podman is not enabled");
   });
   await t.step("follows a log through an outage, and repeats no line", async () => {
     const [terminal, ending] = [new MemoryTerminal(), new AbortController()];

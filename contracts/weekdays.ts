@@ -1,0 +1,26 @@
+/**
+ * The days of the week. People may write `Sat` or `Saturday` anywhere, but each field decodes to one of the two forms,
+ * which is the only one that earlier agents and operators can read there.
+ *
+ * @module
+ */
+import { type Decoder, oneOf, refined } from "./codec.ts";
+
+/** Days of the week, indexed by their number in a cron expression. */
+export const WEEKDAYS = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"] as const;
+/** In the same order, which is that of `Date.getUTCDay()`. */
+export const SHORT_WEEKDAYS = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"] as const;
+
+const anyForm = oneOf([...SHORT_WEEKDAYS, ...WEEKDAYS]);
+
+/** Decodes a day in either form to its name among `names`. */
+export function weekdayAs<Name extends string>(names: readonly Name[]): Decoder<Name> {
+  return refined(anyForm, (day) => names.find((name) => name.startsWith(day.slice(0, 3))) as Name);
+}
+
+const LONG_NAME_REGEXP = new RegExp(`\\b(?:${WEEKDAYS.join("|")})\\b`, "gi");
+
+/** Cron knows only the short names. */
+export function withShortWeekdays(cron: string): string {
+  return cron.replace(LONG_NAME_REGEXP, (day) => day.slice(0, 3));
+}

@@ -1,0 +1,105 @@
+/**
+ * Finds the device and the container that a person means. A device can claim any host name, so only commands that read
+ * accept one, and an id always wins over it.
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError } from "commander";
+import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import { accepts } from "../../contracts/codec.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { deviceId } from "../../contracts/formats.ts";
+import type { ContainerPath } from "../../contracts/logs.ts";
+import { containerName } from "../../contracts/podman_workload.ts";
+import type { RestartTarget } from "../../contracts/restart.ts";
+import { hostNameHint, withHostName } from "../../fleet/devices/search.ts";
+import { counted, someNames } from "../../fleet/display/format.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
+import { inputError } from "../../lib/program.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { checked, checkedName } from "../arguments.ts";
+import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import { type CommandRunner, requireActiveStore } from "../runner.ts";
+
+/** Parses `DEPLOYMENT` or `DEPLOYMENT/CONTAINER`. */
+export function parseContainers(command: Command, text: string): RestartTarget {
+  const [name = "", container, ...more] = text.split("/");
+  if (more.length > 0) throw new InvalidArgumentError("Expected one or two names, such as web or web/nginx.");
+  const deployment = checkedName(command, "FleetDeployment", name);
+  if (container === undefined) return { deployment };
+  return { deployment, container: checked(command, () => containerName(container, JSON.stringify(container))) };
+}
+
+/**
+ * The id of the device that reports this host name, or the name itself if no device does.
+ *
+ * @throws {FleetError} `E_NOT_FOUND` if several do; `E_USAGE` if none does, and the name cannot be an id either
+ */
+export async function idOfHost(name: string, devices: readonly Device[], terminal: Terminal): Promise<string> {
+  if (devices.some(({ metadata }) => metadata.name === name)) return name;
+  const [id, ...others] = withHostName(devices, name).map(({ metadata }) => metadata.name);
+  if (id === undefined) {
+    if (accepts(deviceId, name)) return name;
+    throw inputError(`"${name}": is not a device id, and no device reports it${hostNameHint(name)}`);
+  }
+  if (others.length > 0) {
+    const problem = `${counted(others.length + 1, "device")} report that host name (${someNames([id, ...others])})`;
+    const search = shell`fleetctl get devices --search ${name}`;
+    throw new FleetError(`Cannot find ${name}: ${problem}; give an id from '${search}'`, { code: "E_NOT_FOUND" });
+  }
+  await note(terminal, `showing ${id}, which reports the host name ${name}`);
+  return id;
+}
+
+/** Reads the fleet only if it must, so that logs stay readable by their full names while the resource store is down. */
+export async function findLogSource(
+  name: string,
+  target: RestartTarget | undefined,
+  core: BusCore,
+  runner: CommandRunner,
+): Promise<{ device: string; container: ContainerPath | undefined }> {
+  const { terminal } = runner.world;
+  let device = name;
+  if (!accepts(deviceId, name) || await new NatsBucket(core, BUCKETS.deviceInfo).get(deviceKey(name)) === null) {
+    device = await idOfHost(name, await readDevices(core, runner), terminal);
+  }
+  if (target === undefined) return { device, container: undefined };
+  const { container, deployment } = target;
+  if (container !== undefined) return { device, container: { deployment, name: container } };
+  using fleet = await runner.fleetOn(core);
+  return { device, container: { deployment, name: await onlyContainer(device, deployment, fleet) } };
+}
+
+/** None if they cannot be read, so that the command goes on to say that it knows no such id. */
+async function readDevices(core: BusCore, runner: CommandRunner): Promise<Device[]> {
+  const { terminal } = runner.world;
+  try {
+    using fleet = await runner.fleetOn(core);
+    requireActiveStore(fleet, "read the devices");
+    return await withProgress(terminal, "reading devices", () => fleet.store.list("Device"));
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    await note(terminal, `warning: host names are unknown: ${error.message}`);
+    return [];
+  }
+}
+
+/** @throws {FleetError} `E_USAGE` unless the deployment has exactly one container; the message lists the choices */
+export async function onlyContainer(device: string, deployment: string, fleet: FleetAccess): Promise<string> {
+  const statuses = (await fleet.deploymentStatuses([device])).found.get(device) ?? [];
+  const reported = statuses.filter(({ name }) => name === deployment).flatMap(({ containers }) => containers);
+  // A device that has rolled back a new deployment reports no container, but still has its last lines.
+  const containers = reported.length > 0
+    ? reported
+    : (await fleet.store.get("FleetDeployment", deployment))?.spec.podmanV0.containers ?? [];
+  const names = [...new Set(containers.map(({ name }) => name))];
+  const [only] = names;
+  if (only !== undefined && names.length === 1) return only;
+  const what = `Cannot read the logs of ${deployment} on ${device}`;
+  if (only !== undefined) throw inputError(`${what}: name one of ${deployment}/${names.join(`, ${deployment}/`)}`);
+  const paths = statuses.flatMap(({ containers, name }) => name ? containers.map((one) => `${name}/${one.name}`) : []);
+  throw inputError(`${what}: there is no such deployment; the device has ${paths.join(", ") || "no containers"}`);
+}
