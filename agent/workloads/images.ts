@@ -46,6 +46,7 @@ interface Reserved {
 
 /** A failed pull that is costly to repeat: it lost its download, or ran out of space with nothing left to remove. */
 interface Setback {
+  /** Undefined once the wait is over. The setback is then kept only so that the next wait is longer. */
   readonly error: unknown;
   readonly generation: number | undefined;
   /** Null unless the disk was full. */
@@ -205,8 +206,7 @@ export class FetchedImages {
   }
 
   async #download(image: string, signal: AbortSignal): Promise<string> {
-    const last = this.#setbacks.get(image);
-    if (last !== undefined && await this.#mustWait(last)) throw last.error;
+    await this.#throwIfWaiting(image);
     const options: PullOptions = {
       login: await this.#loginFor(image),
       generation: this.#reserved.wanted.get(image),
@@ -244,6 +244,15 @@ export class FetchedImages {
       if (!isFleetError(error)) throw error;
     });
     return await this.#engine.freeBytes();
+  }
+
+  /** A wait that is over stays over, because the download now takes the space whose release has ended it. */
+  async #throwIfWaiting(image: string): Promise<void> {
+    const last = this.#setbacks.get(image);
+    if (last === undefined) return;
+    if (await this.#mustWait(last)) throw last.error;
+    this.#setbacks.set(image, { ...last, error: undefined, freeBytes: null, untilMs: -Infinity });
+    if (wasUnfit(last)) await this.#save();
   }
 
   async #mustWait(setback: Setback): Promise<boolean> {

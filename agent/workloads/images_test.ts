@@ -206,6 +206,32 @@ Deno.test("an image that does not fit is downloaded again only on a retry, or wh
   });
 });
 
+Deno.test("a download that has taken the freed space goes on after a break, and after a restart", async () => {
+  for (const isRestarted of [false, true]) {
+    await WorkloadWorld.use(async (world) => {
+      const { clock, engine } = world;
+      const image = versionOf(1);
+      engine.registry.set(image, () => Promise.reject(new DiskFullError("Cannot pull: no space left on device")));
+      world.desire([entryOf(1, [containerOf("app", { image })], 1)]);
+      world.begin();
+      await clock.advance(10 * 60_000);
+      engine.free += 100e6;
+      engine.registry.set(image, () => {
+        engine.free -= 100e6;
+        engine.registry.set(image, "image");
+        return Promise.reject(engineError("E_ENGINE_PULL", "Cannot pull: the link broke"));
+      });
+      await world.until("the break", () => pullsOf(world, image) === 2);
+      if (isRestarted) {
+        await world.end();
+        world.begin();
+      }
+      await clock.advance(10 * 60_000);
+      assertEquals(world.life.view("web-1")?.phase, "ready");
+    });
+  }
+});
+
 Deno.test("an image that is refused before its download is checked again hours apart", async () => {
   await WorkloadWorld.use(async (world) => {
     const image = versionOf(1);
