@@ -55,14 +55,20 @@ function unusable(path: string, problem: string): FleetError {
  *
  * @throws {FleetError} `E_USAGE` if a file is malformed, or names a credential helper
  */
-export async function userLogin(files: PodmanUserFiles, source: ImageSource): Promise<RegistryLogin | undefined> {
+export async function userLogin(
+  files: PodmanUserFiles,
+  source: Pick<ImageSource, "registry" | "repository">,
+): Promise<RegistryLogin | undefined> {
   for (const path of files.authFiles) {
     const text = await ifPresent(path, Deno.readTextFile);
     if (text === undefined) continue;
-    for (const name of namespacesOf(source)) {
-      const login = loginOf(text, name, path);
-      if (login !== undefined) return login;
+    let login: RegistryLogin | undefined;
+    for (const name of namespacesOf(source)) login ??= loginOf(text, name, path);
+    // Podman prefers the helper. Without its login, the agent would wait out a limit that does not apply to Podman.
+    if (JSON.parse(text)?.credHelpers?.[source.registry] !== undefined) {
+      throw unusable(path, `its login for ${source.registry} is stored in a credential helper`);
     }
+    if (login !== undefined) return login;
   }
   return undefined;
 }
