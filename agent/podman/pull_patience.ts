@@ -9,7 +9,7 @@ import type { PullRecord } from "./download_folder.ts";
 /** How long a pull may get nowhere before the agent doubts its stored manifest and its own route, in ms. */
 export const PULL_DOUBT_MS = 60 * 60_000;
 /** The pause after Podman's first try at a registry that sends no blobs, in ms. It grows fourfold with each try. */
-export const PODMAN_RETRY_MIN_MS = 60_000;
+const PODMAN_RETRY_MIN_MS = 60_000;
 
 /**
  * Whether to read an image's tag again although its manifest is stored.
@@ -27,7 +27,7 @@ export function isManifestStale(
 }
 
 /** A try that the link or a server has interrupted. */
-export interface Interruption {
+interface Interruption {
   /** Whether the agent has ever read this image's manifest. */
   readonly isReached: boolean;
   /** Whether part of a layer has arrived, which Podman would download again. */

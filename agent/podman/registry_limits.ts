@@ -13,11 +13,11 @@ import { RegistryLimitError } from "./engine_error.ts";
 /** The longest `Retry-After` that is obeyed, in ms. It is the period of Docker Hub's limit. */
 export const RETRY_AFTER_MAX_MS = 6 * 60 * 60_000;
 /** The first wait if a registry names no time, in ms. Some limits are per second. It doubles with each refusal. */
-export const LIMIT_WAIT_MIN_MS = 5_000;
+const LIMIT_WAIT_MIN_MS = 5_000;
 /** The longest such wait, in ms. */
 export const LIMIT_WAIT_MAX_MS = 30 * 60_000;
 
-export interface Wait {
+interface Wait {
   readonly endsAtMs: number;
   /** How many refusals have come before this one without a long break. */
   readonly earlier: number;
@@ -26,7 +26,7 @@ export interface Wait {
 }
 
 /** The wait after a refusal. Times are monotonic. */
-export function nextWait(last: Wait | undefined, askedMs: number | undefined, nowMs: number): Wait {
+function nextWait(last: Wait | undefined, askedMs: number | undefined, nowMs: number): Wait {
   const earlier = last !== undefined && nowMs - last.endsAtMs < 3 * LIMIT_WAIT_MAX_MS ? last.earlier + 1 : 0;
   const ownMs = Math.min(LIMIT_WAIT_MAX_MS, LIMIT_WAIT_MIN_MS * 2 ** earlier);
   return { endsAtMs: nowMs + Math.min(RETRY_AFTER_MAX_MS, askedMs ?? ownMs), earlier, askedMs };
