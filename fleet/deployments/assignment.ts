@@ -10,7 +10,7 @@
  * 6. `presentSettings` updates what restarts nothing.
  *
  * A device moves only forward: to the present workload or the latest values when its turn comes, and until then to the
- * stable ones. It keeps a change that another has overtaken, because the stable workload may not read the data that
+ * stable ones. It also keeps an unstable change that a newer one has replaced in the spec, because the stable workload may not read the data that
  * this one has written.
  *
  * @module
@@ -22,13 +22,14 @@ import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
-import { type Blame, blameOf, isSuspectUnproven, nextBlame, suspectOf } from "./blame.ts";
+import { type Blame, blameOf, isSuspectUnstable, nextBlame, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import { canTakeBack, type DeploymentStanding, isUntaken, ranWell, standingOf } from "./standing.ts";
 import { valuesFor, valuesWith } from "./values.ts";
 
+/** `undecided` means that the rollout has yet to take the step that would tell. The entry then stays as it is. */
 type Turn = "open" | "closed" | "undecided";
 
 /** What becomes of a device's entry. Without `put` or `withdraw` it stays as it is, or stays absent. */
@@ -63,7 +64,8 @@ export function assignEntry(
   };
   const turns = { version: turnOf("version"), values: turnOf("values") };
   const assignee = { ...view, standing, turns, isOnline: status?.liveness === "Online" };
-  // Unknown content stays until the device's wave. An edit waits until its round has begun, because the entry names that round.
+  // A device keeps what a restore has made unknown until its wave. An edit waits until its round has begun, because the
+  // entry names that round.
   const moves = unknown !== undefined || standing.edit !== undefined
     ? [takeBack, presentWorkload, latestValues]
     : [takeBack, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
@@ -84,9 +86,9 @@ function takeBack(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, report, standing, turns } = view;
   if (entry === undefined || !isUntaken(view) || !canTakeBack(deployment, view)) return undefined;
   const part = report?.generation === entry.generation ? "values" : "version";
-  const needsPlace = standing[part]?.toldAtMs !== undefined ||
-    (part === "version" && !isStableVersion(deployment, entry.version));
-  if (!needsPlace || turns[part] !== "closed") return undefined;
+  const isBeingRolledOut = standing[part]?.toldAtMs !== undefined;
+  const isUnstableWorkload = part === "version" && !isStableVersion(deployment, entry.version);
+  if (!(isBeingRolledOut || isUnstableWorkload) || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
   if (running) {
@@ -101,13 +103,18 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, isOnline, report, turns } = view;
   if (turns.version !== "open" || entry?.identity === deploymentChange(resource).identity) return undefined;
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
-  // An offline device gets no mere retry. It gets a new workload only if that is stable, or a hold could still withdraw it.
+  // A retry would change nothing on an offline device that has the workload.
   if (!isOnline && entry !== undefined && entry.version === present.version && hasAnswered(entry, report)) return;
   const put = withWorkload(deployment, view, present);
-  // The new entry must name what the device reports. Without a report, only the old entry tells what it may run.
-  const sent = () => report ? { ...view, entry: { ...entryContent(put), receivedAtMs: report.receivedAtMs } } : view;
-  const isSafe = isOnline || isStableVersion(deployment) || canTakeBack(deployment, sent());
+  const isSafe = isOnline || isStableVersion(deployment) || couldTakeBack(deployment, view, put);
   return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
+}
+
+/** Whether a hold could still withdraw this entry from an offline device, once it has replaced the present entry. */
+function couldTakeBack(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
+  // Without a report, only the present entry tells what the device may run.
+  if (view.report === undefined) return canTakeBack(deployment, view);
+  return canTakeBack(deployment, { ...view, entry: { ...entryContent(put), receivedAtMs: view.report.receivedAtMs } });
 }
 
 function stableWorkload(deployment: StagedDeployment, view: Assignee): Move {
@@ -127,7 +134,7 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   const round = deployment.records.values?.round?.id;
   const next = defined({ ...withValues(entry, values), round });
   // The new value may be the fix, and can do no more harm here.
-  if (valuesMayFix(report) && isSuspectUnproven(deployment, view)) {
+  if (valuesMayFix(report) && isSuspectUnstable(deployment, view)) {
     const suspect = suspectOf(deployment, entry);
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
     return { put: withPast(deployment, view, fixed, { suspect, wasFailing: true }) };
@@ -141,9 +148,10 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   if (entry === undefined || deployment.resource.spec.paused) return undefined;
   const { stable: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (sameJson(values, entry.document.values)) return undefined;
-  // A device that is away keeps an unproven change in its entry, so that its silence still counts against that.
-  if (!isOnline && isSuspectUnproven(deployment, view)) return undefined;
+  // A device that is away keeps an unstable change in its entry, so that its silence still counts against that.
+  if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
   const blame = nextBlame(deployment, view, suspectOf(deployment, entry));
+  // This needs no turn, but the values are stable only if their record is up to date, which `reliesOn` has checked.
   return { put: withPast(deployment, view, withValues(entry, values), blame), reliesOn: ["values", "open"] };
 }
 
@@ -171,7 +179,8 @@ function withValues(entry: EntryContent, values: DeviceValues | undefined): Stag
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
   const { entry, report } = view;
   // After a restore a generation can come twice, and an older agent's report on one would pass for that on the other.
-  const generation = document.generation + Number(document.generation === (entry ?? report)?.generation);
+  const isNumberUsed = document.generation === (entry ?? report)?.generation;
+  const generation = isNumberUsed ? document.generation + 1 : document.generation;
   const isRetry = report !== undefined && reportedVersion(report, [entry]) === document.version;
   const values = valuesWith(deployment, view, document.podmanV0);
   const retried = isRetry ? report.generation : undefined;

@@ -99,7 +99,7 @@ Deno.test("a new workload is the suspect on a device that is well, and a failing
   assertEquals([blame("stable", crashing), blame("gone", crashing)], [["device", true], ["version", true]]);
 });
 
-Deno.test("an offline device gets an unproven workload only if the new entry still names the values that it runs", () => {
+Deno.test("an offline device gets an unstable workload only if the new entry still names the values that it runs", () => {
   const reading = (tag: Tag, ...labels: string[]) => {
     const deviceEnv = Object.fromEntries(
       labels.map((label) => [label.toUpperCase(), { from: "label" as const, label }]),

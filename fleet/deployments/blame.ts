@@ -25,20 +25,20 @@ export function isFailing(deployment: StagedDeployment, { entry, report, unknown
 }
 
 /** Whether the part of the device's entry is not stable. */
-export function isUnproven(deployment: StagedDeployment, { entry, unknown }: WorkloadView, suspect: Suspect): boolean {
+export function isUnstable(deployment: StagedDeployment, { entry, unknown }: WorkloadView, suspect: Suspect): boolean {
   if (entry === undefined || suspect === "device") return false;
   if (suspect === "version") return !isStableVersion(deployment, entry.version);
   return unknown === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
 }
 
 /** Whether a failure on the device would be that of a change which is not stable. */
-export function isSuspectUnproven(deployment: StagedDeployment, view: WorkloadView): boolean {
-  return view.entry !== undefined && isUnproven(deployment, view, suspectOf(deployment, view.entry));
+export function isSuspectUnstable(deployment: StagedDeployment, view: WorkloadView): boolean {
+  return view.entry !== undefined && isUnstable(deployment, view, suspectOf(deployment, view.entry));
 }
 
 /** Whether a change that is not stable has broken the device's containers. Such a device needs its fix at once. */
 export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadView): boolean {
-  return isFailing(deployment, view) && isSuspectUnproven(deployment, view);
+  return isFailing(deployment, view) && isSuspectUnstable(deployment, view);
 }
 
 /** What an entry says about whose fault a failure would be. */
@@ -55,7 +55,7 @@ export function blameOf(deployment: StagedDeployment, entry: DeviceEntry): Blame
 export function nextBlame(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Blame {
   if (view.entry === undefined || !isFailing(deployment, view)) return { suspect: changed };
   return {
-    suspect: isSuspectUnproven(deployment, view) ? suspectOf(deployment, view.entry) : "device",
+    suspect: isSuspectUnstable(deployment, view) ? suspectOf(deployment, view.entry) : "device",
     wasFailing: true,
   };
 }

@@ -11,11 +11,12 @@
  * | ready, failed | it is answered, and the report says so |
  * | pending | it is neither ready nor failed |
  *
- * `blame.ts` says whose fault a failure is.
+ * `blame.ts` says whose fault a failure is. After a restore, `recovery.ts` may mark a part as `unknown`: the device runs
+ * something, but no record says what.
  *
  * @module
  */
-import type { EntryContent } from "../../contracts/deployment_rollout.ts";
+import type { DeviceEntry, EntryContent } from "../../contracts/deployment_rollout.ts";
 import { whyUnfit } from "../../contracts/device_fitness.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { valuesDigest } from "../../contracts/secrets.ts";
@@ -23,10 +24,10 @@ import type { ValueChange } from "../../contracts/value_change.ts";
 import { joined } from "../display/format.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import type { Outcome } from "../rollout/tally.ts";
-import { cohortName, type PriorState, silenceOf, type Target } from "../rollout/target.ts";
+import { cohortName, type PriorState, type Process, silenceOf, type Target } from "../rollout/target.ts";
 import { sameJson } from "../same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
-import { faultOf, isFailing, isSuspectUnproven, isUnproven, suspectOf } from "./blame.ts";
+import { faultOf, isFailing, isSuspectUnstable, isUnstable, suspectOf } from "./blame.ts";
 import { reportedEntry } from "./entries.ts";
 import { isUnhealthy } from "./health.ts";
 import { areValuesHeld } from "./migration.ts";
@@ -46,17 +47,17 @@ import { deploymentChange, isStableVersion, type Part, type StagedDeployment, ty
 import { isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
 
 export interface DeploymentStanding {
-  /** Whether it has yet to be sent the present workload, or its latest values. Values hide no failure that they cannot fix. */
+  /** Whether it has yet to be sent the present workload, or its latest values. */
   readonly isWaiting: boolean;
   /** How the present workload went there. */
   readonly outcome: Outcome | undefined;
   /** By its last report, whichever workload that is about. */
   readonly isUnhealthy?: boolean;
-  /** In the rollout of the workload. Undefined for a device that is no target, but still has its entry. */
+  /** Where it stands in the rollout of the workload. Undefined for a device that is no target, but still has its entry. */
   readonly version?: Target | undefined;
   /** Set if such a device is about to lose its entry. */
   readonly isLeaving?: boolean;
-  /** Undefined if that rollout passes it by. */
+  /** Where it stands in the rollout of values. Undefined if that rollout does not change its values. */
   readonly values?: Target | undefined;
   /** See `unstagedEdit`. */
   readonly edit?: ValueChange | undefined;
@@ -67,9 +68,11 @@ export interface DeploymentStanding {
 /** How far a device is with one part of its entry. */
 interface Progress {
   readonly part: Part;
-  /** Whether its entry has it, whether the device has answered that, and whether it has it under any revision. */
+  /** Whether its entry has the change that is being rolled out, in the present revision. */
   readonly isSent: boolean;
+  /** Whether its report is about that entry. */
   readonly isAnswered: boolean;
+  /** Whether its report is about the change, perhaps from before a retry. */
   readonly isRunning: boolean;
   /** Whether it cannot be sent now. */
   readonly mustWait: boolean;
@@ -78,49 +81,79 @@ interface Progress {
   readonly cohort: string;
 }
 
+/** A time before any rollout, so that the analysis counts the device neither as changed nor as unchanged. */
+const LONG_AGO_MS = 0;
 const OTHER_PART = { version: "values", values: "version" } as const;
 const SLOTS: Partial<Record<Target["stage"], Target["slot"]>> = { due: "wants", underWay: "uses" };
 
 export function standingOf(deployment: StagedDeployment, view: WorkloadView): DeploymentStanding {
-  const { records, resource, resource: { spec: { paused = false, podmanV0 } } } = deployment;
-  const { device: { status }, entry, isOnHold, report, source, unknown } = view;
-  const { content, identity } = deploymentChange(resource);
+  const { resource } = deployment;
+  const { entry, isOnHold, report, source, unknown } = view;
+  const version = targetOf(deployment, view, versionProgress(deployment, view));
+  const problems = source && secretProblemsOf(resource.spec.podmanV0, source, entry?.document);
+  const standing = { ...workloadStanding(resource, entry, report), version, problems };
+  if (entry === undefined || source === undefined) return standing;
+
+  const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
+  const hasLatest = !unknown && sameJson(latest, entry.document.values);
+  // Values that are stable already go out without a turn in a wave.
+  const needsTurn = !hasLatest && (unknown !== undefined || !sameJson(latest, stable));
+  const edit = version.isOnline && !isOnHold ? unstagedEdit(deployment, source, entry, latest, needsTurn) : undefined;
+  const isSent = hasLatest && isInRound(deployment, entry);
+  const digest = hasLatest ? entry.values : valuesDigest(latest);
+  const values = needsTurn || isSent
+    ? targetOf(deployment, view, valuesProgress(deployment, view, entry, { isSent, digest, edit }))
+    : undefined;
+  // A device that has failed counts as waiting only if the new values could be the fix.
+  const waitsForValues = !hasLatest && (standing.outcome?.kind !== "failed" || valuesMayFix(report));
+  return { ...standing, values, edit, ...waitsForValues && { isWaiting: true, outcome: undefined } };
+}
+
+function versionProgress(deployment: StagedDeployment, view: WorkloadView): Progress {
+  const { paused = false, podmanV0 } = deployment.resource.spec;
+  const { device, entry, report } = view;
+  const { content, identity } = deploymentChange(deployment.resource);
   const isSent = entry?.identity === identity;
-  const interim = valuesWith(deployment, view, podmanV0);
-  const version = targetOf(deployment, view, {
+  return {
     part: "version",
     isSent,
     isAnswered: isSent && hasWorkload(entry, report),
     isRunning: report !== undefined && reportedVersion(report, [entry]) === content,
     mustWait: paused,
-    content: contentName(content, isSent ? entry.values : valuesDigest(interim)),
-    cohort: cohortName(status?.arch),
-  });
-  const problems = source && secretProblemsOf(podmanV0, source, entry?.document);
-  const own = { ...workloadStanding(resource, entry, report), version, problems };
-  if (entry === undefined || source === undefined) return own;
+    content: contentName(content, isSent ? entry.values : valuesDigest(valuesWith(deployment, view, podmanV0))),
+    cohort: cohortName(device.status?.arch),
+  };
+}
 
-  const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
-  const hasLatest = !unknown && sameJson(latest, entry.document.values);
-  // Stable values do not wait for a wave.
-  const isDue = !hasLatest && (unknown !== undefined || !sameJson(latest, stable));
-  const edit = version.isOnline && !isOnHold ? unstagedEdit(deployment, source, entry, latest, isDue) : undefined;
-  const isTakingPart = hasLatest && isInRound(deployment, entry);
+/** A device's latest values. `edit` is set until a round has begun for them. */
+interface LatestValues {
+  readonly isSent: boolean;
+  readonly digest: string | undefined;
+  readonly edit: ValueChange | undefined;
+}
+
+function valuesProgress(
+  deployment: StagedDeployment,
+  { device: { status }, report }: WorkloadView,
+  entry: DeviceEntry,
+  { digest, edit, isSent }: LatestValues,
+): Progress {
   // A device gets new values only after it has finished a new workload. Otherwise nobody could tell which change has failed.
-  const isChanging = version.isOnline && entryState(entry, report) === "pending" &&
+  const isChangingWorkload = status?.liveness === "Online" && entryState(entry, report) === "pending" &&
     suspectOf(deployment, entry) === "version";
-  const values = !isDue && !isTakingPart ? undefined : targetOf(deployment, view, {
+  const isPaused = deployment.resource.spec.paused === true;
+  // A second edit may begin a round before the first is stable. The devices of the first round count towards the ten of
+  // the first wave, but their passes say nothing about the second edit. So they form a cohort of their own.
+  const isOfEarlierRound = isSent && entry.round !== deployment.records.values?.round?.id;
+  return {
     part: "values",
-    isSent: isTakingPart,
-    isAnswered: isTakingPart && hasAnswered(entry, report),
-    isRunning: isTakingPart && report?.values === entry.values,
-    mustWait: paused || isChanging || edit !== undefined || areValuesHeld(deployment),
-    content: contentName(entry.version, hasLatest ? entry.values : valuesDigest(latest)),
-    // The devices of earlier rounds count towards the ten, but their passes say nothing about this edit.
-    cohort: cohortName(status?.arch, isTakingPart && entry.round !== records.values?.round?.id ? "earlier" : undefined),
-  });
-  const isWaiting = !hasLatest && (own.outcome?.kind !== "failed" || valuesMayFix(report));
-  return { ...own, values, edit, ...isWaiting && { isWaiting, outcome: undefined } };
+    isSent,
+    isAnswered: isSent && hasAnswered(entry, report),
+    isRunning: isSent && report?.values === entry.values,
+    mustWait: isPaused || isChangingWorkload || edit !== undefined || areValuesHeld(deployment),
+    content: contentName(entry.version, digest),
+    cohort: cohortName(status?.arch, isOfEarlierRound ? "earlier" : undefined),
+  };
 }
 
 /** How a device counts. That is all there is to one that is no target any more, for as long as it has its entry. */
@@ -135,14 +168,14 @@ export function workloadStanding(
 }
 
 function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Progress): Target {
-  const { device: { metadata, metadata: { labels = {} }, status }, entry, heartbeatAtMs, info, isOnHold, report } =
-    view;
+  const { device: { metadata, metadata: { labels = {} }, status }, entry, heartbeatAtMs, isOnHold, report } = view;
   const { cohort, isRunning, isSent, part } = progress;
   const isOnline = status?.liveness === "Online";
   const stage = stageOf(deployment, view, progress);
   const silence = silenceOf(metadata, status);
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
-  const isFailingAlone = hasCrashed(report) && !isSuspectUnproven(deployment, view);
+  // A crash that no unstable change explains may be part of an outage, which the analysis looks for.
+  const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
   // A device may be at work on the same entry again long after it got it, as after a reboot. A failed device only repeats its report.
   const workedAtMs = stage === "failed" ? 0 : report?.receivedAtMs ?? 0;
   return {
@@ -160,20 +193,26 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
       ? Math.max(entry.receivedAtMs, workedAtMs, Date.parse(status?.livenessSince ?? "") || 0)
       : undefined,
     tookAtMs: isRunning ? tookAt(deployment, view, part, silence.silentSinceMs) : undefined,
-    failingSinceMs: isFailingAlone && report ? failingSinceMs(entry, report) : undefined,
+    failingSinceMs: crashesOnStable && report ? failingSinceMs(entry, report) : undefined,
     ...silence,
     heartbeatAtMs,
-    // Any agent reports a restarted container as failed, so being ready again is a new spell with another start.
-    // A boot starts the containers anew too, but may leave the report as it is.
-    process: stage !== "done" || report === undefined ? undefined : {
-      id: report.spell ?? 0,
-      boot: info?.boot,
-      sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0),
-      order: joined([`${entry?.generation}`, entry?.values, entry?.round?.toString(36), status?.rebootOrderedAt], "."),
-    },
+    process: stage === "done" ? processOf(view) : undefined,
     deferral: undefined,
     slot: isOnline && !isOnHold ? SLOTS[stage] : undefined,
     reportRevision: report?.revision,
+  };
+}
+
+/** The containers that have to survive the soak. */
+function processOf({ device: { status }, entry, info, report }: WorkloadView): Process | undefined {
+  return report && {
+    // Every agent reports a restarted container as failed, so the time since which it has been ready changes with a restart.
+    id: report.spell ?? 0,
+    // A boot starts the containers anew too, but may leave the report as it is.
+    boot: info?.boot,
+    sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0),
+    // These restart the containers on purpose: a retry, other values, and a reboot task.
+    order: joined([`${entry?.generation}`, entry?.values, entry?.round?.toString(36), status?.rebootOrderedAt], "."),
   };
 }
 
@@ -187,32 +226,40 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   return progress.isAnswered || isBeyondRecall ? "underWay" : "due";
 }
 
-/** When the device took this part. The other part restarts the containers too, so until success it renews that time. */
+/**
+ * When the device took this part. A change of the other part restarts the containers too, and renews that time. It does
+ * not once this part has succeeded, or a bad secret would count against a workload that has run for months.
+ */
 function tookAt(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part, silentSinceMs = Infinity) {
   if (entry === undefined || report === undefined) return undefined;
   // A device that comes back reports its download before its status shows that it is online.
   if (report.reason === "Pulling" && report.receivedAtMs > silentSinceMs) return undefined;
   const isLongAgo = hasSucceeded(deployment.records[part]) && suspectOf(deployment, entry) === OTHER_PART[part];
-  return isLongAgo ? 0 : changedAtMs(entry, report);
+  return isLongAgo ? LONG_AGO_MS : changedAtMs(entry, report);
 }
 
+/** How the device was before this rollout reached it. */
 function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {
   const { device: { status }, entry, unknown } = view;
-  // A device that has stayed on a workload while the spec went away and back has run it before this rollout.
-  const isOwn = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
-  const past = (isOwn ? entry?.ranWell : ranWell(deployment, view)) ?? [];
-  // Unproven values have waves of their own, and must not delay the rollback of a workload.
-  const takesAnyValues = part === "version" && isUnproven(deployment, view, "values");
+  // If this rollout wrote the entry, only the entry remembers the time before. A device may also have the workload from an
+  // earlier rollout, because the spec went away and came back before its turn.
+  const isReached = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
+  const past = (isReached ? entry?.ranWell : ranWell(deployment, view)) ?? [];
+  // Unstable values have waves of their own, and must not delay the rollback of a workload.
+  const takesAnyValues = part === "version" && isUnstable(deployment, view, "values");
   const { content: version } = deploymentChange(deployment.resource);
   if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
+  // What is unknown may be this very change, so the device goes first, like one that a change has broken.
   if (entry === undefined) return unknown ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
-  if (isOwn) return suspect === "device" ? "failing" : "healthy";
-  if (isFailing(deployment, view)) return suspect === part && isUnproven(deployment, view, part) ? "broken" : "failing";
-  return isUnproven(deployment, view, part) ? "unproven" : "healthy";
+  if (isReached) return suspect === "device" ? "failing" : "healthy";
+  const runsUnstable = isUnstable(deployment, view, part);
+  if (isFailing(deployment, view)) return suspect === part && runsUnstable ? "broken" : "failing";
+  return runsUnstable ? "unstable" : "healthy";
 }
 
+/** Names a workload together with its values, as an entry's `ranWell` lists them. */
 export function contentName(version: string, values: string | undefined): string {
   return values === undefined ? version : `${version}.${values}`;
 }
@@ -226,7 +273,7 @@ export function ranWell(deployment: StagedDeployment, view: WorkloadView): reado
   const others = entry.ranWell.filter((earlier) => earlier !== name);
   if (state === "failed") return others;
   // Being ready is not enough, because a container is also ready in the seconds before it crashes.
-  const isProven = !isUnproven(deployment, view, "version") && !isUnproven(deployment, view, "values");
+  const isProven = !isUnstable(deployment, view, "version") && !isUnstable(deployment, view, "values");
   return state === "ready" && isProven ? [name, ...others] : entry.ranWell;
 }
 

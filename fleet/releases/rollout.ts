@@ -201,9 +201,9 @@ function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], statu
   if (binary !== undefined && !spec.artifacts.some(({ sha256 }) => sha256 === binary)) return "unfit";
   const isStable = (version: string | undefined) => stable.some(({ release }) => release?.version === version);
   const changedAtMs = agentChangedAtMs(status);
-  const isUnproven = changedAtMs !== undefined && (agentVersion === spec.version || !isStable(agentVersion));
+  const isUnstable = changedAtMs !== undefined && (agentVersion === spec.version || !isStable(agentVersion));
   if (restartingSince !== undefined) {
-    if (!isUnproven || !restartsSince(status, changedAtMs)) return "failing";
+    if (!isUnstable || !restartsSince(status, changedAtMs)) return "failing";
     return agentVersion === spec.version ? "healthy" : "broken";
   }
   // A device that has rolled back the last stable version fails for a reason of its own.
@@ -212,7 +212,7 @@ function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], statu
   const isChronic = failures.some(({ rolledBack, targetVersion }) => rolledBack && targetVersion === last);
   if (isChronic && agentVersion !== last) return "failing";
   if (upgrade?.failureClass === "version") return "broken";
-  return isUnproven && last !== undefined ? "unproven" : "healthy";
+  return isUnstable && last !== undefined ? "unstable" : "healthy";
 }
 
 /**

@@ -42,7 +42,7 @@ Deno.test("a sample makes up for what the wave lacks", () => {
 });
 
 Deno.test("waves take broken devices first, healthy ones before failing ones, and offline ones last", () => {
-  const order = ["broken", "unproven", "healthy", "failing", "unfit"] as const;
+  const order = ["broken", "unstable", "healthy", "failing", "unfit"] as const;
   const groups: Group[] = [
     [1, { prior: "broken", isOnline: false }],
     ...order.toReversed().map((prior): Group => [1, { prior }]),

@@ -28,12 +28,12 @@ export const SITE_LABEL = "site";
  *
  * * `broken`: an earlier change of the same kind, which is not stable, has broken it. Or it may have this change already.
  *   Choosing it harms no further device.
- * * `unproven`: it runs such a change, and is well.
+ * * `unstable`: it runs such a change, and is well.
  * * `healthy`: it runs something stable, or nothing yet.
  * * `failing`, `unfit`: it fails by itself, or is known to refuse the change. Its result says little about the change.
  * * `ranWell`: it has run exactly this content well, and needs no place.
  */
-export const PRIOR_STATES = ["broken", "unproven", "healthy", "failing", "unfit", "ranWell"] as const;
+export const PRIOR_STATES = ["broken", "unstable", "healthy", "failing", "unfit", "ranWell"] as const;
 export type PriorState = (typeof PRIOR_STATES)[number];
 
 export interface Target {

@@ -5,6 +5,9 @@
  * A *cohort* is the devices of one architecture, and for an agent also of one build type. Each cohort widens on its own,
  * but the cohorts of one architecture share the first wave.
  *
+ * A device is *spared* if its attempt says nothing about the change, so that another device gets its place. It is
+ * *excused* if a person has accepted its failure with `proceed`.
+ *
  * This file moves the waves on. `wave_state.ts` says how they stand, and `wave_holds.ts` when they hold the rollout.
  *
  * @module
@@ -21,6 +24,8 @@ import { hasPassed, having, judgePlaces, type Place, roomIn, SLOW_ONE_IN, type W
 
 /** How many times as large as the wave before it a wave is. */
 export const WAVE_GROWTH = 10;
+/** How many devices of one kind the first wave tries. If the change fails on that many, the analysis holds the rollout. */
+const TRIES_PER_KIND = BRAKE_FAILURES_MIN;
 
 /** Widens each full wave that has passed, and gives the free places to the devices that wait. */
 export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] {
@@ -56,7 +61,6 @@ interface Gap {
   readonly tried: readonly Place[];
 }
 
-/** The wave gives up on a kind after three attempts. If the change had caused their failures, the analysis would hold the rollout. */
 function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
   const able = wave.waiting.filter(([, target]) => target.isOnline && !isImpaired(target));
   if (able.length === 0) return [];
@@ -68,7 +72,7 @@ function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
   );
   const isAwaited = ({ role }: Place) => role === "busy" || (role === "paused" && wave.excused === 0);
   return gaps.filter(({ tried }) => !tried.some(({ role }) => role === "passed"))
-    .filter(({ tried }) => tried.length < BRAKE_FAILURES_MIN || tried.some(isAwaited));
+    .filter(({ tried }) => tried.length < TRIES_PER_KIND || tried.some(isAwaited));
 }
 
 /** Whether the wave is full and has passed. */
@@ -95,7 +99,9 @@ function widen(wave: Wave, facts: WaveFacts): Cohort[] {
   const proven = wave.cohorts.filter(({ excused = 0, succeeded }) => succeeded.length + excused > 0);
   return proven.map(({ passedAt: _, ...cohort }) => {
     const wider = { ...cohort, wave: wave.number + 1, size, soaks: [] };
-    return size <= WAVE_SIZE_MAX ? wider : defined({ ...newCohort(cohort.name), wave: wider.wave, size: undefined });
+    if (size <= WAVE_SIZE_MAX) return wider;
+    // The last wave admits every device, so it needs no lists.
+    return defined({ ...newCohort(cohort.name), wave: wider.wave, size: undefined });
   });
 }
 
@@ -147,9 +153,11 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
   // A wave that has passed takes more devices of the kinds that it has not proved, but never leaves over ten unproved.
   const open = isOver(wave, facts) ? gapsIn(wave, facts) : [];
   const more = open.filter(({ tried }) => !tried.some(({ role }) => role === "busy"))
-    .flatMap(({ tried, waiting }) => draw(waiting, BRAKE_FAILURES_MIN - tried.length));
+    .flatMap(({ tried, waiting }) => draw(waiting, TRIES_PER_KIND - tried.length));
   const unpassed = wave.places.length - having(wave, "passed").length - wave.excused;
-  return [...new Map(more)].slice(0, Math.max(0, FIRST_WAVE_SIZE - Math.max(0, unpassed)));
+  const extraRoom = FIRST_WAVE_SIZE - Math.max(0, unpassed);
+  // A device may be drawn for two of its kinds.
+  return extraRoom > 0 ? [...new Map(more)].slice(0, extraRoom) : [];
 }
 
 /** Lets every wave widen without the devices that have not passed and are no longer trying. */

@@ -20,7 +20,7 @@ import { sha256Hex } from "../../contracts/digest.ts";
 import { EXPIRED_START_BY } from "../../contracts/fleet_deployment.ts";
 import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import { assignEntry, type Assignment } from "../deployments/assignment.ts";
-import { isSuspectUnproven, suspectOf } from "../deployments/blame.ts";
+import { isSuspectUnstable, suspectOf } from "../deployments/blame.ts";
 import { entryContent } from "../deployments/entries.ts";
 import { changedAtMs, entryState, hasAnswered } from "../deployments/reports.ts";
 import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
@@ -171,7 +171,7 @@ function hasTurnAgain({ deployment, missed: part = "version", standing, view }: 
   const target = standing[part];
   if (spec.paused) return false;
   // What the device has missed is no longer the change that is being rolled out.
-  if (!target?.hasMissedWindow) return !isSuspectUnproven(deployment, view);
+  if (!target?.hasMissedWindow) return !isSuspectUnstable(deployment, view);
   return gateOf(records[part], spec, view.device.metadata.name, target) === "open";
 }
 
