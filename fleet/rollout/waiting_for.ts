@@ -11,6 +11,7 @@ import {
   type AwaitedReason,
   type RolloutRecord,
 } from "../../contracts/rollout.ts";
+import { judgeAttempt } from "./attempt.ts";
 import { type RolloutFacts, soakMsOf } from "./change.ts";
 import { gateOf } from "./gate.ts";
 import { isCanary, isOffAsUsual, type Target } from "./target.ts";
@@ -59,8 +60,10 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     if (target === undefined || !(isUnfinished(target) || target.stage === "done")) return [];
     const delay = hindrance(target, nowMs);
     if (delay !== undefined) return [{ id, ...delay }];
-    const since = target.stage === "done" ? soaks.get(id)?.since : undefined;
-    return since === undefined ? [] : [{ id, reason: "Soak", untilMs: Date.parse(since) + soakMs }];
+    // A device that has restarted keeps its soak in the record, but will never finish it.
+    const { result, soak } = judgeAttempt(target, soaks.get(id), { nowMs, soakMs, isOutage: false });
+    const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
+    return isSoaking && soak !== undefined ? [{ id, reason: "Soak", untilMs: Date.parse(soak.since) + soakMs }] : [];
   });
   const pauseEndsMs = cohorts.flatMap(({ passedAt }) => passedAt ? Date.parse(passedAt) + soakMs : []);
   const pause = areOthersReady && pauseEndsMs.length > 0 ? Math.min(...pauseEndsMs) : undefined;

@@ -65,6 +65,11 @@ Deno.test("a soak lasts until its last device has soaked, and the pause after a 
   assertEquals(text(passed, [[1, DONE, OFFLINE], [5]]), "the pause before the next wave (until 2026-03-01T12:10:00Z)");
 });
 
+Deno.test("nobody waits for the soak of a device that has restarted during it", () => {
+  const soaks = [{ id: "d0", soak: { process: 99, since: instantAfter(0) } }];
+  assertEquals(text(wave({ started: ["d0"], succeeded: ["d1", "d2"], soaks }), [[3, DONE]]), undefined);
+});
+
 Deno.test("a closed window is named, unless no canary is on when it opens", () => {
   const window = "the change window (opens 2026-03-01T13:00:00Z)";
   assertEquals(text(wave({}), [[5, outside()]]), window);
