@@ -24,6 +24,7 @@ import { isSuspectUnstable, suspectOf } from "../deployments/blame.ts";
 import { entryContent } from "../deployments/entries.ts";
 import { changedAtMs, entryState, hasAnswered } from "../deployments/reports.ts";
 import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
+import { hasSucceeded } from "../rollout/conditions.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins } from "../secrets/device_values.ts";
@@ -77,7 +78,9 @@ export function assignInWindow(
   const { spec } = deployment.resource;
   const view = recoverInWindow(deployment, stored);
   const { next, startBy } = view.entry?.document ?? {};
-  if (view.isOnHold || (spec.window ?? next ?? startBy) === undefined) return assignEntry(deployment, view);
+  if (view.isOnHold || (spec.window ?? next ?? startBy) === undefined) {
+    return withTimeOfChange(assignEntry(deployment, view), deployment, view);
+  }
 
   const standing = standingInWindow(deployment, view, nowMs);
   const window = windowOf(spec, view.device, nowMs);
@@ -91,8 +94,8 @@ export function assignInWindow(
   const isSettled = standing.wait === undefined && standing.outcome?.kind === "succeeded" && !standing.isWaiting;
   const edgeMs = [window?.opensMs, startsMs, window?.closesMs].find((atMs) => atMs !== undefined && atMs > nowMs);
   const recheckMs = edgeMs === undefined || isSettled ? undefined : edgeMs - nowMs;
-  const entry = put && withTimeOfChange(withDownload(put, situation, mayDownload), view);
-  return { ...rest, ...entry && { put: entry }, recheckMs };
+  const entry = put && withDownload(put, situation, mayDownload);
+  return withTimeOfChange({ ...rest, ...entry && { put: entry }, recheckMs }, deployment, view);
 }
 
 function delayMs(deviceId: string, { closesMs, opensMs }: Opening): number {
@@ -197,11 +200,22 @@ function withDownload(put: StagedEntry, situation: Situation, mayDownload: boole
   });
 }
 
-/** Announcing a download or a window changes no container, so trouble on the device must not be blamed on that write. */
-function withTimeOfChange(put: StagedEntry, { entry, report }: WorkloadView): StagedEntry {
-  if (entry === undefined || !hasAnswered(entry, report) || entryState(entry, report) === "pending") return put;
+/**
+ * A download, a deadline, a registry login or a setting changes no container. So that write must neither be blamed for
+ * trouble on the device, nor make a rollout forget its crashes.
+ */
+function withTimeOfChange(
+  given: WindowAssignment,
+  { records, resource }: StagedDeployment,
+  { entry, report }: WorkloadView,
+): WindowAssignment {
+  const { put } = given;
+  if (put === undefined || entry === undefined || !hasAnswered(entry, report)) return given;
+  // Once nothing is being judged, the time would only keep the devices from sharing the same bytes.
+  const isJudged = resource.spec.window !== undefined || !hasSucceeded(records.version) ||
+    !hasSucceeded(records.values ?? records.version);
+  if (!isJudged || entryState(entry, report) === "pending" || sameJson(put, entry.stored)) return given;
   const { identity, values } = entryContent(put);
-  const isAnnouncement = put.startBy !== entry.document.startBy || !sameJson(put.next, entry.document.next);
-  if (!isAnnouncement || identity !== entry.identity || values !== entry.values) return put;
-  return defined({ ...put, changedAtMs: changedAtMs(entry, report) });
+  if (identity !== entry.identity || values !== entry.values) return given;
+  return { ...given, put: defined({ ...put, changedAtMs: changedAtMs(entry, report) }) };
 }

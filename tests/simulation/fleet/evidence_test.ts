@@ -66,3 +66,15 @@ Deno.test("a shop that loses power in the middle of a good rollout does not hold
   await world.run(360);
   assertEquals((await standing(world, "deployment"))[1], undefined);
 });
+
+Deno.test("a remembered crash outlasts a new registry login", async () => {
+  await using world = await shops();
+  await change(world, "deployment", 2, { symptom: "crashes", afterS: 600 });
+  await world.run(780);
+  world.flaws.delete(2);
+  await world.run(420);
+  const login = await world.fleetctl("secret set --registry registry.example --username robot --group edge", "token");
+  assertEquals(login.code, 0);
+  await world.run(60);
+  assertEquals(await standing(world, "deployment"), ["Waves", "DevicesRestarting"]);
+});
