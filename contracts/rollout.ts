@@ -225,6 +225,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   inheritedHold: optional(shortText),
   stableAt: optional(instant),
   crashes: optional(list(object({ id: deviceId, at: instant }), CRASHES_MAX)),
+  outageAt: optional(instant),
   churnPercent: optional(integer(0, 100)),
   round: optional(object({
     id: integer(1),
@@ -275,6 +276,8 @@ export type RolloutRecord = {
   readonly stableAt?: string;
   /** The devices whose containers have crashed since they took the change, until the observation ends. */
   readonly crashes?: { readonly id: string; readonly at: string }[];
+  /** When devices last crashed with and without the change alike, to the minute. It stays while they may be recovering. */
+  readonly outageAt?: string;
   /** Only earlier operators use it: how many of the targets had fallen silent in the hour before it began. */
   readonly churnPercent?: number;
   /** Set in the record of a deployment's secrets and labels: the edit that it rolls out. */

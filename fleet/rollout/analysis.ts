@@ -7,7 +7,7 @@
 import { instantAt } from "../../contracts/formats.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import type { RolloutFacts } from "./change.ts";
-import { type Crashes, nextCrashes, sampleOf } from "./crashes.ts";
+import { type Crashes, nextCrashes, nextOutageAt, sampleOf } from "./crashes.ts";
 import {
   areMany,
   areMost,
@@ -33,6 +33,7 @@ export interface Analysis {
   readonly dying?: number | undefined;
   readonly doubtedAt?: string | undefined;
   readonly crashes?: Crashes | undefined;
+  readonly outageAt?: string | undefined;
   /** Whether devices crash with and without the change alike. */
   readonly isOutage: boolean;
 }
@@ -67,12 +68,10 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const failed = changed.filter(([, target]) => hasFailedByChange(target));
   const isOutage = areMany(baselineCrashes) &&
     failed.length <= UNLIKE_FACTOR * shareOf(baselineCrashes) * changed.length;
-  const crashes = nextCrashes(
-    record.crashes ?? [],
-    changed,
-    isOutage ? baselineCrashes.sinceMs : undefined,
-    facts.nowMs,
-  );
+  const outageAt = nextOutageAt(record, isOutage, facts.nowMs);
+  const pastOutageMs = outageAt === undefined ? undefined : Date.parse(outageAt);
+  const outageMs = isOutage ? baselineCrashes.sinceMs : pastOutageMs;
+  const crashes = nextCrashes(record.crashes ?? [], changed, outageMs, facts.nowMs);
   const remembered = new Set(crashes.map(({ id }) => id));
   // A device that has rolled back serves again. The brake counts it.
   const crashed = changed.filter(([id, { fault }]) =>
@@ -86,6 +85,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
     dying: verdict?.dying ?? fewDying(new Set([...crashed, ...silent]).size, changed.length),
     doubtedAt: verdict?.doubtedAt,
     crashes: crashes.length === 0 ? undefined : crashes,
+    outageAt,
     isOutage,
   };
 }

@@ -152,7 +152,8 @@ const RESTARTED = { ...CRASHED, hasRestarted: true };
 function analysisAfter(...fleets: Group[][]) {
   let analysis: Analysis = { isOutage: false };
   for (const [step, groups] of fleets.entries()) {
-    analysis = analysisOf(groups, { crashes: analysis.crashes ?? [] }, 10 * MINUTE_MS * (step + 1));
+    const { crashes = [], outageAt } = analysis;
+    analysis = analysisOf(groups, { crashes, ...outageAt && { outageAt } }, 10 * MINUTE_MS * (step + 1));
   }
   return analysis;
 }
@@ -178,6 +179,12 @@ Deno.test("an outage excuses the crashes that came with it, and no earlier ones"
     return analysisAfter([[5, RESTARTED], [20]], outage, [[25, DONE]]).problem?.reason;
   };
   assertEquals([reasonWithOutageAt(11), reasonWithOutageAt(15)], [undefined, "DevicesRestarting"]);
+});
+
+Deno.test("crashes are remembered again ten minutes after an outage", () => {
+  const remembered = (ms: number) =>
+    analysisOf([[5, RESTARTED], [20]], { outageAt: instantAfter(0) }, ms).crashes?.length;
+  assertEquals([remembered(10 * MINUTE_MS - 1), remembered(10 * MINUTE_MS)], [undefined, 5]);
 });
 
 Deno.test("the threshold for crashes stays a tenth in a fleet whose crashes do not fit the record", () => {

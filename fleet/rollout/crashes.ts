@@ -13,12 +13,23 @@ export type Crashes = NonNullable<RolloutRecord["crashes"]>;
 
 /** How much earlier one agent can notice an outage than another, in ms: each looks at its containers once a minute. */
 const OUTAGE_SPREAD_MS = 120_000;
+/** How long after an outage a device may still report it, in ms: the longest pause between restarts, and a calm spell. */
+const RECOVERY_MS = 600_000;
+/** How often an outage that goes on rewrites the record, in ms. */
+const OUTAGE_NOTE_MS = 60_000;
+
+/** The record's `outageAt`. Without it, the devices that recover last would seem to have crashed on their own. */
+export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, nowMs: number): string | undefined {
+  const ageMs = outageAt === undefined ? Infinity : nowMs - Date.parse(outageAt);
+  if (isOutage && ageMs >= OUTAGE_NOTE_MS) return instantAt(nowMs);
+  return ageMs < RECOVERY_MS ? outageAt : undefined;
+}
 
 /**
  * The crashes so far, and those of this moment. A crash is forgotten when its device gets another change, such as a
  * corrected secret, or when it turns out to be part of an outage.
  *
- * @param outageSinceMs Set while devices crash with and without the change alike
+ * @param outageSinceMs Set while devices crash with and without the change alike, or recover from that
  */
 export function nextCrashes(
   remembered: Crashes,

@@ -48,7 +48,7 @@ export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts
 export function nextRollout(stored: RolloutRecord, given: RolloutFacts): RolloutRecord {
   const isAccepted = stored.hold !== undefined && stored.hold.id === given.change.settings.acknowledgedHold;
   const before = isAccepted ? proceed(stored, given) : stored;
-  const { crashes, doubtedAt, dying, isOutage, problem: harm } = analyze(before, given);
+  const { crashes, doubtedAt, dying, isOutage, outageAt, problem: harm } = analyze(before, given);
   const facts = { ...given, soakMs: soakMsOf(given), isOutage };
 
   const [judged, problem] = judgeAttempts(before, facts);
@@ -56,7 +56,7 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
   // After success only recent attempts count. A new hold records where that period began, so that it does not expire.
   const isLateHold = before.phase === "Succeeded" && hold !== undefined;
   const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;
-  const held = defined({ ...judged, hold, content, crashes, doubtedAt, dying });
+  const held = defined({ ...judged, hold, content, crashes, doubtedAt, dying, outageAt });
 
   const moved = nextPhase(withSoaking(held, facts), facts);
   const advanced = mayAdvance(moved) ? withSoaking({ ...moved, cohorts: advanceWaves(moved, facts) }, facts) : moved;

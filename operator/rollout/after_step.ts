@@ -26,7 +26,7 @@ export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: numb
     const pausedAt = soak?.pausedAt && restated(soak.pausedAt, byMs);
     return defined({ id, soak: soak && defined({ ...soak, since: restated(soak.since, byMs), pausedAt }) });
   };
-  const { cohorts, content, crashes, doubtedAt, members, proceededAt, stableAt } = record;
+  const { cohorts, content, crashes, doubtedAt, members, outageAt, proceededAt, stableAt } = record;
   return defined({
     ...record,
     members: members.map(soaking),
@@ -35,6 +35,7 @@ export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: numb
     ),
     crashes: crashes?.map(({ at, id }) => ({ id, at: restated(at) })),
     doubtedAt: doubtedAt && restated(doubtedAt, byMs),
+    outageAt: outageAt && restated(outageAt, byMs),
     stableAt: stableAt && restated(stableAt, byMs),
     proceededAt: proceededAt && restated(proceededAt),
     content: content?.since === undefined ? content : { ...content, since: restated(content.since, Math.min(0, byMs)) },

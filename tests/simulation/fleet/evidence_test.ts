@@ -78,3 +78,19 @@ Deno.test("a remembered crash outlasts a new registry login", async () => {
   await world.run(60);
   assertEquals(await standing(world, "deployment"), ["Waves", "DevicesRestarting"]);
 });
+
+Deno.test("an outage leaves no lasting hold, even if the changed devices recover from it last", async () => {
+  await using world = await shops();
+  await world.command(
+    "apply -f -",
+    await world.edited("deployment", { ...specOf("deployment", 2), soakSeconds: 3_600 }),
+  );
+  await world.run(120);
+  const tills = [...world.machines.values()];
+  for (const some of [tills, tills.filter(({ runs }) => runs.deployment?.content === 2)]) {
+    for (const { workload } of some) workload.crash("deployment");
+    await world.run(90);
+  }
+  await world.run(240);
+  assertEquals(await standing(world, "deployment"), ["Waves", undefined]);
+});
