@@ -137,6 +137,12 @@ Deno.test("another change clears this one only if this one runs well on enough d
   }
 });
 
+Deno.test("two changes that harm only the devices with both do not clear each other", () => {
+  const beside = (...alone: Group) => reasonBeside(4 + alone[0], [[4, DEAD], alone, [4, DONE]]);
+  assertEquals([beside(2), beside(3)], [undefined, "DevicesSilent"]);
+  assertEquals([beside(3, silent(30)), beside(3, { prior: "failing" })], [undefined, undefined]);
+});
+
 Deno.test("a change from long before, another round of this one, or a device that has just started clears nothing", () => {
   const groups: Group[] = [[4, CRASHED], [4, DONE]];
   const before = (ms: number) => reasonBeside(4, groups, { atMs: START_MS - ms });

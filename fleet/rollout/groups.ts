@@ -109,18 +109,42 @@ function darkSite({ hit }: Group, { targets }: RolloutFacts): Suspect[] {
 }
 
 /** The changes that most of the devices in trouble took after this one, or in the hour before it. */
-function otherChanges({ hit }: Group, { change, changesOn }: RolloutFacts): Suspect[] {
+function otherChanges(group: Group, facts: RolloutFacts): Suspect[] {
+  const [{ hit }, { change, changesOn }] = [group, facts];
   const takers = new Map<string, number>();
   for (const [id, { tookAtMs = 0 }] of hit) {
     for (const { atMs, content, subject } of changesOn(id)) {
       if (subject !== change.subject && atMs >= tookAtMs - SOON_AFTER_MS) addCount(takers, `${subject} ${content}`, 1);
     }
   }
-  const common = takers.keys().filter((name) => areMost({ hit: takers.get(name) ?? 0, size: hit.length }));
-  return Array.from(
-    common,
-    (name): Suspect => ([id]) => changesOn(id).some(({ content, subject }) => `${subject} ${content}` === name),
+  return takers.keys().filter((name) => areMost({ hit: takers.get(name) ?? 0, size: hit.length }))
+    .map((name): TakenAt => (id) =>
+      changesOn(id).find(({ content, subject }) => `${subject} ${content}` === name)?.atMs
+    )
+    .filter((takenAt) => !runsWellAlone(takenAt, group, facts))
+    .map((takenAt): Suspect => ([id]) => takenAt(id) !== undefined).toArray();
+}
+
+/** When a device took another change, if it has. */
+type TakenAt = (deviceId: string) => number | undefined;
+
+/**
+ * Whether another change runs well on the devices that lack this one: at least three should be down, and at most a tenth are. Two
+ * changes that harm only the devices with both would otherwise clear each other, and both would spread.
+ */
+function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { targets }: RolloutFacts): boolean {
+  const hasIt = ([id]: Member) => takenAt(id) !== undefined;
+  // Nobody remembers the crashes of the baseline, so only present trouble can be compared.
+  const down = hit.filter(([, { isOnline, stage }]) => !isOnline || stage === "failed").filter(hasIt);
+  const tookByMs = down.reduce((last, [id]) => Math.max(last, takenAt(id) ?? 0), 0);
+  const alone = targets.entries().filter(([id, target]) =>
+    target.tookAtMs === undefined && includes(target) && (takenAt(id) ?? Infinity) <= tookByMs
+  ).toArray();
+  const well = alone.filter(([, { failingSinceMs, isOnline, prior, stage }]) =>
+    isOnline && stage !== "failed" && failingSinceMs === undefined && prior !== "failing" && prior !== "broken"
   );
+  const expected = alone.length * shareOf({ hit: down.length, size: members.filter(hasIt).length });
+  return expected >= BRAKE_FAILURES_MIN && (alone.length - well.length) * BRAKE_ONE_IN <= alone.length;
 }
 
 /**
