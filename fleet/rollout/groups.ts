@@ -83,18 +83,18 @@ export function* blamedGroups(
 }
 
 /** Something besides the change that may have caused the trouble. It says whether a device was exposed to it. */
-type Suspect = (member: Member) => boolean;
+type Cause = (member: Member) => boolean;
 
-/** Whether the change runs well on the devices that lack some other suspect. */
+/** Whether the change runs well on the devices that lack some other possible cause. */
 function hasOtherCause(group: Group, facts: RolloutFacts): boolean {
-  return [...darkSite(group, facts), ...otherChanges(group, facts)].some((suspect) => clears(suspect, group, facts));
+  return [...darkSite(group, facts), ...otherChanges(group, facts)].some((cause) => clears(cause, group, facts));
 }
 
 /**
  * The site with the most silent devices of the group, if it is *dark*: most of its targets are silent, and so are
  * at least half of those without the change.
  */
-function darkSite({ hit }: Group, { targets }: RolloutFacts): Suspect[] {
+function darkSite({ hit }: Group, { targets }: RolloutFacts): Cause[] {
   const silent = new Map<string, number>();
   for (const [, { isOnline, labels: { [SITE_LABEL]: site } }] of hit) {
     if (!isOnline && site !== undefined) addCount(silent, site, 1);
@@ -109,7 +109,7 @@ function darkSite({ hit }: Group, { targets }: RolloutFacts): Suspect[] {
 }
 
 /** The changes that most of the devices in trouble took after this one, or in the hour before it. */
-function otherChanges(group: Group, facts: RolloutFacts): Suspect[] {
+function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
   const [{ hit }, { change, changesOn }] = [group, facts];
   const takers = new Map<string, number>();
   for (const [id, { tookAtMs = 0 }] of hit) {
@@ -122,7 +122,7 @@ function otherChanges(group: Group, facts: RolloutFacts): Suspect[] {
       changesOn(id).find(({ content, subject }) => `${subject} ${content}` === name)?.atMs
     )
     .filter((takenAt) => !runsWellAlone(takenAt, group, facts))
-    .map((takenAt): Suspect => ([id]) => takenAt(id) !== undefined).toArray();
+    .map((takenAt): Cause => ([id]) => takenAt(id) !== undefined).toArray();
 }
 
 /** When a device took another change, if it has. */
@@ -148,10 +148,10 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
 }
 
 /**
- * A suspect clears the change if at most a tenth of the devices without that suspect are in trouble. Enough of them must
+ * Another cause clears the change if at most a tenth of the devices without that cause are in trouble. Enough of them must
  * run the change well that, at the rate of the exposed devices, at least one would be in trouble.
  */
-function clears(isExposed: Suspect, { hit, members }: Group, { nowMs }: RolloutFacts): boolean {
+function clears(isExposed: Cause, { hit, members }: Group, { nowMs }: RolloutFacts): boolean {
   const troubled = new Set(hit.map(([id]) => id));
   const others = members.filter((member) => !isExposed(member));
   const othersHit = others.filter(([id]) => troubled.has(id)).length;

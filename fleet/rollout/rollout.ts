@@ -11,7 +11,7 @@ import { absentCanaries, canaryProblem, judgeCanaries } from "./canaries.ts";
 import { type Change, isReturn, judgedContent, type RolloutFacts, soakMsOf, type StartFacts } from "./change.ts";
 import { holdRule, nextHold, type Problem } from "./holds.ts";
 import { followPlaces, stillSoaking, type WaveFacts, waveStatus } from "./places.ts";
-import { assignSlots } from "./slots.ts";
+import { assignSlots, slotProblem } from "./slots.ts";
 import { nextPhase } from "./transitions.ts";
 import { waveProblem } from "./wave_holds.ts";
 import { advanceWaves, excuseLosses } from "./waves.ts";
@@ -52,7 +52,7 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
   const facts = { ...given, soakMs: soakMsOf(given), isOutage };
 
   const [judged, problem] = judgeAttempts(before, facts);
-  const hold = nextHold(before.hold, harm ?? problem, facts.targets, facts.nowMs);
+  const hold = nextHold(before.hold, harm ?? problem ?? slotProblem(judged, facts), facts.targets, facts.nowMs);
   // After success only recent attempts count. A new hold records where that period began, so that it does not expire.
   const isLateHold = before.phase === "Succeeded" && hold !== undefined;
   const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;

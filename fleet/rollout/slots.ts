@@ -5,8 +5,11 @@
  */
 import { IN_FLIGHT_MAX } from "../../contracts/limits.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { someNames } from "../display/format.ts";
+import { isLate } from "./attempt.ts";
 import type { RolloutFacts } from "./change.ts";
 import { gateOf, listedIn } from "./gate.ts";
+import type { Problem } from "./holds.ts";
 import { spreadOverSites } from "./sites.ts";
 import { SITE_LABEL } from "./target.ts";
 
@@ -18,19 +21,25 @@ const IDS_PER_CANARY = 3;
 export function assignSlots(record: RolloutRecord, { change: { settings }, targets }: RolloutFacts): string[] {
   const { maxInFlight } = settings;
   if (maxInFlight === undefined) return [];
+  const proceededAtMs = Date.parse(record.proceededAt ?? "");
+  // A late device needs no slot once a person has accepted it with `proceed`.
+  const slotOf = (id: string) => {
+    const target = targets.get(id);
+    return target !== undefined && isLate(target, proceededAtMs) ? undefined : target?.slot;
+  };
   const gateIfWanting = (id: string) => {
     const target = targets.get(id);
-    return target?.slot === "wants" ? gateOf(record, settings, id, target) : undefined;
+    return target !== undefined && slotOf(id) === "wants" ? gateOf(record, settings, id, target) : undefined;
   };
   // A hold takes no slot away, because the device may just have picked its attempt up.
   const keepsSlot = (id: string) =>
-    targets.get(id)?.slot === "uses" || ["open", "ReleaseHeld", "undecided"].includes(gateIfWanting(id) ?? "");
+    slotOf(id) === "uses" || ["open", "ReleaseHeld", "undecided"].includes(gateIfWanting(id) ?? "");
   const slots = new Set(record.inFlight.filter(keepsSlot));
   const room = LISTED_MAX - listedIn(record).admitted.size - IDS_PER_CANARY * record.members.length;
 
   // A device that was silent may come back in the middle of its attempt, and then exceeds the limit.
-  for (const [id, { slot, stage }] of targets) {
-    if (slot === "uses" && stage === "underWay" && slots.size < Math.min(IN_FLIGHT_MAX, room)) slots.add(id);
+  for (const [id, { stage }] of targets) {
+    if (stage === "underWay" && slotOf(id) === "uses" && slots.size < Math.min(IN_FLIGHT_MAX, room)) slots.add(id);
   }
   // In the order of the waves, so that a preview can name the devices that go first.
   function* candidates() {
@@ -42,10 +51,27 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
     siteOf: (id) => targets.get(id)?.labels[SITE_LABEL],
     busy: slots,
     isEligible(id) {
-      const isNext = !seen.has(id) && (targets.get(id)?.slot === "uses" || gateIfWanting(id) === "Queued");
+      const isNext = !seen.has(id) && (slotOf(id) === "uses" || gateIfWanting(id) === "Queued");
       if (isNext) seen.add(id);
       return isNext;
     },
   });
   return [...slots, ...next];
+}
+
+/** The hold for a rollout in which late devices have every slot, while other devices want one. */
+export function slotProblem(
+  record: RolloutRecord,
+  { change: { settings }, nowMs, targets }: RolloutFacts,
+): Problem | undefined {
+  const { inFlight: devices, proceededAt = "" } = record;
+  const isStuck = (id: string) => {
+    const target = targets.get(id);
+    return target?.slot !== undefined && isLate(target, nowMs) && !isLate(target, Date.parse(proceededAt));
+  };
+  if (devices.length < (settings.maxInFlight ?? Infinity) || !devices.every(isStuck)) return undefined;
+  const { inFlight } = listedIn(record);
+  if (!targets.entries().some(([id, { slot }]) => slot === "wants" && !inFlight.has(id))) return undefined;
+  const message = `every device that maxInFlight admits has made no progress for an hour (${someNames(devices)})`;
+  return { reason: "WaveStuck", message, devices };
 }

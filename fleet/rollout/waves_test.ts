@@ -206,6 +206,18 @@ for (const stage of ["due", "underWay"] as const) {
   });
 }
 
+Deno.test("late devices that have every slot hold the rollout, and give their slots up when a person proceeds", () => {
+  const fleet = new Fleet({ x86_64: 30 });
+  fleet.settings = { soakSeconds: 0, maxInFlight: 2 };
+  assertEquals(fleet.step(() => ({ stage: "underWay", slot: "uses", toldAtMs: 0 })), 2);
+  fleet.nowMs = HOUR_MS - 1;
+  assertEquals([fleet.step(), fleet.record?.hold], [0, undefined]);
+  fleet.nowMs++;
+  assertEquals([fleet.step(), fleet.record?.hold?.reason], [0, "WaveStuck"]);
+  fleet.proceed();
+  assertEquals([fleet.step(), fleet.record?.hold], [2, undefined]);
+});
+
 Deno.test("proceeding admits the next wave, not everybody", () => {
   const fleet = new Fleet({ "x86_64 script": 2_000 });
   fleet.step(() => FAILED);

@@ -37,7 +37,8 @@ export function nextDeploymentStatus(
     failed,
     pending,
     waiting: waiting || undefined,
-    unhealthy: unhealthy || undefined,
+    // Zero tells a reader that the failed devices still serve. Without the field, it must assume an older operator.
+    unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
     outageSince: nextOutageSince(previous, { unhealthy, targets, isUnderWay, nowMs }),
     lastError: facts.tally?.lastError,
     secretProblems: facts.secretProblems,
