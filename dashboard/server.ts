@@ -18,11 +18,12 @@ import script from "./browser/live.js" with { type: "text" };
 import pageStyle from "./browser/page.css" with { type: "text" };
 import partStyle from "./browser/parts.css" with { type: "text" };
 import chartStyle from "./browser/charts.css" with { type: "text" };
-import { type Action, actionPath, ACTIONS, APPLY, type RunCommand, START_RUN } from "./model/actions.ts";
+import { type Action, actionPath, ACTIONS, APPLY, RESTART, type RunCommand, START_RUN } from "./model/actions.ts";
 import { LiveFleet } from "./model/live_fleet.ts";
 import { Visit } from "./model/visit.ts";
 import { actionPage } from "./pages/action.ts";
 import { devicesPage } from "./pages/devices.ts";
+import { logsPage } from "./pages/logs.ts";
 import { nowPage } from "./pages/now.ts";
 import { listPage, resourcePage } from "./pages/resource.ts";
 import { runsPage } from "./pages/runs.ts";
@@ -70,7 +71,7 @@ interface DashboardOptions {
   readonly port: number;
   /** Tells this fleet from others, in the header and the title. */
   readonly fleetName: string;
-  /** Makes it one person's dashboard. Without it, no route writes. */
+  /** Makes it one person's dashboard. Without it, no route writes or reads a log. */
   readonly personal?: { readonly key: string; readonly run: RunCommand };
   /** Accepts any host name. */
   readonly behindProxy?: boolean;
@@ -168,8 +169,9 @@ export class Dashboard implements AsyncDisposable {
       ownFormsOnly,
       bodyLimit({ maxSize: DASHBOARD_FORM_MAX_BYTES, onError: (c) => c.text(tooLarge, 413) }),
     );
-    // One form at a time, so that the second half of a double click sees what the first has done.
-    let previous: Promise<unknown> = Promise.resolve();
+    // The second half of a double click gets the answer to the first. Other forms do not wait, because a restart on a
+    // silent device takes minutes, and must not delay an undo.
+    const running = new Map<string, Promise<Page>>();
     const add = (action: Action, kind?: ResourceKind) =>
       app.on(
         ["GET", "POST"],
@@ -178,13 +180,16 @@ export class Dashboard implements AsyncDisposable {
           const request = { action, run, target: kind && { kind, name: c.req.param("name") ?? "" } };
           if (c.req.method !== "POST") return await actionPage(visit, request);
           const form = new URLSearchParams(await c.req.text());
-          const page = previous.then(() => actionPage(visit, request, form));
-          previous = page.catch(() => {});
+          const key = `${c.req.path}?${form}`;
+          const page = running.get(key) ?? actionPage(visit, request, form).finally(() => running.delete(key));
+          running.set(key, page);
           return await page;
         }),
       );
     for (const kind of RESOURCE_KINDS) for (const action of ACTIONS[kind]) add(action, kind);
     for (const action of [START_RUN, APPLY]) add(action);
+    add(RESTART, "Device");
+    app.get("/devices/:name/logs", this.#page((visit, c) => logsPage(visit, c.req.param("name") ?? "", run)));
   }
 
   #page(render: (visit: Visit, c: Context) => Page | Promise<Page>): (c: Context) => Promise<Response> {

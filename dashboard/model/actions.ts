@@ -21,8 +21,18 @@ export interface CommandLine {
   readonly devices?: Device[] | undefined;
 }
 
-/** Runs `fleetctl` with the viewer's login. `text` is everything that it printed. */
-export type RunCommand = (command: CommandLine) => Promise<{ readonly ok: boolean; readonly text: string }>;
+interface CommandResult {
+  readonly ok: boolean;
+  /** Its standard output. */
+  readonly output: string;
+  /** Its standard error. */
+  readonly notes: string;
+  /** Both, in the order in which it printed them. */
+  readonly text: string;
+}
+
+/** Runs `fleetctl` with the viewer's login. */
+export type RunCommand = (command: CommandLine) => Promise<CommandResult>;
 
 export interface ActionField {
   /** An option without its dashes, or `operand`, or `stdin`. */
@@ -226,6 +236,16 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
   ],
 };
 
+/** Its button stands beside each container of a device, and fills in the field. */
+export const RESTART: Action = {
+  command: "restart",
+  label: "Restart",
+  verb: "Restart a container on",
+  effect: "The container stops, even if it is frozen, and starts again with its files. That does not count as a crash.",
+  fields: [{ name: "operand", label: "Container", hint: "Such as web/nginx.", required: true }],
+  noDryRun: true,
+};
+
 export const START_RUN: Action = {
   command: "task run",
   label: "Start a run",
@@ -272,7 +292,7 @@ export function formProblem({ fields = [] }: Action, form: URLSearchParams): str
 
 /** Whatever was typed stays a value: it can never become an option. */
 export function commandLine(
-  action: Action,
+  action: Pick<Action, "command" | "fields" | "options">,
   name: string | undefined,
   form: URLSearchParams,
   flags: readonly string[] = [],

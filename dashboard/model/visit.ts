@@ -3,9 +3,11 @@
  *
  * @module
  */
+import { accepts } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
 import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
@@ -14,8 +16,9 @@ import { loadLiveness } from "../../fleet/devices/kind.ts";
 import { imageUsers } from "../../fleet/devices/search.ts";
 import type { FleetAccess, History } from "../../fleet/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
-import type { StagedKind } from "../../fleet/resource_store.ts";
+import type { ResourceOf, StagedKind } from "../../fleet/resource_store.ts";
 import { readChangesOfSample } from "../../fleet/status/change_sample.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import {
@@ -60,6 +63,11 @@ export class Visit {
   /** Undefined if it is missing or blank. */
   query(name: string): string | undefined {
     return this.url.searchParams.get(name)?.trim() || undefined;
+  }
+
+  /** From the store, and so never behind it. Null if there is none of that name. */
+  async storedResource<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null> {
+    return accepts(KINDS[kind].name, name) ? await this.live.fleet.store.get(kind, name) : null;
   }
 
   /** Undefined while the first read is running. See `ReadCache`. */

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
@@ -43,18 +42,19 @@ function stampOf(resource: ResourceOf[ResourceKind] | undefined): string {
 
 /** Only a `posted` form can change anything. */
 export async function actionPage(
-  { live }: Visit,
+  visit: Visit,
   { action, run, target }: ActionRequest,
   posted?: URLSearchParams,
 ): Promise<Page> {
   const { command, destructive, effect, fields = [], label, noDryRun, verb = label } = action;
-  const resource = target &&
-    (accepts(KINDS[target.kind].name, target.name) ? await live.fleet.store.get(target.kind, target.name) : null);
+  const { live } = visit;
+  const resource = target && await visit.storedResource(target.kind, target.name);
   if (resource === null) return { ...messagePage(404, "Not found", `${target?.name} does not exist.`), isStill: true };
   const form = posted ?? new URLSearchParams();
   const line = (...flags: string[]) => commandLine(action, target?.name, form, noDryRun ? [] : flags);
   const what = target ? `${verb} ${KINDS[target.kind].singular} ${target.name}` : label;
-  const back = target ? resourcePath(target.kind, target.name) : action === START_RUN ? "/runs" : "/";
+  const origin = action === START_RUN ? "/runs" : "/";
+  const back = target ? resourcePath(target.kind, target.name) : origin;
   const output = (text: string) => text !== "" && lines(text.trimEnd().split("\n"));
   const submit = (text: string, style: string, inputs: Content) =>
     h`<form method="post">${inputs}<p class="controls">

@@ -7,7 +7,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { usuallyBackByMs } from "../../fleet/absences.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import { deviceSearch } from "../../fleet/devices/search.ts";
-import { type CellValue, type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
+import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
 import { age, joined, withDetail } from "../../fleet/display/format.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
@@ -15,7 +15,7 @@ import { DEVICE_PROBLEMS, type DeviceProblemCode, deviceProblems, isSilent } fro
 import { type SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { SITE_LABEL } from "../../fleet/rollout/target.ts";
 import { type AgentState, agentState } from "../model/live_fleet.ts";
-import { paged, table } from "../parts/blocks.ts";
+import { cellText, paged, table } from "../parts/blocks.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import { amount, type Content, DAY_MS, h, link, number, remark, resourcePath, sitePath } from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
@@ -48,10 +48,6 @@ const CONTAINER_STATES = [["failed", "unhealthy"], ["fine", "none unhealthy"]];
 const UNPATCHED = [...UNPATCHED_DAYS.map((days) => [`${days}`, `not for ${days} days`]), ["ever", "never"]];
 
 type FailedDeployments = ReadonlyMap<string, readonly string[]>;
-
-function cellText(value: CellValue): string | undefined {
-  return typeof value === "string" ? value : value?.text;
-}
 
 function containersOf({ metadata }: Device, failed: FailedDeployments): string {
   return failed.has(metadata.name) ? "failed" : "fine";

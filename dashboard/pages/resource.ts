@@ -7,7 +7,7 @@
 import { accepts } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { section } from "../../fleet/display/blocks.ts";
+import { type Block, section } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { windowFields } from "../../fleet/display/window_text.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
@@ -21,7 +21,17 @@ import { readWayBack } from "../../fleet/history/way_back.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
-import { advicePanel, cell, controls, description, findingCard, paged, table } from "../parts/blocks.ts";
+import {
+  advicePanel,
+  cell,
+  cellText,
+  containerButtons,
+  controls,
+  description,
+  findingCard,
+  paged,
+  table,
+} from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
 import {
   amount,
@@ -30,6 +40,7 @@ import {
   endedRunPath,
   h,
   link,
+  logsPath,
   panel,
   parseSubject,
   READING,
@@ -110,15 +121,21 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
     heading(
       name,
       [capitalized(word), hostName && ` ${hostName}`, lead],
-      controls(visit, actions, name),
+      controls(visit, actions, name, kind === "Device" && h`<a class="button" href="${logsPath(name)}">Logs</a>`),
     ),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
     // A device has no findings of its own, so its advice takes their place.
-    kind === "Device" ? [description(containers), advice, course] : [waitPanel(resource), course, advice],
+    kind === "Device"
+      ? [containersPanel(visit, name, containers), advice, course]
+      : [waitPanel(resource), course, advice],
     described ? description(blocks.filter((block) => !containers.includes(block))) : READING,
     records,
   ];
   return { title: name, body };
+}
+
+function containersPanel({ canAct }: Visit, device: string, blocks: readonly Block[]): Content {
+  return description(blocks, canAct ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined);
 }
 
 function otherHostName({ metadata, status }: Device): string | undefined {

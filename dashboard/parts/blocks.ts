@@ -9,12 +9,13 @@ import { type Advice, type Block, type CellValue, type Column, shownColumns } fr
 import { ageOf } from "../../fleet/display/format.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
-import { type Action, actionPath, actionsFor, commandLine, shellText } from "../model/actions.ts";
+import { type Action, actionPath, actionsFor, commandLine, RESTART, shellText } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import {
   type Content,
   h,
   link,
+  logsPath,
   type Markup,
   number,
   panel,
@@ -33,12 +34,20 @@ export function cell(value: CellValue): Content {
   return typeof value === "string" ? withTimes(value) : h`<span class="${value.tone}">${withTimes(value.text)}</span>`;
 }
 
+export function cellText(value: CellValue): string | undefined {
+  return typeof value === "string" ? value : value?.text;
+}
+
+/** The buttons at the end of a row. */
+type RowControls<Row> = (row: Row) => Content;
+
 /** @param pathOf Makes the first column a link */
 export function table<Row>(
   label: string,
   all: readonly Column<Row>[],
   rows: readonly Row[],
   pathOf?: (row: Row) => string | undefined,
+  controlsOf?: RowControls<Row>,
 ): Content {
   if (rows.length === 0) return undefined;
   const columns = shownColumns(all, rows);
@@ -52,9 +61,11 @@ export function table<Row>(
         cell(value)
       }</td>`;
     });
+  const titles = columns.map(({ align, title }) => h`<th scope="col" class="${align}">${title}</th>`);
+  const buttons = (row: Row) => controlsOf && h`<td class="buttons">${controlsOf(row)}</td>`;
   return h`<div class="scroll" tabindex="0" role="group" aria-label="${label}"><table>
-    <thead><tr>${columns.map(({ align, title }) => h`<th scope="col" class="${align}">${title}</th>`)}</tr></thead>
-    <tbody>${rows.map((row) => h`<tr data-key="${pathOf?.(row)}">${line(row)}</tr>`)}</tbody>
+    <thead><tr>${titles}${controlsOf && h`<td></td>`}</tr></thead>
+    <tbody>${rows.map((row) => h`<tr data-key="${pathOf?.(row)}">${line(row)}${buttons(row)}</tr>`)}</tbody>
   </table></div>`;
 }
 
@@ -78,18 +89,18 @@ export function paged<Row>(visit: Visit, all: readonly Row[], anchor = "", size 
 }
 
 /** Leaves out counts, which a page shows as links above its list of devices. */
-export function description(blocks: readonly Block[]): Content {
+export function description(blocks: readonly Block[], controlsOf?: RowControls<readonly CellValue[]>): Content {
   return blocks.map((block) => {
     const title = "title" in block ? block.title : "Details";
-    const content = contents("title" in block ? block.blocks : [block], title);
+    const content = contents("title" in block ? block.blocks : [block], title, controlsOf);
     return content.length > 0 && panel(title, content);
   });
 }
 
-function contents(blocks: readonly Block[], label: string): Content[] {
+function contents(blocks: readonly Block[], label: string, controlsOf?: RowControls<readonly CellValue[]>): Content[] {
   return blocks.map((block): Content => {
     if ("counts" in block) return undefined;
-    if ("rows" in block) return table(label, block.columns, block.rows);
+    if ("rows" in block) return table(label, block.columns, block.rows, undefined, controlsOf);
     if ("lines" in block) return block.lines.length > 0 && lines(block.lines);
     if ("fields" in block) {
       const fields = block.fields.filter(([, value]) => value !== undefined);
@@ -129,9 +140,21 @@ function button(action: Action, name: string | undefined, style = action.destruc
   return h`<a class="button ${style}" href="${actionPath(action, name)}">${action.label}…</a>`;
 }
 
-/** Buttons, or on a read-only dashboard the commands that they stand for. */
-export function controls({ canAct }: Visit, actions: readonly Action[], name?: string): Content {
-  if (canAct) return h`<p class="controls">${actions.map((action) => button(action, name))}</p>`;
+/** The form leads straight to the question, because it has the only answer that the restart needs. */
+export function containerButtons(device: string, container: string): Content {
+  return h`<form class="controls" method="post" action="${actionPath(RESTART, device)}" data-key="${container}">
+    <a class="button" href="${logsPath(device, { container })}" aria-label="Logs of ${container}">Logs</a>
+    <button class="button" name="operand" value="${container}" aria-label="Restart ${container}">Restart…</button>
+  </form>`;
+}
+
+/**
+ * Buttons, or on a read-only dashboard the commands that they stand for.
+ *
+ * @param first A link that stands before the buttons, and like them is not on a read-only dashboard
+ */
+export function controls({ canAct }: Visit, actions: readonly Action[], name?: string, first?: Content): Content {
+  if (canAct) return h`<p class="controls">${first}${actions.map((action) => button(action, name))}</p>`;
   const commands = actions.map((action) => {
     const required = action.fields?.filter(({ required }) => required) ?? [];
     const placeholders = new URLSearchParams(required.map(({ label, name }) => [name, label.toUpperCase()]));

@@ -89,6 +89,11 @@ export function resourcePath(kind: ResourceKind, name: string): string {
   return `${KIND_PATHS[kind]}/${encodeURIComponent(name)}`;
 }
 
+/** Without a container or a log of the host, it shows the agent's own lines. */
+export function logsPath(device: string, log: { readonly container?: string; readonly host?: string } = {}): string {
+  return withQuery(`${resourcePath("Device", device)}/logs`, log);
+}
+
 /** Names can be reused, so the record of a run needs its UID. */
 export function endedRunPath({ name, runId }: { readonly name: string; readonly runId: string }): string {
   return withQuery(resourcePath("TaskRun", name), { uid: runId });

@@ -55,13 +55,17 @@ function parsePort(text: string): number {
 
 function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess): RunCommand {
   return async ({ argv, devices, stdin }) => {
-    let text = "";
-    const out = async (more: string) => void (text += more);
+    const printed = { output: "", notes: "", text: "" };
+    const printTo = (stream: "output" | "notes") => async (more: string) => {
+      const shown = stream === "notes" ? more.replace(/^Run with --help.*\n/m, "") : more;
+      printed[stream] += shown;
+      printed.text += shown;
+    };
     const exitCode = await fleetctl(argv, {
       ...world,
       terminal: {
-        out,
-        err: out,
+        out: printTo("output"),
+        err: printTo("notes"),
         width: null,
         paint: plainPaint,
         errIsTerminal: false,
@@ -71,7 +75,7 @@ function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess
       readInput: async () => new TextEncoder().encode(stdin),
       ...devices && { openFleet: async () => withKnownDevices(fleet, devices) },
     });
-    return { ok: exitCode === EXIT.ok, text: text.replace(/^Run with --help.*\n/m, "") };
+    return { ok: exitCode === EXIT.ok, ...printed };
   };
 }
 

@@ -3,6 +3,8 @@
  *
  * @module
  */
+import { assertEquals } from "@std/assert";
+import axe from "axe-core";
 import { type Browser, chromium, type Page } from "playwright-core";
 import { findProgram } from "../../../testing/find_program.ts";
 
@@ -68,4 +70,14 @@ export async function sees(page: Page, selector: string, ...texts: (string | Reg
       );
     });
   }
+}
+
+export async function assertAccessible(page: Page): Promise<void> {
+  await page.evaluate(`if (!globalThis.axe) {${axe.source}}`);
+  const summary = "violations.map(({id, nodes}) => `${id}: ${nodes[0].html}`)";
+  assertEquals(
+    await page.evaluate(`axe.run({resultTypes: ["violations"], preload: false}).then(({violations}) => ${summary})`),
+    [],
+    page.url(),
+  );
 }

@@ -1,13 +1,11 @@
 import { assert, assertEquals, assertMatch, assertNotMatch, assertRejects } from "@std/assert";
-import axe from "axe-core";
-import type { Page } from "playwright-core";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { browserTest, sees } from "./browser.ts";
+import { assertAccessible, browserTest, sees } from "./browser.ts";
 import { MARKUP, storeBadNight, teamDashboard } from "./built_dashboards.ts";
 
 /** What each page must show. */
@@ -41,16 +39,6 @@ const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
   [`/devices?q=${encodeURIComponent(MARKUP)}&page=-1`]: ["No device matches"],
   [`/releases/${encodeURIComponent(`${MARKUP}\u202e`)}`]: [`There is no release named ${MARKUP}\\u202e`],
 };
-
-async function assertAccessible(page: Page): Promise<void> {
-  await page.evaluate(`if (!globalThis.axe) {${axe.source}}`);
-  const summary = "violations.map(({id, nodes}) => `${id}: ${nodes[0].html}`)";
-  assertEquals(
-    await page.evaluate(`axe.run({resultTypes: ["violations"], preload: false}).then(({violations}) => ${summary})`),
-    [],
-    page.url(),
-  );
-}
 
 browserTest("a team's dashboard", async (page, t) => {
   await using plane = await startControlPlane();

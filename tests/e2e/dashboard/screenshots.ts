@@ -25,7 +25,8 @@ const night = new BadNight(FLEET_NOW_MS, DEVICES);
 for (const [bucket, key, bytes, minutes] of [...night, ...paths.length > 0 ? night.windowedDeployment() : []]) {
   await fleet.reportAt(bucket, key, JSON.parse(new TextDecoder().decode(bytes)), minutes * 60_000);
 }
-const personal = { key: "sample", run: async () => ({ ok: true, text: "The output of fleetctl goes here." }) };
+const text = "The output of fleetctl goes here.";
+const personal = { key: "sample", run: async () => ({ ok: true, output: text, notes: "", text }) };
 await using dashboard = new Dashboard({
   host: "127.0.0.1",
   port: 0,

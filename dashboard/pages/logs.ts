@@ -1,0 +1,75 @@
+/**
+ * A device's logs, as `fleetctl logs` prints them. The page never refreshes by itself, because every answer costs the
+ * device traffic.
+ *
+ * @module
+ */
+import { HOST_LOGS } from "../../contracts/logs.ts";
+import { containersOf } from "../../fleet/devices/containers.ts";
+import { printableLogLine } from "../../lib/printable.ts";
+import { type ActionField, commandLine, type RunCommand, shellText } from "../model/actions.ts";
+import type { Visit } from "../model/visit.ts";
+import { copyable } from "../parts/blocks.ts";
+import { heading, messagePage, type Page } from "../parts/layout.ts";
+import { type Content, h, link, logsPath, remark, resourcePath, verbatim } from "../parts/markup.ts";
+
+/** Each is an option of `fleetctl logs`, which checks its value. */
+const LIMITS: readonly ActionField[] = [
+  { name: "since", label: "Since", hint: "15m, 2h or 1d" },
+  { name: "tail", label: "Last lines", hint: "100" },
+];
+const LOGS = {
+  command: "logs",
+  options: ["--timestamps"],
+  fields: [{ name: "operand", label: "Container" }, { name: "host", label: "Host" }, ...LIMITS],
+};
+
+export async function logsPage(visit: Visit, name: string, run: RunCommand): Promise<Page> {
+  const device = visit.live.view.devices.get(name) ?? await visit.storedResource("Device", name);
+  if (device === null) return messagePage(404, "Not found", `There is no device named ${name}.`);
+  const [container, host, previous] = ["container", "host", "previous"].map((key) => visit.query(key));
+  const form = new URLSearchParams(visit.url.searchParams);
+  form.set("operand", container ?? "");
+  const command = commandLine(LOGS, name, form, previous ? ["--previous"] : []);
+  const [{ notes, ok, output }, rows] = await Promise.all([run(command), visit.rowsWithContainers([device])]);
+
+  const containers = rows.flatMap((row) => containersOf(row, visit.nowMs))
+    .map(({ deployment, name }) => `${deployment}/${name}`);
+  const tab = (text: string, to: { container?: string; host?: string }) =>
+    h`<a href="${logsPath(name, to)}" ${
+      to.container === container && to.host === host && h`aria-current="true"`
+    }>${text}</a>`;
+  const tabs = [
+    containers.map((container) => tab(container, { container })),
+    tab("agent", {}),
+    HOST_LOGS.map((host) => tab(`host: ${host}`, { host })),
+  ];
+  const inputs = [
+    container && h`<input type="hidden" name="container" value="${container}">`,
+    host && h`<input type="hidden" name="host" value="${host}">`,
+    LIMITS.map(({ hint, label, name }) =>
+      h`<label>${label} <input name="${name}" value="${visit.query(name)}" placeholder="${hint}" size="12"
+        autocapitalize="none"></label>`
+    ),
+    (container || host) && h`<label class="check"><input type="checkbox" name="previous" ${previous && "checked"}>
+      Previous ${host ? "boot" : "container"}</label>`,
+  ];
+  const title = `Logs of ${name}`;
+  const back = link(resourcePath("Device", name), device.status?.inventory?.hostName ?? name);
+  const body = h`${heading(title, ["Device ", back])}
+    <div class="panel" id="logs">
+      <nav class="counts tabs" aria-label="Logs">${tabs}</nav>
+      <form class="filter">${inputs}<button class="button primary">Read again</button></form>
+      ${notes.split("\n").map((note) => note && h`<p class="banner">${note.replace(/^fleetctl: /, "")}</p>`)}
+      ${ok && logLines(output)}
+      <p>${copyable(shellText(command.argv))}</p>
+    </div>`;
+  return { title, body, isStill: true, status: ok ? 200 : 422 };
+}
+
+function logLines(output: string): Content {
+  if (output === "") return remark("No lines.");
+  // The template would show a tab as an escape sequence, and stack traces are indented with tabs.
+  const text = verbatim(output.split("\n").map(printableLogLine).join("\n"));
+  return h`<div class="log" tabindex="0" role="group" aria-label="Log lines"><pre>${text}</pre></div>`;
+}
