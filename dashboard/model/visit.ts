@@ -174,6 +174,10 @@ export class Visit {
     return this.#report ??= this.#readReport();
   }
 
+  async findingsAbout(subject: string): Promise<Finding[]> {
+    return (await this.report()).findings.filter((finding) => finding.subject === subject);
+  }
+
   async #readReport(): Promise<Report> {
     const { isLoaded, reads, view } = this.live;
     if (!reads.has("overdue")) view.overdue = [];

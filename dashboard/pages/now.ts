@@ -1,6 +1,6 @@
 /**
- * The front page, in the order in which a person on call asks: what needs attention, what is under way, and what can
- * wait.
+ * The front page, in the order in which a person on call asks: what needs attention, what can wait, and what is
+ * under way.
  *
  * @module
  */
@@ -11,8 +11,8 @@ import type { Finding } from "../../fleet/status/finding.ts";
 import type { SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { headline, IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";
 import type { Report, Visit } from "../model/visit.ts";
-import { findingCard } from "../parts/blocks.ts";
-import { curveChart } from "../parts/curves.ts";
+import { findingCard, foldedFinding } from "../parts/blocks.ts";
+import { curveChart, isMoving, progressLine } from "../parts/curves.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import {
   amount,
@@ -35,15 +35,16 @@ import { resourceTable } from "./resource.ts";
 import { runMark } from "./runs.ts";
 
 /** How much the page shows at a glance. The page says what it leaves out. */
-const SHOWN_MAX = { findings: 30, curves: 12, siteTiles: 96, sites: 4, upcoming: 5, runs: 5 };
+const SHOWN_MAX = { findings: 30, unfolded: 3, lines: 30, curves: 12, siteTiles: 96, sites: 4, upcoming: 5, runs: 5 };
 
 export async function nowPage(visit: Visit): Promise<Page> {
   const [report, ended, failed] = await Promise.all([visit.report(), visit.endedRuns(), visit.unhealthyDeployments()]);
   const { urgent = [], later = [] } = Object.groupBy(report.findings, ({ urgent }) => urgent ? "urgent" : "later");
-  const cards = (findings: Finding[]) => [
-    findings.slice(0, SHOWN_MAX.findings).map((finding) => findingCard(visit, finding)),
+  const cards = (findings: Finding[], card = findingCard) => [
+    findings.slice(0, SHOWN_MAX.findings).map((finding) => card(visit, finding)),
     omitted(findings.length - SHOWN_MAX.findings),
   ];
+  const laterCard = report.findings.length > SHOWN_MAX.unfolded ? foldedFinding : findingCard;
   const title = titleOf(visit, report);
   const off = report.offAsUsual === 0 ? "" : `, ${number(report.offAsUsual)} off at their usual hours`;
   const online = report.devices === 0
@@ -61,8 +62,8 @@ export async function nowPage(visit: Visit): Promise<Page> {
     <div class="columns">
       <div>
         ${urgent.length > 0 && h`<section id="urgent"><h2 class="unseen">Urgent</h2>${cards(urgent)}</section>`}
+        ${later.length > 0 && panel("Can wait until morning", cards(later, laterCard))}
         ${panel("Under way", await underWay(visit, report))}
-        ${later.length > 0 && panel("Can wait until morning", cards(later))}
       </div>
       <div>${[
     fleetPanel(visit, report, failed.size),
@@ -100,10 +101,14 @@ async function underWay(visit: Visit, { at, underWay }: Report): Promise<Content
     ];
   }
   if (underWay.length === 0) return remark("No release, run or deployment is under way.");
+  const nowMs = Date.parse(at);
+  const { moving = [], still = [] } = Object.groupBy(underWay, (one) => isMoving(one, nowMs) ? "moving" : "still");
+  const [lines, curves] = [still.slice(0, SHOWN_MAX.lines), moving.slice(0, SHOWN_MAX.curves)];
   return [
-    // A release can wait weeks for its last device, which must not flatten tonight's curves.
-    curveChart(underWay.slice(0, SHOWN_MAX.curves), Date.parse(at), DAY_MS / 2),
-    omitted(underWay.length - SHOWN_MAX.curves),
+    lines.map((one) => progressLine(one, nowMs)),
+    // A release can take weeks, which must not flatten tonight's curves.
+    curves.length > 0 && curveChart(curves, nowMs, DAY_MS / 2),
+    omitted(underWay.length - lines.length - curves.length),
   ];
 }
 
@@ -146,6 +151,12 @@ function shares(all: readonly Share[]): Content {
   return h`<svg class="bar" height="14" aria-hidden="true">${segments}</svg><ul class="shares">${items}</ul>`;
 }
 
+/** @param trouble The share of a site's devices that are silent or have failed */
+function tileMark(trouble: number): [style: string, sign: string] {
+  if (trouble > 0.5) return ["bad", "✕"];
+  return trouble > 0.1 ? ["busy", "!"] : ["idle", ""];
+}
+
 function sitesPanel({ sites }: Report): Content {
   const trouble = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
     Math.max(failed, silent - offAsUsual) / devices;
@@ -153,7 +164,7 @@ function sitesPanel({ sites }: Report): Content {
     `${number(silent - offAsUsual)} silent, ${number(failed)} failed of ${number(devices)}`;
   const worstFirst = sites.toSorted((a, b) => trouble(b) - trouble(a));
   const tiles = worstFirst.slice(0, SHOWN_MAX.siteTiles).map((site) => {
-    const [style, sign] = trouble(site) > 0.5 ? ["bad", "✕"] : trouble(site) > 0.1 ? ["busy", "!"] : ["idle", ""];
+    const [style, sign] = tileMark(trouble(site));
     const label = `${site.site}: ${text(site)}`;
     return h`<a class="tile ${style}" href="${
       sitePath(site.site)

@@ -15,7 +15,7 @@ import {
   targetsOfDeployment,
 } from "../../fleet/deployments/device_list.ts";
 import { livenessColumns } from "../../fleet/devices/kind.ts";
-import type { Column } from "../../fleet/display/blocks.ts";
+import { type Column, toned } from "../../fleet/display/blocks.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/fleet_access.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
@@ -31,13 +31,14 @@ import {
   TASK_PHASE_NAMES,
   taskDeviceColumns,
 } from "../../fleet/tasks/device_list.ts";
-import { paged, table } from "../parts/blocks.ts";
-import { type Curve, curveChart } from "../parts/curves.ts";
+import { cellText, paged, table } from "../parts/blocks.ts";
+import { type Curve, curveChart, isMoving } from "../parts/curves.ts";
 import {
   amount,
   capitalized,
   type Content,
   endedRunPath,
+  foldedPanel,
   h,
   link,
   number,
@@ -59,26 +60,26 @@ export async function releaseProgress(visit: Visit, release: AgentRelease): Prom
     const record = rolloutOf(release, await visit.rollouts(name) ?? []);
     const { at, failed = 0 } = record?.progress.at(-1) ?? {};
     return record &&
-      outcome(
-        visit,
-        { ...activity, ...record, state: "Replaced", succeeded: record.current, failed, endedAt: at },
-        false,
-      );
+      await outcome(visit, {
+        ...activity,
+        ...record,
+        state: "Replaced",
+        succeeded: record.current,
+        failed,
+        endedAt: at,
+      });
   }
   const endedAt = counts.pending + counts.upgrading === 0 ? activity.progress.at(-1)?.at : undefined;
-  return [
-    outcome(visit, { ...activity, endedAt, waves: release.status?.rollout?.waves }),
-    await deviceList(visit, {
-      counts: (["targets", ...TARGET_STATES] as const).map((state) => [kebab(state), counts[state]]),
-      inPhase: (phase) =>
-        devicesInPhase(live.devices(), name, phase, {}).map((device) => ({ deviceId: device.metadata.name, device })),
-      failure: ({ device: { status } }) => {
-        const ended = status && releaseOutcome(status);
-        return ended?.kind === "failed" && ended.reason;
-      },
-      columns: releaseDeviceColumns(name),
-    }),
-  ];
+  return await outcome(visit, { ...activity, endedAt, waves: release.status?.rollout?.waves }, {
+    counts: (["targets", ...TARGET_STATES] as const).map((state) => [kebab(state), counts[state]]),
+    inPhase: (phase) =>
+      devicesInPhase(live.devices(), name, phase, {}).map((device) => ({ deviceId: device.metadata.name, device })),
+    failure: ({ device: { status } }) => {
+      const ended = status && releaseOutcome(status);
+      return ended?.kind === "failed" && ended.reason;
+    },
+    columns: releaseDeviceColumns(name),
+  });
 }
 
 export async function runProgress(visit: Visit, run: TaskRun): Promise<Content> {
@@ -100,23 +101,20 @@ export async function runProgress(visit: Visit, run: TaskRun): Promise<Content> 
   // statuses.
   const { progress = activity.progress, reasons = activity.reasons } = history?.find(({ runId }) => runId === uid) ??
     {};
-  const summary = outcome(visit, { ...activity, progress, reasons, endedAt: status?.completedAt });
-  if (listing === undefined) return [summary, panel("Devices", READING)];
+  const curve = { ...activity, progress, reasons, endedAt: status?.completedAt };
+  if (listing === undefined) return [await outcome(visit, curve), panel("Devices", READING)];
   const inPhase = (phase: string) =>
     phase === "left-out" ? listing.leftOut : listing.targets.filter((target) => isInPhase(target, phase, run));
-  return [
-    summary,
-    await deviceList(visit, {
-      counts: TASK_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
-      inPhase,
-      failure: (target) =>
-        isInPhase(target, "failed", run) && (target.state === "failed" ? reasonOf(target) : "NoResultInTime"),
-      columns: taskDeviceColumns,
-    }),
-  ];
+  return await outcome(visit, curve, {
+    counts: TASK_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
+    inPhase,
+    failure: (target) =>
+      isInPhase(target, "failed", run) && (target.state === "failed" ? reasonOf(target) : "NoResultInTime"),
+    columns: taskDeviceColumns,
+  });
 }
 
-export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Content {
+export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Promise<Content> {
   const { completedAt: endedAt, createdAt: startedAt, expiresAt: deadline, name, reason: state } = run;
   return outcome(visit, {
     progress: [],
@@ -128,7 +126,7 @@ export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Content 
     startedAt,
     deadline,
     endedAt,
-  }, false);
+  });
 }
 
 export async function deploymentProgress(visit: Visit, deployment: FleetDeployment): Promise<Content> {
@@ -143,35 +141,27 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
   const activity = deploymentActivity(visit.live.view, deployment, visit.nowMs);
   const [succeeded, failed] = [inPhase("ready").length, inPhase("failed").length];
   const endedAt = succeeded === targets.length ? activity.progress.at(-1)?.at : undefined;
-  return [
-    outcome(visit, {
-      ...activity,
-      targets: targets.length,
-      succeeded,
-      failed,
-      endedAt,
-      waves: deployment.status?.rollout?.waves,
-    }),
-    await deviceList(visit, {
-      counts: DEPLOYMENT_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
-      inPhase,
-      failure: ({ state, status }) => state === "failed" && reportedValue(status)?.reason,
-      columns: deploymentDeviceColumns,
-    }),
-  ];
+  const waves = deployment.status?.rollout?.waves;
+  return await outcome(visit, { ...activity, targets: targets.length, succeeded, failed, endedAt, waves }, {
+    counts: DEPLOYMENT_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
+    inPhase,
+    failure: ({ state, status }) => state === "failed" && reportedValue(status)?.reason,
+    columns: deploymentDeviceColumns,
+  });
 }
 
-/** @param hasList Whether the devices are still known, so that a reason can link to them */
-function outcome(
-  { nowMs, url }: Visit,
+/** @param devices Undefined if they are no longer known */
+async function outcome<T extends { readonly deviceId: string }>(
+  visit: Visit,
   curve: Curve & { readonly waves?: readonly WaveStatus[] | undefined },
-  hasList = true,
-): Content {
+  devices?: Targets<T>,
+): Promise<Content> {
+  const { nowMs, url } = visit;
   const { commonTrait: common, reasons, targets } = curve;
-  const items = reasons.map(({ deviceId, devices, error, reason }) => {
-    const path = hasList ? `${withQuery(url.pathname, { reason })}#devices` : undefined;
-    const percent = Math.ceil(100 * devices / (reasons[0]?.devices ?? devices));
-    return h`<li><b>${link(path, `${reason} on ${amount(devices, "device")}`)}</b>
+  const items = reasons.map(({ deviceId, devices: count, error, reason }) => {
+    const path = devices ? `${withQuery(url.pathname, { reason })}#devices` : undefined;
+    const percent = Math.ceil(100 * count / (reasons[0]?.devices ?? count));
+    return h`<li><b>${link(path, `${reason} on ${amount(count, "device")}`)}</b>
       <svg height="6" aria-hidden="true"><rect class="failure" width="${percent}%" height="6" rx="3"/></svg>
       ${
       deviceId && h`<small>${link(resourcePath("Device", deviceId), deviceId)}${error && `: ${error}`}</small>`
@@ -182,10 +172,14 @@ function outcome(
     amount(common.unfinished, "such device")
   } still to go.</p>`;
   const waves = curve.endedAt === undefined && curve.waves?.map((wave) => h`<p>${capitalized(waveText(wave))}</p>`);
-  return [
-    targets > 0 && panel("Progress", waves, curveChart([curve], nowMs)),
-    items.length > 0 && panel("Failures by reason", trait, h`<ul class="rows reasons">${items}</ul>`),
-  ];
+  const findings = await visit.findingsAbout(curve.subject);
+  const isCurveShown = curve.endedAt !== undefined || isMoving(curve, nowMs);
+  const progress = targets > 0 && (isCurveShown ? panel : foldedPanel)("Progress", waves, curveChart([curve], nowMs));
+  // A finding has already named the commonest reasons.
+  const failures = items.length > 0 &&
+    (findings.length > 0 ? foldedPanel : panel)("Failures by reason", trait, h`<ul class="rows reasons">${items}</ul>`);
+  const list = devices && await deviceList(visit, devices, findings.flatMap(({ why }) => why));
+  return findings.length > 0 || !isCurveShown ? [list, progress, failures] : [progress, failures, list];
 }
 
 interface Targets<T> {
@@ -201,14 +195,18 @@ const FAILED_PHASES = ["failed", "rolled-back", "quarantined", "lost", "late", "
 /** A longer list would bury the rest of the page, so it is shown only once the user has chosen a count. */
 const UNASKED_ROWS_MAX = 20;
 
+/** @param said The lines of the findings above the list */
 async function deviceList<T extends { readonly deviceId: string }>(
   visit: Visit,
   { columns, counts, failure, inPhase }: Targets<T>,
+  said: readonly string[],
 ): Promise<Content> {
   const { live, nowMs, url } = visit;
   const reason = visit.query("reason");
   const isShort = counts.every(([, count]) => count <= UNASKED_ROWS_MAX);
-  const phase = visit.query("phase") ?? (reason || isShort ? "targets" : undefined);
+  const chosen = visit.query("phase") ?? (reason && "targets");
+  const [failing] = counts.find(([name, count]) => count > 0 && FAILED_PHASES.includes(name)) ?? [];
+  const phase = chosen ?? failing ?? (isShort ? "targets" : undefined);
   const links = counts.filter(([name, count]) => count > 0 || name === phase).map(([name, count]) =>
     h`<a href="${withQuery(url.pathname, { phase: name })}#devices" data-key="${name}" ${
       name === phase && !reason && h`aria-current="true"`
@@ -218,12 +216,13 @@ async function deviceList<T extends { readonly deviceId: string }>(
   const tabs = h`<nav class="counts" aria-label="Devices by phase">${links}</nav>`;
   if (phase === undefined) return panel("Devices", tabs, remark("Choose a count to list its devices."));
   const found = inPhase(phase).filter((target) => !reason || (failure(target) ?? "Unknown") === reason);
-  const { pager, rows } = paged(visit, found, "#devices");
+  const { pager, rows } = paged(visit, found, "#devices", chosen ? undefined : UNASKED_ROWS_MAX);
   const devices = await visit.deviceRows(rows.flatMap(({ deviceId }) => live.view.devices.get(deviceId) ?? []));
   const byName = new Map(devices.map((device) => [device.metadata.name, device]));
   const liveness = livenessColumns<T>(nowMs, ({ deviceId }) => byName.get(deviceId));
   const all: Column<T>[] = [{ title: "NAME", cell: ({ deviceId }) => deviceId }, ...columns(liveness, nowMs)];
-  const list = table("Devices", all, rows, ({ deviceId }) => resourcePath("Device", deviceId));
+  const shown = all.map((column) => column.title === "ERROR" ? withoutRepeats(column, said) : column);
+  const list = table("Devices", shown, rows, ({ deviceId }) => resourcePath("Device", deviceId));
   return panel(
     "Devices",
     tabs,
@@ -231,4 +230,12 @@ async function deviceList<T extends { readonly deviceId: string }>(
     list ?? remark("No device matches."),
     pager,
   );
+}
+
+function withoutRepeats<T>(column: Column<T>, said: readonly string[]): Column<T> {
+  const cell = (row: T) => {
+    const error = cellText(column.cell(row));
+    return error && said.some((line) => line.endsWith(`: ${error}`)) ? toned("as above", "faint") : column.cell(row);
+  };
+  return { ...column, cell };
 }

@@ -7,8 +7,9 @@
 import { accepts } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { type Block, section } from "../../fleet/display/blocks.ts";
+import { type Block, type Field, section } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
+import { awaitedBy, shortWaitingText } from "../../fleet/display/waiting_text.ts";
 import { windowFields } from "../../fleet/display/window_text.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { type Description, phaseTone, placementFields } from "../../fleet/kind.ts";
@@ -38,6 +39,7 @@ import {
   capitalized,
   type Content,
   endedRunPath,
+  foldedPanel,
   h,
   link,
   logsPath,
@@ -62,18 +64,27 @@ interface Extras<R> {
 }
 
 const EXTRAS: { readonly [K in ResourceKind]: Extras<ResourceOf[K]> } = {
-  AgentRelease: { progress: releaseProgress, history: (visit, name) => rolloutHistory(visit, "AgentRelease", name) },
+  AgentRelease: {
+    progress: releaseProgress,
+    history: (visit, name, exists) => rolloutHistory(visit, "AgentRelease", name, exists),
+  },
   TaskRun: { progress: runProgress, history: runRecord },
   FleetDeployment: {
     progress: deploymentProgress,
-    history: (visit, name) => rolloutHistory(visit, "FleetDeployment", name),
+    history: (visit, name, exists) => rolloutHistory(visit, "FleetDeployment", name, exists),
   },
   TaskSchedule: { history: scheduleHistory },
   Device: { progress: upgradePhases },
 };
 
-/** The fields of a description that are repeated under the heading. */
-const LEAD_FIELDS = ["Liveness", "Version", "Schedule", "State", "Phase", "Reason"];
+/** The fields of a description that stand under the heading, and so not among the details. */
+const LEAD_FIELDS: Readonly<Record<ResourceKind, readonly string[]>> = {
+  AgentRelease: ["Version", "State"],
+  FleetDeployment: ["Application", "Images", "State"],
+  TaskRun: ["Phase", "Reason"],
+  TaskSchedule: ["Schedule"],
+  Device: ["Liveness", "State"],
+};
 
 export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K, name: string): Promise<Page> {
   const { live, nowMs } = visit;
@@ -98,8 +109,8 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
       ? { title: name, body: [heading(name, `Only the history of this ${word} remains.`), records] }
       : missing;
   }
-  const [report, described, course, records] = await Promise.all([
-    visit.report(),
+  const [findings, described, course, records] = await Promise.all([
+    visit.findingsAbout(subject),
     describe(visit, kind, resource),
     progress?.(visit, resource),
     history?.(visit, name, true),
@@ -108,34 +119,50 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const actions = actionsFor(kind, resource, nowMs).filter(({ label }) => !(isUndoRefused && label === "Undo"));
   for (const note of described?.notes ?? []) visit.notes.add(note);
   // The history below has every rollout.
-  const blocks = described?.blocks.filter((block) => !("title" in block && block.title === "Rollouts")) ?? [];
-  // A device's containers matter more than its details and the timelines of its past upgrades.
-  const containers = blocks.filter((block) => kind === "Device" && "title" in block && block.title === "Containers");
-  const lead = blocks.flatMap((block) => "fields" in block ? block.fields : [])
-    .map(([field, value]) => LEAD_FIELDS.includes(field) && value && [" · ", cell(value)]);
-  // People know a device by its host name, and have probably searched for that.
-  const hostName = resource.kind === "Device" ? otherHostName(resource) : undefined;
-  const cards = report.findings.filter((finding) => finding.subject === subject).map((one) => findingCard(visit, one));
-  const advice = described && advicePanel(described.advice);
+  const blocks = described?.blocks.filter((block) => !isSection(block, "Rollouts")) ?? [];
+  const leadFields = LEAD_FIELDS[kind];
+  const fields = new Map(blocks.flatMap((block) => "fields" in block ? block.fields : []));
+  const awaited = isStaged(resource) && shortWaitingText(awaitedBy(resource));
+  const lead = [
+    capitalized(word),
+    // People know a device by its host name, and have probably searched for that.
+    resource.kind === "Device" && [" ", otherHostName(resource)],
+    leadFields.map((field) => fields.get(field) && [" · ", cell(fields.get(field))]),
+    awaited && ` · waits for ${awaited}`,
+  ];
+  const isUnsaid = ([field]: Field) => field !== "Name" && !leadFields.includes(field);
+  const details = blocks.map((block) => "fields" in block ? { fields: block.fields.filter(isUnsaid) } : block);
+  // A finding says what to do, so the advice would mostly repeat it.
+  const advice = described && advicePanel(visit, described.advice, findings.length > 0 ? foldedPanel : panel);
+  const logs = kind === "Device" && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
+  const cards = findings.map((finding) => findingCard(visit, finding));
   const body = [
-    heading(
-      name,
-      [capitalized(word), hostName && ` ${hostName}`, lead],
-      controls(visit, actions, name, kind === "Device" && h`<a class="button" href="${logsPath(name)}">Logs</a>`),
-    ),
+    heading(name, lead, controls(visit, actions, name, logs)),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
-    // A device has no findings of its own, so its advice takes their place.
-    kind === "Device"
-      ? [containersPanel(visit, name, containers), advice, course]
-      : [waitPanel(resource), course, advice],
-    described ? description(blocks.filter((block) => !containers.includes(block))) : READING,
+    kind === "Device" ? devicePanels(visit, name, details, [advice, course]) : [
+      waitPanel(resource),
+      course,
+      advice,
+      description(details, progress ? foldedPanel : panel),
+    ],
+    described === undefined && READING,
     records,
   ];
   return { title: name, body };
 }
 
-function containersPanel({ canAct }: Visit, device: string, blocks: readonly Block[]): Content {
-  return description(blocks, canAct ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined);
+function isSection(block: Block, title: string): boolean {
+  return "title" in block && block.title === title;
+}
+
+/** A device's containers matter more than its advice, and that matters more than its details. */
+function devicePanels({ canAct }: Visit, device: string, blocks: readonly Block[], advice: Content): Content {
+  const containers = blocks.filter((block) => isSection(block, "Containers"));
+  return [
+    description(containers, panel, canAct ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined),
+    advice,
+    description(blocks.filter((block) => !containers.includes(block))),
+  ];
 }
 
 function otherHostName({ metadata, status }: Device): string | undefined {
@@ -184,9 +211,17 @@ export async function resourceTable<K extends ResourceKind>(
   kind: K,
   resources: readonly ResourceOf[K][],
 ): Promise<Content> {
-  const { columns, loadRows, plural } = KINDS[kind];
+  const { columns, loadRows, plural, wideColumns } = KINDS[kind];
   const rows = (await loadRows?.(resources, withCachedRollouts(visit)))?.rows ?? resources;
-  return table(plural, columns(visit.nowMs), rows, ({ metadata }) => resourcePath(kind, metadata.name));
+  // A page has room for what runs where, which a terminal shows only with `-o wide`.
+  const whatAndWhere = wideColumns.filter(({ title }) => title === "IMAGES" || title === "GROUPS")
+    .map((column) => ({ ...column, cuttable: true }));
+  return table(
+    plural,
+    columns(visit.nowMs).toSpliced(1, 0, ...whatAndWhere),
+    rows,
+    ({ metadata }) => resourcePath(kind, metadata.name),
+  );
 }
 
 async function upgradePhases(visit: Visit, { metadata: { name }, status }: Device): Promise<Content> {
@@ -206,14 +241,15 @@ async function upgradePhases(visit: Visit, { metadata: { name }, status }: Devic
     );
 }
 
-async function rolloutHistory(visit: Visit, kind: StagedKind, name: string): Promise<Content> {
+async function rolloutHistory(visit: Visit, kind: StagedKind, name: string, exists: boolean): Promise<Content> {
   const [rollouts, changes] = await Promise.all([
     visit.rollouts(name, kind),
     visit.history(`changes ${kind} ${name}`, (fleet) => STAGED[kind].changes(fleet, name)),
   ]);
   if (rollouts === undefined || changes === undefined) return READING;
   if (rollouts.length + changes.length === 0) return undefined;
-  return description([rolloutsSection(rollouts, visit.nowMs), changesSection(explainChanges(changes), visit.nowMs)]);
+  const blocks = [rolloutsSection(rollouts, visit.nowMs), changesSection(explainChanges(changes), visit.nowMs)];
+  return description(blocks, exists ? foldedPanel : panel);
 }
 
 async function scheduleHistory(visit: Visit, name: string): Promise<Content> {
@@ -238,7 +274,7 @@ async function runRecord(visit: Visit, name: string, exists: boolean): Promise<C
   if (runs === undefined) return READING;
   const run = runs.find((run) => run.name === name && run.runId === (visit.query("uid") ?? run.runId));
   return run && [
-    endedRunProgress(visit, run),
+    await endedRunProgress(visit, run),
     description([{
       fields: [
         ["UID", run.runId],

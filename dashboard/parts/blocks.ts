@@ -89,11 +89,15 @@ export function paged<Row>(visit: Visit, all: readonly Row[], anchor = "", size 
 }
 
 /** Leaves out counts, which a page shows as links above its list of devices. */
-export function description(blocks: readonly Block[], controlsOf?: RowControls<readonly CellValue[]>): Content {
+export function description(
+  blocks: readonly Block[],
+  frame = panel,
+  controlsOf?: RowControls<readonly CellValue[]>,
+): Content {
   return blocks.map((block) => {
     const title = "title" in block ? block.title : "Details";
     const content = contents("title" in block ? block.blocks : [block], title, controlsOf);
-    return content.length > 0 && panel(title, content);
+    return content.length > 0 && frame(title, content);
   });
 }
 
@@ -116,14 +120,15 @@ export function lines(texts: readonly string[]): Markup {
   return h`<pre>${texts.map((text) => h`${text}\n`)}</pre>`;
 }
 
-export function advicePanel(advice: readonly Advice[]): Content {
+export function advicePanel(visit: Visit, advice: readonly Advice[], frame = panel): Content {
   const step = (text: string) => {
     const [, words = text, command] =
       /^(.*?: )((?:fleetctl|fleet-updater|journalctl|podman|systemctl) .*)$/.exec(text) ?? [];
-    return h`<li>${command === undefined ? withTimes(text) : h`${words}<code>${command}</code>`}</li>`;
+    if (command === undefined) return h`<li>${withTimes(text)}</li>`;
+    return h`<li>${words}${link(logsPathIn(visit, text), h`<code>${command}</code>`)}</li>`;
   };
   return advice.length > 0 &&
-    panel(
+    frame(
       "What to do next",
       advice.map(({ problem, steps }) => h`<h3>${withTimes(problem)}</h3><ol class="steps">${steps.map(step)}</ol>`),
     );
@@ -164,26 +169,62 @@ export function controls({ canAct }: Visit, actions: readonly Action[], name?: s
 }
 
 export function findingCard(visit: Visit, finding: Finding): Markup {
-  const { code, command, next, since, subject, urgent, what, why } = finding;
-  const { kind, name, path, word } = parseSubject(subject);
-  const { canAct, live, nowMs } = visit;
-  const resource = kind && live.resources(kind).get(name);
-  const suggested = (canAct && resource ? actionsFor(kind, resource, nowMs) : [])
-    .filter((action) => `${command} ${next}`.includes(`fleetctl ${action.command} ${name}`));
-  const devices = devicesPath(finding);
+  const { code, since, subject, urgent, what } = finding;
+  const { name, path, word } = parseSubject(subject);
+  const isOwnPage = path === visit.url.pathname;
+  // The front page has a title for the findings that can wait.
+  const tag = (urgent || isOwnPage) && h`<span class="tag">${urgent ? "Urgent" : "Can wait"}</span>`;
   return h`<article class="finding ${urgent && "urgent"}" data-key="${code} ${subject}">
     <p class="about">
-      <span class="tag">${urgent ? "Urgent" : "Can wait"}</span> <span>${word} <b>${link(path, name)}</b></span>
-      ${since && h`<span class="since">since ${time(since, nowMs)} (${ageOf(since, nowMs)})</span>`}
+      ${tag} ${!isOwnPage && h`<span>${word} <b>${link(path, name)}</b></span>`} ${sinceNote(visit, since)}
     </p>
-    <h3>${grouped(what)}</h3>
-    <div class="why">${why.map((line) => h`<p>${grouped(line)}</p>`)}</div>
-    <p><b>If nobody acts:</b> ${grouped(next)}</p>
-    <p class="controls">
-      ${suggested.map((action) => button(action, name, urgent ? "primary" : ""))}
-      ${devices && h`<a class="button" href="${devices}">Show devices</a>`} ${copyable(command)}
-    </p>
+    <h3>${grouped(what)}</h3>${explanation(visit, finding)}
   </article>`;
+}
+
+/** One line that opens. Its link is inside, because a screen reader takes the whole line for a button. */
+export function foldedFinding(visit: Visit, finding: Finding): Markup {
+  const { code, since, subject, what } = finding;
+  const { name, path, word } = parseSubject(subject);
+  return h`<details class="finding" data-key="${code} ${subject}">
+    <summary>${name && h`<span class="faint">${word}</span> <b>${name}</b>: `}${grouped(what)}</summary>
+    <p class="about">${path && link(path, `Open ${word} ${name}`)} ${sinceNote(visit, since)}</p>
+    ${explanation(visit, finding)}
+  </details>`;
+}
+
+function sinceNote({ nowMs }: Visit, since: string | undefined): Content {
+  return since && h`<span class="since">since ${time(since, nowMs)} (${ageOf(since, nowMs)})</span>`;
+}
+
+function explanation(visit: Visit, finding: Finding): Markup {
+  const { command, next, subject, urgent, why } = finding;
+  const { kind, name, path } = parseSubject(subject);
+  const { canAct, live, nowMs, url } = visit;
+  // The subject's own page has its buttons in the heading, and shows its devices and its description.
+  const isOwnPage = path === url.pathname;
+  const resource = kind && live.resources(kind).get(name);
+  const suggested = (resource ? actionsFor(kind, resource, nowMs) : [])
+    .filter((action) => `${command} ${next}`.includes(`fleetctl ${action.command} ${name}`));
+  const devices = devicesPath(finding);
+  const isCommandNeedless = isOwnPage && /^fleetctl (?:describe (?!device )|\w+ devices )/.test(command);
+  const answers = [
+    canAct && !isOwnPage && suggested.map((action) => button(action, name, urgent ? "primary" : "")),
+    devices && !isCommandNeedless && h`<a class="button" href="${devices}">Show devices</a>`,
+    !isCommandNeedless && copyable(command),
+  ];
+  return h`<div class="why">${why.map((line) => h`<p>${link(logsPathIn(visit, line), grouped(line))}</p>`)}</div>
+    <p><b>If nobody acts:</b> ${grouped(next)}</p>
+    ${answers.some(Boolean) && h`<p class="controls">${answers}</p>`}`;
+}
+
+const LOGS_COMMAND =
+  /: fleetctl logs ([a-z0-9][\w.-]*)(?: ([a-z0-9.-]+\/[a-z0-9-]+)| --host ([a-z-]+))?( --previous)?$/;
+
+/** The page that shows what the `fleetctl logs` at the end of a text would print. */
+function logsPathIn({ canAct }: Visit, text: string): string | undefined {
+  const [, device, container, host, previous] = LOGS_COMMAND.exec(text) ?? [];
+  return canAct && device ? logsPath(device, { container, host, previous: previous && "on" }) : undefined;
 }
 
 /** Adds thousands separators to counts. What follows a colon may quote a device, and stays as it is. */

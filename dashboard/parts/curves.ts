@@ -22,6 +22,20 @@ const MINUTE_MS = 60_000;
 const STEPS_MS = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440].map((minutes) => minutes * MINUTE_MS);
 const TICKS_MAX = 8;
 
+/** A rollout counts as moving for this long after its latest success, in ms. That spans the soak between most waves. */
+const MOVING_FOR_MS = 60 * MINUTE_MS;
+
+/** Whether its curve would show more than its caption does. */
+export function isMoving({ progress, state }: Curve, nowMs: number): boolean {
+  const latest = progress.findLast(({ succeeded }, index) => succeeded > (progress[index - 1]?.succeeded ?? 0));
+  return state !== "Held" && state !== "Paused" && nowMs - Date.parse(latest?.at ?? "") <= MOVING_FOR_MS;
+}
+
+/** The caption without the curve. */
+export function progressLine(curve: Curve, nowMs: number): Markup {
+  return h`<figure data-key="${curve.subject}">${caption(curve, nowMs)}</figure>`;
+}
+
 class TimeAxis {
   readonly ticks: number[] = [];
   readonly #fromMs: number;
@@ -79,7 +93,7 @@ function caption(
     <span><span class="faint">${word}</span> <b>${link(path, name)}</b> <span class="pill">${state}</span></span>
     <span class="figures">
       <span><b>${Math.floor(100 * succeeded / (targets || 1))}%</b> ${number(succeeded)} of ${number(targets)}</span>
-      ${failed > 0 && h`<a class="bad" href="${path}#failures-by-reason">${number(failed)} failed</a>`}
+      ${failed > 0 && h`<a class="bad" href="${path}#devices">${number(failed)} failed</a>`}
       ${estimatedEnd && h`<span>ends ${timeText(estimatedEnd, nowMs)} at this pace</span>`}
       ${waitingFor && h`<span>waits for ${shortWaitingText(waitingFor)}</span>`}
       ${isLate && h`<b class="bad">after its deadline</b>`}

@@ -90,7 +90,10 @@ export function resourcePath(kind: ResourceKind, name: string): string {
 }
 
 /** Without a container or a log of the host, it shows the agent's own lines. */
-export function logsPath(device: string, log: { readonly container?: string; readonly host?: string } = {}): string {
+export function logsPath(
+  device: string,
+  log: Partial<Record<"container" | "host" | "previous", string | undefined>> = {},
+): string {
   return withQuery(`${resourcePath("Device", device)}/logs`, log);
 }
 
@@ -119,11 +122,18 @@ export function link(path: string | undefined, content: Content): Content {
   return path === undefined ? content : h`<a href="${path}">${content}</a>`;
 }
 
+function idOf(title: string): string {
+  return title.toLowerCase().replace(/\W+/g, "-");
+}
+
 /** Its id is the title in kebab case. */
 export function panel(title: string, ...content: Content[]): Markup {
-  return h`<section class="panel" id="${
-    title.toLowerCase().replace(/\W+/g, "-")
-  }"><h2>${title}</h2>${content}</section>`;
+  return h`<section class="panel" id="${idOf(title)}"><h2>${title}</h2>${content}</section>`;
+}
+
+/** A panel that shows only its title until the reader opens it. */
+export function foldedPanel(title: string, ...content: Content[]): Markup {
+  return h`<details class="panel" id="${idOf(title)}"><summary><h2>${title}</h2></summary>${content}</details>`;
 }
 
 export function remark(text: string): Markup {

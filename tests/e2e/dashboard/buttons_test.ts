@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
+import type { Page } from "playwright-core";
 import { REBOOT_V1 } from "../../../contracts/reboot.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
@@ -15,6 +16,16 @@ import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard } from "./built_dashboards.ts";
 import { isStable } from "../../../fleet/rollout/transitions.ts";
+
+/** Also asserts that everything below the devices is folded away. */
+async function assertFirstScreen(page: Page, selectors: readonly string[]): Promise<void> {
+  await sees(page, "#devices [aria-current]", "failed");
+  for (const selector of selectors) {
+    const { height = Infinity, y = 0 } = await page.locator(selector).first().boundingBox() ?? {};
+    assert(y + height <= (page.viewportSize()?.height ?? 0), `${selector} is below the first screen`);
+  }
+  assertEquals(await page.locator("#devices ~ :not(details), details[open]").allInnerTexts(), []);
+}
 
 browserTest("one's own dashboard", async (page, t) => {
   await using plane = await startControlPlane();
@@ -124,6 +135,7 @@ browserTest("one's own dashboard", async (page, t) => {
     isBroken = true;
     await world.deployment("app", { ...shop, podmanV0: { containers: [{ name: "app", image: "r.example/bad:2" }] } });
     await sees(page, ".finding", "CanaryFailed");
+    await assertFirstScreen(page, [".finding", "#devices a:text('kiosk')", ".button:text('Undo')"]);
     await press("Proceed", "first wave: 1 device");
     await world.untilDeployment("app", { failed: 2 });
     isBroken = false;
@@ -155,7 +167,7 @@ browserTest("one's own dashboard", async (page, t) => {
     }
     await open("/releases/shop");
     await press("Undo", "would go back to version 1.1.0");
-    await sees(page, "#details", "1.1.0");
+    await sees(page, ".lead", "1.1.0");
   });
 
   await t.step("labels a device, and reads no typed word as an option or a second device", async () => {

@@ -23,7 +23,7 @@ const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
   ],
   "/releases": ["agent-2-4"],
   "/releases/agent-2-4?phase=rolled-back": ["ExitedBeforeReady on", `permission denied${MARKUP}`, "Wave 1 of aarch64"],
-  "/deployments": [`Requests${MARKUP}`],
+  "/deployments": [`Requests${MARKUP}`, /IMAGES\s*GROUPS/],
   "/deployments/timetable": ["ImageUnavailable on 3 devices", MARKUP],
   "/runs": ["60 system upgrades ended", "Started by hand", /next: .+, .+, /, "1–50 of 60"],
   "/runs/os-north": ["DiskFull on 4 devices", MARKUP],
@@ -54,6 +54,7 @@ browserTest("a team's dashboard", async (page, t) => {
     for (const [path, texts] of Object.entries(PAGES)) {
       await open(path);
       await sees(page, "main", ...texts);
+      await page.evaluate("document.querySelectorAll('details').forEach((one) => one.open = true)");
       const found =
         "[document.querySelectorAll('.injected, [href*=\"/actions/\"]').length, document.documentElement.scrollWidth]";
       assertEquals(await page.evaluate(found), [0, 320], path);
@@ -66,6 +67,28 @@ browserTest("a team's dashboard", async (page, t) => {
     assertEquals(await page.evaluate(rows), 1, "the year's strip wraps");
     await page.setViewportSize({ width: 1_280, height: 800 });
     assertEquals((await page.request.post(`${dashboard.url}/actions/release-pause/agent-2-4`)).status(), 404);
+  });
+
+  await t.step("shows problems before charts, and one line for a rollout that is held", async () => {
+    await open("/");
+    await sees(page, "figure:has(.plot)", "os-north");
+    const order = "[...document.querySelectorAll('.columns > :first-child > *')].map(({id}) => id)";
+    assertEquals(await page.evaluate(order), ["urgent", "can-wait-until-morning", "under-way"]);
+    await sees(page, "figure:not(:has(.plot))", /agent-2-4\s+Held/);
+    const cause = page.getByText("429 Too Many Requests");
+    assert(await cause.isHidden());
+    await page.locator("summary", { hasText: "timetable" }).press("Enter");
+    assert(await cause.isVisible());
+  });
+
+  await t.step("shows an error once, with the devices that have it, and keeps open what was opened", async () => {
+    await open("/deployments/timetable");
+    await sees(page, "#devices", "till-00041", "as above");
+    assertEquals((await page.innerText("main")).match(/Too Many Requests/g)?.length, 1);
+    await page.locator("#details summary").click();
+    // The first request for changes has no ETag, and so always patches the page.
+    for (let count = 0; count < 2; count++) await page.waitForResponse(page.url());
+    assert(await page.locator("#details dl").isVisible());
   });
 
   await t.step("passes axe's accessibility rules, light and dark", async () => {

@@ -1,0 +1,21 @@
+import { assertEquals } from "@std/assert";
+import { hostLogCommand, logsCommand } from "../../fleet/logs_command.ts";
+import { silentLogger } from "../../lib/log.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { LiveFleet } from "../model/live_fleet.ts";
+import { Visit } from "../model/visit.ts";
+import { advicePanel } from "./blocks.ts";
+
+Deno.test("advice to read a log links to that log, except on a read-only dashboard", async () => {
+  const live = new LiveFleet((await MemoryFleet.open()).access, silentLogger);
+  const failure = { reason: "ContainerFailed", error: "app: rolled back to the previous container" };
+  const commands = [logsCommand("till-7", "web", failure), hostLogCommand("till-7", "updater"), "fleetctl logs DEVICE"];
+  const advice = [{ code: "Failed", problem: "It failed", steps: commands.map((command) => `read it: ${command}`) }];
+  const links = (canAct: boolean) =>
+    String(advicePanel(new Visit(live, new URL("http://localhost/"), canAct), advice)).match(/(?<=href=")[^"]+/g);
+  assertEquals(links(true), [
+    "/devices/till-7/logs?container=web%2Fapp&amp;previous=on",
+    "/devices/till-7/logs?host=updater",
+  ]);
+  assertEquals(links(false), null);
+});
