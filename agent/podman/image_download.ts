@@ -7,7 +7,13 @@ import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
 import { backoffMs, type Clock, IdleLimit } from "../../lib/deadline.ts";
 import { transfer, type TransferSource } from "../../lib/fetch/transfer.ts";
-import { BusyError, fetchError, isCertificateError, isRetryable } from "../../lib/http/fetch_error.ts";
+import {
+  BusyError,
+  fetchError,
+  type FetchSubject,
+  isCertificateError,
+  isRetryable,
+} from "../../lib/http/fetch_error.ts";
 import {
   type ClientTls,
   FETCH_RESUME_MAX_MS,
@@ -21,7 +27,7 @@ import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { type KeptAuthorization, RegistrySession } from "../../lib/oci/registry_session.ts";
 import { BLOB_CHUNK_BYTES, type DownloadFolder } from "./download_folder.ts";
 import { LostDownloadError, RegistryLimitError } from "./engine_error.ts";
-import type { ImageSource } from "./image_sources.ts";
+import { type ImageSource, isOwnRegistry } from "./image_sources.ts";
 import type { RegistryLimits } from "./registry_limits.ts";
 
 /** How long a blob may get no byte, in ms. It ends the tries on a silent link, whose timeouts keep doubling. */
@@ -63,9 +69,14 @@ export interface FoundImage {
 
 type Route = Omit<FoundImage, "manifest">;
 
+/** Names a mirror, whose failures would otherwise read as those of the registry in the image's name. */
+function subjectOf(image: string, source: ImageSource): FetchSubject {
+  return { action: "pull", shownUrl: isOwnRegistry(image, source) ? image : `${image} from ${source.registry}` };
+}
+
 function openRun({ bounds = {}, clock, image, signal }: DownloadContext, { access }: Route): FetchRun & Disposable {
   const options = { bounds, clock, tls: access.tls, limitMs: Infinity, userAgent: "harmony-fleet-agent" };
-  return openFetchRun({ action: "pull", shownUrl: image }, options, signal);
+  return openFetchRun(subjectOf(image, access), options, signal);
 }
 
 function openSession({ authorizations }: DownloadContext, run: FetchRun, route: Route): RegistrySession {
@@ -202,7 +213,8 @@ export async function downloadBlob(
   const path = await folder.verified(blob, signal);
   if (path !== undefined) return path;
   await folder.discard(blob);
-  throw new LostDownloadError(`Cannot pull ${image}: the downloaded data does not have the digest ${blob.digest}`);
+  const { shownUrl } = subjectOf(image, found.access);
+  throw new LostDownloadError(`Cannot pull ${shownUrl}: the downloaded data does not have the digest ${blob.digest}`);
 }
 
 async function* remainder(
@@ -212,7 +224,7 @@ async function* remainder(
   offsetBytes: number,
   onKept: (sizeBytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
-  const subject = { action: "pull", shownUrl: context.image };
+  const subject = subjectOf(context.image, found.access);
   const silent = fetchError(subject, "E_FETCH_TIMEOUT", `no data within ${BLOB_IDLE_MAX_MS} ms`, "environment");
   using idle = new IdleLimit(context.clock, BLOB_IDLE_MAX_MS, silent);
   let [heldBytes, repeatedBytes] = [offsetBytes, 0];

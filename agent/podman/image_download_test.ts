@@ -68,3 +68,25 @@ Deno.test("an insecure registry that answers over TLS is not asked again over pl
   }
   assertEquals(registry.requests.length, 2);
 });
+
+Deno.test("a failure names the host that answered, unless the image's name does", async () => {
+  await using server = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen: () => {} },
+    ({ url }) => new Response("wrong", { status: url.includes("/blobs/") ? 200 : 500 }),
+  );
+  await using temp = await tempFolder();
+  const registry = `127.0.0.1:${server.addr.port}`;
+  const access = { registry, repository: "app", target: "1", isInsecure: true, login: undefined, tls: { caCerts: [] } };
+  const blob = { mediaType: "application/octet-stream", digest: `sha256:${sha256Hex("right")}`, size: 5 };
+  const found = { manifest: { mediaType: "", config: blob, layers: [] }, access, isPlainHttp: true };
+  for (const [image, from] of [["r.example/app:1", ` from ${registry}`], [`${registry}/app:1`, ""]] as const) {
+    const context = { ...contextOf(temp.dir, access), image };
+    const start = `Cannot pull ${image}${from}: the`;
+    await assertRejects(
+      () => new ImageSearch(context).askOnce(),
+      FleetError,
+      `${start} server answered with status 500`,
+    );
+    await assertRejects(() => downloadBlob(context, found, blob), FleetError, `${start} downloaded data does not have`);
+  }
+});
