@@ -58,7 +58,7 @@ export async function attemptConnection(server: PoolServer, attempt: AttemptOpti
     return await logInTo(server, new BusTransport(dialed), attempt, signal);
   } catch (error) {
     if (isLoginRefusal(error)) hooks?.onRefusal();
-    throw connectError(signal.aborted ? signal.reason : error, step, timeoutMs);
+    throw connectError(signal.aborted ? signal.reason : error, server, step, timeoutMs);
   } finally {
     clearTimeout(timer);
   }
@@ -101,12 +101,14 @@ function refuseOldServer({ info }: NatsConnection): void {
   throw new BusConnectError("nats", message, { code: "E_BUS_SERVER_TOO_OLD" });
 }
 
-function connectError(cause: unknown, step: ConnectStep, timeoutMs: number): BusConnectError {
+function connectError(cause: unknown, server: PoolServer, step: ConnectStep, timeoutMs: number): BusConnectError {
+  if (cause instanceof ServerFullError || SERVER_FULL_REGEXP.test(errorText(cause))) {
+    return new ServerFullError(new URL(server.url).host);
+  }
   if (cause instanceof BusConnectError) return cause;
   if (isLoginRefusal(cause)) {
     return new BusConnectError("nats", `Cannot log in to NATS: ${errorText(cause)}`, { code: "E_BUS_AUTH", cause });
   }
-  if (SERVER_FULL_REGEXP.test(errorText(cause))) return new ServerFullError();
   const hops: Partial<Record<ConnectStep, string>> = {
     proxy: " from the proxy",
     websocket: " to the WebSocket upgrade",

@@ -131,7 +131,9 @@ export class BusConnectError extends FleetError {
 export const SERVER_FULL_REGEXP = /maximum connections exceeded/i;
 
 export class ServerFullError extends BusConnectError {
-  constructor() {
-    super("nats", "Cannot connect to NATS: the server is full, it has reached its max_connections");
+  /** @param host With its port, if the URL has one */
+  constructor(host?: string) {
+    const at = host === undefined ? "" : ` at ${host}`;
+    super("nats", `Cannot connect to NATS${at}: the server is full, it has reached its max_connections`);
   }
 }

@@ -60,9 +60,10 @@ Deno.test("a full server is reported as full, with TLS, by WebSocket and without
   stack.adopt(await openTestBus(plain), (bus) => bus.close());
   const websocket = { url: `wss://localhost:${await websocketPortOf(tls.server)}` };
   for (const options of [testBusOptions(tls, trust), testBusOptions(websocket, trust), testBusOptions(plain)]) {
+    const message = `at ${new URL(options.servers[0] ?? "").host}: the server is full`;
     // The server's error arrives with its greeting or after it, by chance.
     for (let attempt = 0; attempt < 10; attempt++) {
-      const error = await assertRejects(() => connectBus(options), ServerFullError, "the server is full");
+      const error = await assertRejects(() => connectBus(options), ServerFullError, message);
       assertStringIncludes(explainError(error).hints.join(), "raise max_connections");
     }
   }
