@@ -166,7 +166,7 @@ async function runSelfTest(
   let config: Settings;
   const report = await selfTestRun({
     facts,
-    isLoginOnly: kind === "test-login",
+    ...kind === "test-login" ? { isLoginOnly: true, log: startLog } : {},
     clock: systemClock,
     loadConfig: async () => {
       config = await loadSettings(configPath, startLog);

@@ -12,7 +12,7 @@ import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { silentLogger } from "../../lib/log.ts";
+import { type Logger, silentLogger } from "../../lib/log.ts";
 import { silentNotifier } from "../../lib/systemd/notify.ts";
 import type { AgentConfig } from "../config.ts";
 import type { ContainerEngine } from "../podman/port.ts";
@@ -25,6 +25,8 @@ interface SelfTestPorts {
   readonly facts: Pick<DeviceFacts, "version" | "arch" | "form">;
   /** Runs only {@link LOGIN_CHECKS}, so that the result says whether the device can log in. */
   readonly isLoginOnly?: boolean;
+  /** Told why a check is being retried, which can go on for minutes. Default silent. */
+  readonly log?: Logger;
   readonly clock: Clock;
   readonly loadConfig: () => Promise<AgentConfig>;
   readonly connector: (config: AgentConfig) => Connector;
@@ -107,7 +109,7 @@ const LOGIN_CHECKS = CHECKS.filter(({ name }) => name === "config" || name === "
 
 async function checkNats(context: Context, ports: SelfTestPorts, signal: AbortSignal): Promise<void> {
   const config = need(context.config);
-  const reporter = new ReadinessReporter(silentNotifier, silentLogger);
+  const reporter = new ReadinessReporter(silentNotifier, ports.log ?? silentLogger);
   const { natsRetryWindowMs: windowMs, startupRetryMs: pauseMs } = config.bounds;
   const window = context.window = new RetryWindow({ windowMs, pauseMs, clock: ports.clock, reporter });
   const connect = ports.connector(config);

@@ -1,9 +1,10 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertStringIncludes } from "@std/assert";
 import { selfTestRun } from "../../../agent/lifecycle/self_test_run.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
-import { busError } from "../../../lib/bus/bus_error.ts";
+import { busError, ServerFullError } from "../../../lib/bus/bus_error.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import { systemClock } from "../../../lib/deadline.ts";
+import { createLogger } from "../../../lib/log.ts";
 import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 async function checksOver(bus: Bus, { config, facts, updater }: InProcessDevice, natsRetryWindowMs: number) {
@@ -72,4 +73,24 @@ Deno.test("a self-test outlasts a link that breaks while it opens the buckets, a
     };
     const checks = await checksOver(bus, fixture, 60_000);
     assertEquals([checks.filter(({ result }) => result === "failed"), breaks.size], [[], 0]);
+  }));
+
+Deno.test("a login test logs why it waits, and passes if a later attempt succeeds", () =>
+  InProcessDevice.use(async ({ broker, config, facts, updater }) => {
+    const lines: string[] = [];
+    const { passed } = await selfTestRun({
+      facts,
+      isLoginOnly: true,
+      log: createLogger({ sink: (line) => void lines.push(line) }),
+      clock: systemClock,
+      loadConfig: () => Promise.resolve(config),
+      connector: () => ({ onAttempt }) => {
+        onAttempt({ error: new ServerFullError("nats.example:4222"), attempt: 1, retryInMs: 0 });
+        return Promise.resolve(broker.connect());
+      },
+      updater: () => updaterClient(async (document) => await updater.answer(document)),
+      engine: () => null,
+    }, new AbortController().signal);
+    assertStringIncludes(lines.join(), "at nats.example:4222: the server is full");
+    assertEquals(passed, true);
   }));
