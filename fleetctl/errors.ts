@@ -55,7 +55,7 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
 ];
 
 const CONNECTION_LOST = "the connection was lost; use 'fleetctl get' to see what took effect before you retry";
-const SERVER_SLOW = "the server did not answer in time; try again, and check its load and its log";
+const SERVER_SLOW = "the server did not answer in time; try again in a minute, and check its load and its log";
 
 const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: string[]]>> = {
   E_USAGE: [EXIT.usage],
@@ -98,8 +98,8 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   ],
   E_BUS_NO_LEADER: [
     EXIT.unreachable,
-    "the NATS cluster has no leader; try again, and check that a majority of its servers is running",
-    "if they are, this server is cut off from the others; pass the URLs of all servers with --server",
+    "the NATS cluster is electing a leader, or this server is cut off from the others; try again in a minute",
+    "if it fails again, check that most servers run and reach each other, and that fleetctl has all their URLs",
   ],
   E_BUS_FULL: [
     EXIT.error,

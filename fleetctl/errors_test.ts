@@ -23,6 +23,12 @@ Deno.test("explainError() keeps the message and gives each class its exit code",
   assertEquals(explainError(new Error("boom")), { message: "boom", hints: [], exitCode: 1 });
 });
 
+Deno.test("explainError() first advises waiting after the failures that a cut in a cluster causes", () => {
+  for (const code of ["E_BUS_NO_LEADER", "E_BUS_TIMEOUT"]) {
+    assert(explain(code, SETTINGS).hints[0]?.includes("try again in a minute"), code);
+  }
+});
+
 Deno.test("explainError() says where it looked and what to do when NATS cannot be reached", () => {
   const hints = (step: ConnectStep, settings = SETTINGS) =>
     explainError(new BusConnectError(step, "x"), settings).hints;
