@@ -6,7 +6,7 @@
  */
 import { type Decoded, flag, integer, list, nullable, object, oneOf, optional, text } from "./codec.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "./limits.ts";
-import { hostLogName, journalCursor, LOG_LINES_MAX } from "./logs.ts";
+import { hostLogName, journalCursor, LOG_LINES_MAX, logPosition } from "./logs.ts";
 import { UPDATER_PROTOCOL } from "./updater_protocol.ts";
 
 /** How long the updater may read the journal for one request, in ms: an overloaded device with an SD card is slow. */
@@ -21,6 +21,10 @@ export const hostLogRequest = object({
   tail: integer(1, LOG_LINES_MAX),
   /** The `cursor` of the last response. */
   after: optional(journalCursor),
+  /** The `position` of a line of an earlier response. */
+  before: optional(logPosition),
+  /** Asks for the kernel's lines of earlier boots too. */
+  everyBoot: optional(flag),
 });
 export type HostLogRequest = Decoded<typeof hostLogRequest>;
 
@@ -28,6 +32,8 @@ export type HostLogRequest = Decoded<typeof hostLogRequest>;
 const wholeLine = object({
   atUs: integer(0),
   text: text({ what: "text", maxChars: SOCKET_MESSAGE_MAX_BYTES, minChars: 0 }),
+  /** Absent from an older updater. */
+  position: optional(logPosition),
 });
 
 export const hostLog = object({

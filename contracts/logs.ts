@@ -1,5 +1,5 @@
 /**
- * A request for a device's logs, and its answer. Neither is stored. A request holds names and numbers only, so it cannot
+ * A request for a device's logs, and its answer. Neither is stored. A request holds only names, numbers and positions, so it cannot
  * make a device read anything but its agent's lines, the output of that agent's containers, and four logs of the host.
  *
  * @module
@@ -25,6 +25,8 @@ export type HostLogName = (typeof HOST_LOGS)[number];
 export const hostLogName = oneOf(HOST_LOGS);
 /** Names an entry of the host's journal. A device only compares it with the names of other entries. */
 export const journalCursor = text({ what: "a cursor", maxChars: 256, pattern: /^[!-~]+$/ });
+/** Names a line of a log. Only the device knows what it means. */
+export const logPosition = text({ what: "a position", maxChars: 272, pattern: /^[!-~]+$/ });
 
 const containerPath = object({ deployment: resourceName, name: containerName });
 export type ContainerPath = Decoded<typeof containerPath>;
@@ -39,6 +41,12 @@ export const logRequest = object({
   tail: integer(0, LOG_LINES_MAX),
   /** An age rather than a time, because the device's clock may be wrong. */
   sinceS: optional(integer(0)),
+  untilS: optional(integer(0)),
+  /** Times by the device's clock, as the lines have them. Each takes the place of the age. */
+  sinceUs: optional(integer(0)),
+  untilUs: optional(integer(0)),
+  /** The `earlier` of the last answer. */
+  before: optional(logPosition),
   /** The `cursorUs` of the last answer. */
   afterUs: optional(integer(0)),
   /** The `hostCursor` of the last answer. */
@@ -60,6 +68,10 @@ export const logAnswer = object({
   cursorUs: integer(0),
   /** Takes the place of `cursorUs` for a log of the host, where many lines have the same time. */
   hostCursor: optional(journalCursor),
+  /** Where to go on if older lines are wanted. An answer may have this and no lines. */
+  earlier: optional(logPosition),
+  /** The device's time. Absent for a follower, and from an older agent, which knows neither `before` nor `untilS`. */
+  nowUs: optional(integer(0)),
   /** Whether older lines were left out to fit the size limit. */
   cut: optional(flag),
   /** Whether older lines were left out because the device read its journal too slowly. */

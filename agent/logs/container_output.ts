@@ -10,8 +10,7 @@ import { anyString } from "../podman/podman_answers.ts";
 import { containerPath, decoded, PodmanApi } from "../podman/podman_api.ts";
 import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
-import type { Cursor } from "./cursor.ts";
-import { type LogEnd, readLogFile } from "./log_file.ts";
+import { type LogBounds, type LogEnd, readLogFile } from "./log_file.ts";
 import { withoutSecrets } from "./without_secrets.ts";
 
 /** Podman's log drivers that write a file. Both use the same format. */
@@ -32,8 +31,8 @@ export interface OwnContainer {
   readonly owner: Ownership;
   readonly hasRun: boolean;
   readonly exitCode: number;
-  /** Its last `tail` lines after the cursor. Null unless it logs to a file: a system user may not read the journal. */
-  read(tail: number, cursor?: Cursor): Promise<LogEnd | null>;
+  /** Its last `tail` lines within the bounds. Null unless it logs to a file: a system user may not read the journal. */
+  read(tail: number, bounds?: LogBounds): Promise<LogEnd | null>;
 }
 
 export interface ContainerOutput {
@@ -75,14 +74,14 @@ export class PodmanOutput implements ContainerOutput {
       owner,
       hasRun: Date.parse(found.State.StartedAt) > 0,
       exitCode: found.State.ExitCode,
-      read: (tail, cursor) => this.#read(found, tail, cursor),
+      read: (tail, bounds) => this.#read(found, tail, bounds),
     };
   }
 
-  async #read(found: Decoded<typeof inspected>, tail: number, cursor?: Cursor): Promise<LogEnd | null> {
+  async #read(found: Decoded<typeof inspected>, tail: number, bounds?: LogBounds): Promise<LogEnd | null> {
     const { Path, Type } = found.HostConfig.LogConfig;
     if (!Path || !FILE_DRIVERS.includes(Type)) return null;
-    const { lines, ...end } = await readLogFile(Path, tail, cursor);
+    const { lines, ...end } = await readLogFile(Path, tail, bounds);
     const storage = join(found.StaticDir, "../../..");
     return { ...end, lines: await withoutSecrets(lines, storage, this.#options.fileSystem) };
   }

@@ -15,7 +15,7 @@ export const HOST_OUTPUT_TIMEOUT_MS = HOST_LOG_TIMEOUT_MS + 3_000;
 
 const TOO_OLD = "its updater is too old to read them; upgrade harmony-fleet-updater, or run a newer install.sh there";
 const NO_PREVIOUS_BOOT = "its journal has no previous boot: either this is its first boot, or it keeps the journal " +
-  "in memory only (Storage= in journald.conf)";
+  "in memory only (set Storage=persistent in /etc/systemd/journald.conf.d/90-persistent.conf)";
 
 /** @throws {FleetError} `E_NOT_FOUND` if there is no previous boot; otherwise `E_HOST_LOG` or `E_DECODE` */
 export type HostOutput = (query: Omit<HostLogRequest, "protocol" | "request">, signal: AbortSignal) => Promise<HostLog>;

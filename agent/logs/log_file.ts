@@ -1,5 +1,5 @@
 /**
- * Reads the end of a container's log file, in Podman's format `k8s-file`.
+ * Reads a part of a container's log file, in Podman's format `k8s-file`.
  *
  * Podman's API would not do: 4.3 rounds times to seconds, joins the parts of a line to the line before, and bounds no size.
  *
@@ -21,6 +21,10 @@ const FAR_BYTES = 1_024 * 1_024;
  * needed.
  */
 const LONG_LINE_BYTES = 32 * 1_024;
+/** A line that begins this early in a window may have a part before the window, in bytes: conmon's records have 8 KiB. */
+const LEAD_BYTES = 9 * 1_024;
+/** How much of a file's start tells it from another log, in bytes: the time of its first record. */
+const MARK_BYTES = 32;
 
 /** Time, stream, `F` for the end of a line or `P` for an earlier part, and text. */
 const RECORD_REGEXP = /^([\dT:-]{19})(?:\.(\d+))?(Z|[+-][\d:]{5}) (stdout|stderr) ([FP]) (.*)$/s;
@@ -29,6 +33,8 @@ const RECORD_REGEXP = /^([\dT:-]{19})(?:\.(\d+))?(Z|[+-][\d:]{5}) (stdout|stderr
 export interface PrintedLine extends LogLine {
   /** Whether it is still being written, or its start is out of reach. Its end then matters most. */
   readonly isPartial?: boolean;
+  /** With this as `before`, a read ends with the line before this one. */
+  readonly position?: string | undefined;
 }
 
 export interface LogEnd {
@@ -38,52 +44,85 @@ export interface LogEnd {
   readonly isCut: boolean;
   /** The time of the last record, or 0 if there is none. */
   readonly cursorUs: number;
+  /** The position before these lines. Absent if the log begins with them. */
+  readonly earlier?: string | undefined;
 }
 
-/** The last `tail` lines after the cursor, for a `tail` of at least 1. @throws {FleetError} `E_FS_*` */
-export async function readLogFile(path: string, tail: number, cursor?: Cursor): Promise<LogEnd> {
-  const near = await readWindow(path, NEAR_BYTES, tail, cursor);
-  return near.isCut ? await readWindow(path, FAR_BYTES, tail, cursor) : near;
+export interface LogBounds {
+  readonly after?: Cursor | undefined;
+  /** A position from an earlier read. */
+  readonly before?: string | undefined;
 }
 
-async function readWindow(path: string, maxBytes: number, tail: number, cursor: Cursor | undefined): Promise<LogEnd> {
-  const { bytes, isWhole } = await readEnd(path, maxBytes);
+/** The last `tail` lines within the bounds, for a `tail` of at least 1. @throws {FleetError} `E_FS_*` */
+export async function readLogFile(path: string, tail: number, bounds: LogBounds = {}): Promise<LogEnd> {
+  const near = await readLines(path, NEAR_BYTES, tail, bounds);
+  return near.isCut ? await readLines(path, FAR_BYTES, tail, bounds) : near;
+}
+
+async function readLines(path: string, maxBytes: number, tail: number, { after, before }: LogBounds): Promise<LogEnd> {
+  const { bytes, mark, start } = await readWindow(path, maxBytes, before);
+  // Between two reads, Podman has emptied the log or the container was replaced.
+  if (before !== undefined && !before.endsWith(`/${mark}`)) return { lines: [], isCut: true, cursorUs: 0 };
+  const isWhole = start === 0;
   const isFar = maxBytes === FAR_BYTES;
+  const positionAt = (offset: number) => `${start + offset}/${mark}`;
   const records = recordsOf(bytes);
-  const from = firstAfter(records, cursor);
-  const wanted = linesOf(records).filter(({ last }) => last >= from);
-  const lacksStart = ({ first }: JoinedLine) => !isWhole && first === 0;
-  // The line that begins a window may start in the middle of a secret. It is left out, unless it is so long that only
+  const from = firstAfter(records, after);
+  // A line that is unfinished at `before` ends later, so an earlier read has returned it.
+  const wanted = linesOf(records).filter(({ endsLine, last }) => last >= from && (endsLine || before === undefined));
+  const lacksStart = ({ first }: JoinedLine) => !isWhole && (records[first]?.offset ?? 0) < LEAD_BYTES;
+  // A line that begins a window may start in the middle of a secret. It is left out, unless it is so long that only
   // its end will be shown.
   const isShown = (line: JoinedLine) => !lacksStart(line) || (isFar && line.bytes.length > LONG_LINE_BYTES);
-  const lines = wanted.filter(isShown)
-    .map((line) => printed(line, lacksStart(line)))
-    .slice(-tail);
+  // The lines before such a line are left out with it, so that the next read finds them all in their order.
+  const shown = wanted.slice(wanted.findLastIndex((line) => line.endsLine && !isShown(line)) + 1).filter(isShown);
+  const lines = shown.slice(-tail).map((line) => (
+    { ...printed(line, lacksStart(line)), position: positionAt(line.endsLine ? line.offset : bytes.length) }
+  ));
   // A cursor that is not in the window may lie further back, even if the times suggest otherwise.
-  const hasCursor = from > 0 && (isFar || records[from - 1]?.atUs === cursor?.afterUs);
+  const hasCursor = from > 0 && (isFar || records[from - 1]?.atUs === after?.afterUs);
   const hasAll = isWhole || (hasCursor && wanted.every(isShown)) || lines.length === tail;
-  return { lines, isCut: !hasAll, cursorUs: records.at(-1)?.atUs ?? 0 };
+  // After a window without lines, the next one overlaps it, and so has whole the lines that were left out.
+  const beforeLines = lines[0]?.position ?? positionAt(Math.floor(bytes.length / 2));
+  const earlier = isWhole && shown.length <= tail ? undefined : beforeLines;
+  return { lines, isCut: !hasAll, cursorUs: records.at(-1)?.atUs ?? 0, earlier };
 }
 
-async function readEnd(path: string, maxBytes: number): Promise<{ bytes: Buffer; isWhole: boolean }> {
+interface LogWindow {
+  readonly bytes: Buffer;
+  /** Its offset in the file. */
+  readonly start: number;
+  readonly mark: string;
+}
+
+/** @param before A position, `OFFSET/MARK`. Without it, the window ends with the file */
+async function readWindow(path: string, maxBytes: number, before: string | undefined): Promise<LogWindow> {
   try {
     const file = await open(path);
     try {
-      const start = Math.max(0, (await file.stat()).size - maxBytes);
-      const { buffer, bytesRead } = await file.read(Buffer.alloc(maxBytes), 0, maxBytes, start);
-      return { bytes: buffer.subarray(0, bytesRead), isWhole: start === 0 };
+      const read = async (length: number, offset: number) => {
+        const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, offset);
+        return buffer.subarray(0, bytesRead);
+      };
+      const { size } = await file.stat();
+      const end = before === undefined ? size : Math.min(size, Number(/^\d*/.exec(before)?.[0]));
+      const start = Math.max(0, end - maxBytes);
+      return { bytes: await read(end - start, start), start, mark: (await read(MARK_BYTES, 0)).toString("base64url") };
     } finally {
       await file.close();
     }
   } catch (cause) {
     const error = fileSystemError(cause, `read ${path}`);
-    if (isFleetError(error, "E_FS_ENOENT")) return { bytes: Buffer.alloc(0), isWhole: true };
+    if (isFleetError(error, "E_FS_ENOENT")) return { bytes: Buffer.alloc(0), start: 0, mark: "" };
     throw error;
   }
 }
 
 interface LogRecord {
   readonly atUs: number;
+  /** Where it starts in the window. */
+  readonly offset: number;
   readonly stream: string;
   readonly endsLine: boolean;
   /** One character per byte, since a character of the text may straddle two records. */
@@ -93,11 +132,15 @@ interface LogRecord {
 /** Skips what is no record, such as the zeros that a power failure leaves. */
 function recordsOf(window: Buffer): LogRecord[] {
   const records: LogRecord[] = [];
+  let offset = 0;
   // What follows the last line feed is still being written.
   for (const record of window.toString("latin1").split("\n").slice(0, -1)) {
     const [, seconds, fraction = "", zone, stream = "", tag, bytes] = RECORD_REGEXP.exec(record) ?? [];
     const atUs = 1_000 * Date.parse(`${seconds}${zone}`) + Number(fraction.padEnd(6, "0").slice(0, 6));
-    if (bytes !== undefined && Number.isSafeInteger(atUs)) records.push({ atUs, stream, endsLine: tag === "F", bytes });
+    if (bytes !== undefined && Number.isSafeInteger(atUs)) {
+      records.push({ atUs, offset, stream, endsLine: tag === "F", bytes });
+    }
+    offset += record.length + 1;
   }
   return records;
 }

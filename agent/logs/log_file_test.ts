@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { Buffer } from "node:buffer";
+import { inTempDir } from "../../testing/temp_files.ts";
 import { readLogFile } from "./log_file.ts";
 
 const record = (us: number, rest: string) => `1970-01-01T01:00:00.${String(us).padStart(6, "0")}999+01:00 ${rest}\n`;
@@ -9,7 +10,7 @@ async function read(content: string, tail = 2_000, afterUs?: number, nowUs = 1e6
   const path = await Deno.makeTempFile();
   try {
     await Deno.writeFile(path, Buffer.from(content, "latin1"));
-    const { isCut, lines } = await readLogFile(path, tail, afterUs === undefined ? undefined : { afterUs, nowUs });
+    const { isCut, lines } = await readLogFile(path, tail, afterUs === undefined ? {} : { after: { afterUs, nowUs } });
     return { isCut, lines: lines.map(({ atUs, text }) => `${atUs} ${text}`) };
   } finally {
     await Deno.remove(path);
@@ -31,7 +32,7 @@ Deno.test("readLogFile() reads as far back as it must, and says where it gives u
   const sizeOf = ({ isCut, lines }: { isCut: boolean; lines: string[] }) => [lines.length, isCut];
   assertEquals(sizeOf(await read(content, 100)), [100, false]);
   assertEquals(sizeOf(await read(content, 2_000, 250)), [50, false]);
-  assertEquals(sizeOf(await read(content)), [258, true]);
+  assertEquals(sizeOf(await read(content)), [256, true]);
 });
 
 Deno.test("readLogFile() returns what follows the cursor in the file, although the clock was set back", async () => {
@@ -57,5 +58,39 @@ Deno.test("readLogFile() returns the end of a line that is longer than all it re
 });
 
 Deno.test("readLogFile() finds no lines if there is no file", async () => {
-  assertEquals(await readLogFile("/nonexistent/ctr.log", 1), { lines: [], isCut: false, cursorUs: 0 });
+  const { earlier, isCut, lines } = await readLogFile("/nonexistent/ctr.log", 1);
+  assertEquals([lines, isCut, earlier], [[], false, undefined]);
 });
+
+Deno.test("readLogFile() reaches every line once by going back from each position, also across zeros", () =>
+  inTempDir(async (directory) => {
+    const path = `${directory}/ctr.log`;
+    const long = "x".repeat(500);
+    const split = (n: number) =>
+      record(7, `stdout P ${long}`) + record(7, `stderr F e${n}`) + record(7, `stdout F ${n}`);
+    const numbers = Array.from({ length: 4_000 }, (_, n) => n);
+    const zeros = `${"\0".repeat(2_500_000)}\n`;
+    await Deno.writeTextFile(
+      path,
+      record(1, "stdout F first") + zeros + numbers.map(split).join("") + record(8, "stdout P 9%"),
+    );
+    for (const tail of [777, 2_000]) {
+      const texts: string[] = [];
+      let before: string | undefined;
+      do {
+        const { earlier, lines } = await readLogFile(path, tail, { before });
+        texts.unshift(...lines.map(({ text }) => text));
+        before = earlier;
+      } while (before !== undefined);
+      assertEquals(texts, ["first", ...numbers.flatMap((n) => [`e${n}`, `${long}${n}`]), "9%"]);
+    }
+  }));
+
+Deno.test("readLogFile() does not go back from a position in a log that has been emptied since", () =>
+  inTempDir(async (directory) => {
+    const path = `${directory}/ctr.log`;
+    await Deno.writeTextFile(path, record(1, "stdout F a") + record(2, "stdout F b"));
+    const { earlier: before } = await readLogFile(path, 1);
+    await Deno.writeTextFile(path, record(3, "stdout F c") + record(4, "stdout F d"));
+    assertEquals(await readLogFile(path, 1, { before }), { lines: [], isCut: true, cursorUs: 0 });
+  }));

@@ -9,7 +9,7 @@ import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import {
-  LOG_ANSWER_MAX_BYTES,
+  LOG_LINES_MAX,
   LOG_REQUEST_MAX_BYTES,
   type LogAnswer,
   type LogLine,
@@ -26,11 +26,11 @@ import { shell } from "../../lib/shell_command.ts";
 import { podmanName, successorName } from "../workloads/container_labels.ts";
 import type { AgentLines } from "./agent_lines.ts";
 import type { ContainerOutput } from "./container_output.ts";
-import { type Cursor, firstAfter } from "./cursor.ts";
+import { firstAfter } from "./cursor.ts";
 import { HOST_OUTPUT_TIMEOUT_MS, type HostOutput } from "./host_output.ts";
 import type { LastWords } from "./last_words.ts";
-import type { LogEnd } from "./log_file.ts";
-import { NewestLines } from "./newest_lines.ts";
+import type { LogBounds, LogEnd } from "./log_file.ts";
+import { hasTimeRange, pageOf, timeRangeOf } from "./log_page.ts";
 
 /** How long one request may take, in ms: less than `fleetctl` waits. */
 const READ_TIMEOUT_MS = 10_000;
@@ -38,8 +38,6 @@ const READ_TIMEOUT_MS = 10_000;
 const SEND_TIMEOUT_MS = 130_000;
 /** How many requests may be pending. They are answered one by one, to limit the load on a small device. */
 const REQUESTS_MAX = 8;
-/** What the lines of an answer may take, in bytes. The rest is for its other members. */
-const LINES_MAX_BYTES = LOG_ANSWER_MAX_BYTES - 1_024;
 
 interface LogServiceOptions {
   readonly deviceId: string;
@@ -111,44 +109,48 @@ export class LogService {
   }
 
   async #read(request: LogRequest, signal: AbortSignal): Promise<LogAnswer> {
-    const { afterUs, sinceS, tail } = request;
+    const { afterUs, before, tail } = request;
     const nowUs = 1_000 * this.#options.clock.nowMs();
-    const cursor = afterUs === undefined ? undefined : { afterUs, nowUs };
-    const { cursorUs, isCut, lines, ...found } = await this.#find(request, cursor, signal);
-    const wanted = lines.filter(({ atUs }) => sinceS === undefined || atUs > nowUs - 1e6 * sinceS);
-    const newest = new NewestLines(tail, LINES_MAX_BYTES);
-    for (const line of wanted) newest.add(line);
-    const cut = (isCut && wanted.length === lines.length) || newest.isCut || undefined;
+    const after = afterUs === undefined ? undefined : { afterUs, nowUs };
+    const { cursorUs, hostCursor, late, origin, ...end } = await this.#find(request, { after, before }, signal);
+    const { cut, earlier, lines } = pageOf(end, tail, timeRangeOf(request, nowUs));
+    // A follower asks every second, and never goes back.
+    const forPaging = after === undefined && { earlier, nowUs };
     // If the log is empty, the client keeps its old cursor: a rollback may bring back the container whose log it was
     // following.
-    return defined({ schema: LOGS_SCHEMA, lines: newest.lines, cursorUs: cursorUs || (afterUs ?? 0), cut, ...found });
+    const cursors = { cursorUs: cursorUs || (afterUs ?? 0), hostCursor };
+    return defined({ schema: LOGS_SCHEMA, lines, cut, late, origin, ...cursors, ...forPaging });
   }
 
-  async #find(
-    { afterHostCursor: after, container, host, previous, tail }: LogRequest,
-    cursor: Cursor | undefined,
-    signal: AbortSignal,
-  ): Promise<Found> {
+  async #find(request: LogRequest, bounds: LogBounds, signal: AbortSignal): Promise<Found> {
+    const { afterHostCursor: after, before, container, host, previous, tail } = request;
     const { agent, containers } = this.#options;
+    // Any of the lines may turn out to be outside a range of time.
+    const count = hasTimeRange(request) ? LOG_LINES_MAX : Math.max(1, tail);
     if (host !== undefined) {
-      const query = defined({ log: host, previous, tail: Math.max(1, tail), after });
+      const everyBoot = hasTimeRange(request) || undefined;
+      const query = defined({ log: host, previous, everyBoot, tail: count, after, before });
       const { cursor: hostCursor = after, cutBy, lines } = await this.#options.host(query, signal);
-      return { lines, cursorUs: 0, hostCursor, isCut: cutBy === "size", late: cutBy === "time" || undefined };
+      const isFull = lines.length === count;
+      const earlier = isFull || cutBy !== undefined ? lines[0]?.position : undefined;
+      // An older updater names no positions, so what lies before a full response is out of reach.
+      const isCut = cutBy === "size" || (count === LOG_LINES_MAX && isFull && earlier === undefined);
+      return { lines, cursorUs: 0, hostCursor, earlier, isCut, late: cutBy === "time" || undefined };
     }
-    if (container === undefined) return linesAfter(agent.lines, cursor);
+    if (container === undefined) return linesWithin(agent.lines, bounds);
     if (containers === null) throw notFound("it runs no containers, because Podman is not enabled");
     const path = `${container.deployment}/${container.name}`;
     if (previous) {
       const saved = await containers.lastWords.read(container);
       if (saved === null) throw notFound(`it has no lines of an earlier ${path}`);
-      return { ...linesAfter(saved.lines, cursor), origin: saved.origin };
+      return { ...linesWithin(saved.lines, bounds), origin: saved.origin };
     }
     const slot = { deployment: container.deployment, container: container.name };
     // During a trial, the replacement is the one that runs.
     const successor = await containers.output.open(successorName(slot), signal);
     const present = successor?.hasRun ? successor : await containers.output.open(podmanName(slot), signal);
     if (present === null) throw notFound(`it has no container ${path}`);
-    const log = await present.read(Math.max(1, tail), cursor);
+    const log = await present.read(count, bounds);
     if (log !== null) return log;
     const command = shell`journalctl CONTAINER_ID=${present.id.slice(0, 12)}`;
     const message = `${path} logs to the journal until it is next replaced; on the device, as root: ${command}`;
@@ -156,8 +158,11 @@ export class LogService {
   }
 }
 
-function linesAfter(lines: readonly LogLine[], cursor: Cursor | undefined): LogEnd {
-  return { lines: lines.slice(firstAfter(lines, cursor)), isCut: false, cursorUs: lines.at(-1)?.atUs ?? 0 };
+/** For lines that are in memory. Their times serve as their positions. */
+function linesWithin(all: readonly LogLine[], { after, before }: LogBounds): LogEnd {
+  const lines = all.map((line) => ({ ...line, position: `${line.atUs}` }));
+  const end = before === undefined ? lines.length : Math.max(0, lines.findIndex(({ position }) => position === before));
+  return { lines: lines.slice(firstAfter(lines, after), end), isCut: false, cursorUs: lines.at(-1)?.atUs ?? 0 };
 }
 
 function notFound(message: string): FleetError {

@@ -53,12 +53,12 @@ export async function withoutSecrets<Line extends { readonly text: string }>(
  * The kernel, the updater and apt are never given a value. The agent is, and a crash could print one, so those of its
  * lines that bypassed its logger are then withheld.
  */
-export async function hostLinesWithoutSecrets(
+export async function hostLinesWithoutSecrets<Line extends LogLine>(
   log: HostLogName,
-  lines: readonly LogLine[],
+  lines: readonly Line[],
   storage: string,
   fileSystem: Files,
-): Promise<LogLine[]> {
+): Promise<Line[]> {
   if (lines.length === 0) return [];
   const secrets = await readSecrets(storage, fileSystem);
   const mayHoldSecret = (text: string) =>

@@ -33,15 +33,16 @@ export class SimulatedJournal implements SystemJournal {
     });
   }
 
-  async read({ count, log, previous }: JournalQuery): Promise<JournalEnd | null> {
+  async read({ boots, count, from, log }: JournalQuery): Promise<JournalEnd | null> {
     const written = await this.#written();
     const previousBoot = written.findLast(({ bootId }) => bootId !== this.bootId)?.bootId;
-    if (previous && previousBoot === undefined) return null;
+    if (boots === "previous" && previousBoot === undefined) return null;
     const all = [...written.filter((entry) => entry.log === log), ...await this.#printed(log, written)];
     const entries = all.map((entry, index): JournalEntry => ({ ...entry, cursor: `${entry.atUs}-${index}` }));
-    const boot = previous ? previousBoot : this.bootId;
-    const wanted = entries.filter(({ bootId }) => bootId === boot || (!previous && log !== "kernel"));
-    return { entries: wanted.slice(-count).reverse() };
+    const boot = boots === "previous" ? previousBoot : this.bootId;
+    const wanted = entries.filter(({ bootId }) => bootId === boot || boots === "all").reverse();
+    const start = from === undefined ? 0 : wanted.findIndex(({ cursor }) => cursor === from);
+    return { entries: start < 0 ? [] : wanted.slice(start, start + count) };
   }
 
   get #file(): string {

@@ -7,12 +7,12 @@ import { Buffer } from "node:buffer";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { HOST_LOG_TIMEOUT_MS, type HostLog, type HostLogRequest } from "../../contracts/host_logs.ts";
-import { LOG_ANSWER_MAX_BYTES, type LogLine } from "../../contracts/logs.ts";
+import { LOG_ANSWER_MAX_BYTES } from "../../contracts/logs.ts";
 import type { UpdaterRefusal } from "../../contracts/updater_protocol.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import { refuse } from "../machine/refusal.ts";
 import { entryLines } from "./entry_lines.ts";
-import type { JournalEnd, JournalEntry, SystemJournal } from "./system_journal.ts";
+import type { JournalEnd, JournalEntry, JournalQuery, SystemJournal } from "./system_journal.ts";
 
 /** A follower asks every second, and usually misses fewer entries than this. */
 const FOLLOW_ENTRIES = 20;
@@ -66,11 +66,14 @@ export class HostLogService {
   }
 
   async #read(journal: SystemJournal, request: HostLogRequest, signal: AbortSignal): Promise<JournalEnd | null> {
-    const { after, log, previous = false, tail } = request;
+    const { after, before, log, tail } = request;
     const { clock } = this.#options;
     const endMs = clock.monotonicMs() + HOST_LOG_TIMEOUT_MS - WRAP_UP_MS;
+    const query = { log, boots: bootsOf(request), from: positionOf(before)?.cursor };
     const last = (count: number) =>
-      journal.read({ log, previous, count, timeoutMs: Math.max(1, Math.round(endMs - clock.monotonicMs())) }, signal);
+      journal.read({ ...query, count, timeoutMs: Math.max(1, Math.round(endMs - clock.monotonicMs())) }, signal);
+    // The entry at the position is read again, because it may have more lines than were sent.
+    if (before !== undefined) return await last(tail + 1);
     if (after === undefined || tail <= FOLLOW_ENTRIES) return await last(tail);
     const end = await last(FOLLOW_ENTRIES);
     const mayMissSome = end?.entries.length === FOLLOW_ENTRIES && !end.entries.some(({ cursor }) => cursor === after);
@@ -78,17 +81,30 @@ export class HostLogService {
   }
 }
 
-function logOf({ cutBy, entries }: JournalEnd, { after, tail }: HostLogRequest, passwords: readonly string[]): HostLog {
-  const newestFirst: LogLine[] = [];
+function bootsOf({ everyBoot, log, previous }: HostLogRequest): JournalQuery["boots"] {
+  if (previous) return "previous";
+  return log === "kernel" && !everyBoot ? "this" : "all";
+}
+
+/** A position is `SENT/CURSOR`: an entry, and how many of its last lines the client has. */
+function positionOf(text: string | undefined): { sent: number; cursor: string } | undefined {
+  return text === undefined ? undefined : { sent: parseInt(text) || 0, cursor: text.slice(text.indexOf("/") + 1) };
+}
+
+function logOf({ cutBy, entries }: JournalEnd, request: HostLogRequest, passwords: readonly string[]): HostLog {
+  const { after, tail } = request;
+  const before = positionOf(request.before);
+  const newestFirst: HostLog["lines"] = [];
   const result = (limit?: HostLog["cutBy"]) =>
     defined({ lines: newestFirst.toReversed(), cursor: entries[0]?.cursor, cutBy: limit });
   let bytes = 0;
   for (const [index, entry] of entries.entries()) {
     // The position in the journal decides what is new, because the clock may have been set back.
     if (entry.cursor === after) return result();
-    for (const text of textsOf(entry, entries[index + 1], passwords).toReversed()) {
+    let sent = entry.cursor === before?.cursor ? before.sent : 0;
+    for (const text of textsOf(entry, entries[index + 1], passwords).toReversed().slice(sent)) {
       if (newestFirst.length === tail) return result();
-      const line = { atUs: entry.atUs, text };
+      const line = { atUs: entry.atUs, text, position: `${++sent}/${entry.cursor}` };
       bytes += Buffer.byteLength(JSON.stringify(line));
       if (bytes > LINES_MAX_BYTES) return result("size");
       newestFirst.push(line);

@@ -1,5 +1,5 @@
 /**
- * Reads the system's journal with `journalctl`. The only part of a request that reaches the command line is a number.
+ * Reads the system's journal with `journalctl`. Of a request, only a number and a checked cursor reach the command line.
  *
  * @module
  */
@@ -19,14 +19,17 @@ const FILTERS: Readonly<Record<HostLogName, readonly string[]>> = {
 /** The newest entry comes first, so a read that runs out of time or space still has the lines that matter most. */
 const FORMAT = ["--quiet", "--no-pager", "--reverse", "--all", "--output=json", "--output-fields=MESSAGE"];
 
+/** A cursor as journalctl prints it: letters that each name a hexadecimal number. */
+const CURSOR_REGEXP = /^[a-z]=[0-9a-f]+(?:;[a-z]=[0-9a-f]+)*$/;
+
 /** @param bootId Of this boot. journalctl cannot tell it: inside a container, the sandbox may see the host's */
 export function journalctl(tool: SystemTool, bootId: string): SystemJournal {
   const thisBoot = bootId.replaceAll("-", "");
   return {
-    async read({ count, log, previous, timeoutMs }, signal) {
+    async read({ boots, count, from, log, timeoutMs }, signal) {
       const run = (...args: string[]) => tool("journalctl", [...FORMAT, ...args], timeoutMs, signal);
-      const last = [`--lines=${count}`, ...FILTERS[log]];
-      if (!previous) return endOf(await run(...last, ...log === "kernel" ? [`_BOOT_ID=${thisBoot}`] : []));
+      const last = [`--lines=${count}`, ...from === undefined ? [] : [cursorOption(from)], ...FILTERS[log]];
+      if (boots !== "previous") return endOf(await run(...last, ...boots === "this" ? [`_BOOT_ID=${thisBoot}`] : []));
       const previousBoot = `--boot=${thisBoot}-1`;
       const read = await run(previousBoot, ...last);
       if (read.end !== "exit" || read.stdout.length > 0) return endOf(read);
@@ -36,6 +39,11 @@ export function journalctl(tool: SystemTool, bootId: string): SystemJournal {
       return entries.length === 0 && cutBy === undefined ? null : { entries: [] };
     },
   };
+}
+
+function cursorOption(cursor: string): string {
+  if (CURSOR_REGEXP.test(cursor)) return `--cursor=${cursor}`;
+  throw new FleetError("before: is not a position in the journal", { code: "E_HOST_LOG" });
 }
 
 function endOf({ end, exitCode, message, stdout }: ToolRun): JournalEnd {

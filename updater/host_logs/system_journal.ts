@@ -15,8 +15,9 @@ export interface JournalEntry {
 
 export interface JournalQuery {
   readonly log: HostLogName;
-  /** Only the boot before this one. Otherwise the kernel's log covers this boot, and the other logs cover every boot. */
-  readonly previous: boolean;
+  readonly boots: "this" | "previous" | "all";
+  /** The cursor of the newest entry to read. */
+  readonly from?: string | undefined;
   readonly count: number;
   readonly timeoutMs: number;
 }

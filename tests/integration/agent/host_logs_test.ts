@@ -98,6 +98,16 @@ Deno.test({
     "Err:1 http://[redacted]@proxy:3128 refused [redacted]",
     "Proxy-Authorization: [redacted]",
   ]);
+  const backwards = async (request: Partial<LogRequest>): Promise<string[]> => {
+    const { earlier: before, texts } = await device.ask(request);
+    return before === undefined ? texts : [...await backwards({ ...request, before }), ...texts];
+  };
+  for (const tail of [1, 2, 3]) assertEquals(await backwards({ host: "agent", tail }), [...firstRun, ...secondRun]);
+  assertEquals(await backwards({ host: "agent", previous: true, tail: 1 }), firstRun);
+  assertEquals(await backwards({ host: "kernel", tail: 1 }), ["Linux version 6.1.0-2"]);
+  const untilUs = (await device.ask({ host: "kernel", previous: true })).lines.at(-1)?.atUs ?? 0;
+  assertEquals(await texts({ host: "kernel", untilUs, tail: 1 }), ["Out of memory: Killed process 812 (till)"]);
+  assertMatch((await device.ask({ host: "agent", before: "1/--merge" })).refusal?.message ?? "", /not a position/);
   for (const empty of [{ host: "updater", previous: true }, { host: "kernel", sinceS: 0 }] as const) {
     const { lines, refusal } = await device.ask(empty);
     assertEquals([lines, refusal], [[], undefined]);

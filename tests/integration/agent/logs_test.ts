@@ -80,6 +80,10 @@ Deno.test("fleetctl logs", async (t) => {
     await using _ = await fleet.serve();
     assertMatch(await succeeds(`${logs} d`), /^\S+Z INFO {2}first\n\S+Z WARN {2}second\n$/);
     assertMatch(await succeeds(`${logs} d --tail 1 --since 1h`), /^\S+Z WARN {2}second\n$/);
+    const [first = ""] = (await succeeds(`${logs} d`)).split(" ");
+    assertMatch(await succeeds(`${logs} d --since ${first} --until ${first}`), /^\S+Z INFO {2}first\n/);
+    assertMatch(await succeeds(`${logs} d --since 2020-01-31T13:00+01:00 --tail all`), /first\n.*second\n$/);
+    assertEquals(await succeeds(`${logs} d --until 1h`), "");
     await fails(`${logs} d web/app`, 3, "Podman is not enabled");
   });
   await t.step("takes a host name, and a deployment that has one container", async () => {
@@ -131,7 +135,11 @@ Deno.test("fleetctl logs", async (t) => {
         "web/A",
         "--previous",
         "web/a -p -f",
-        "--tail 2001",
+        "--tail many",
+        "--until 1h -f",
+        "--since 1h --until 2h",
+        "--until 2026-01-31T12:00",
+        "--until 2026-02-30T12:00Z",
         "--since today",
         "--host ssh",
         "web/a --host agent",

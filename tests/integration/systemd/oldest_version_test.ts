@@ -114,6 +114,7 @@ const OPTIONS: Readonly<Record<string, number>> = {
   "--reverse": 198,
   "--setenv": 211,
   "--signal": 183,
+  "--cursor": 193,
   "--since": 195,
   "--sync": 228,
   "--uid": 211,

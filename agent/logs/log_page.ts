@@ -1,0 +1,48 @@
+/**
+ * Decides which of the lines that were read go into an answer, and where the next request goes on. A log is searched
+ * from its end by position, and never by time, because the device's clock may have been set back.
+ *
+ * @module
+ */
+import { LOG_ANSWER_MAX_BYTES, type LogLine, type LogRequest } from "../../contracts/logs.ts";
+import type { LogEnd } from "./log_file.ts";
+import { NewestLines } from "./newest_lines.ts";
+
+/** What the lines of an answer may take, in bytes. The rest is for its other members. */
+const LINES_MAX_BYTES = LOG_ANSWER_MAX_BYTES - 1_024;
+
+/** Includes both ends. */
+interface TimeRange {
+  readonly sinceUs: number;
+  readonly untilUs: number;
+}
+
+export function hasTimeRange({ sinceS, sinceUs, untilS, untilUs }: LogRequest): boolean {
+  return (sinceS ?? sinceUs ?? untilS ?? untilUs) !== undefined;
+}
+
+export function timeRangeOf({ sinceS, sinceUs, untilS, untilUs }: LogRequest, nowUs: number): TimeRange {
+  const ago = (ageS: number | undefined) => ageS === undefined ? undefined : nowUs - 1e6 * ageS;
+  return { sinceUs: sinceUs ?? ago(sinceS) ?? 0, untilUs: untilUs ?? ago(untilS) ?? Infinity };
+}
+
+interface LogPage {
+  readonly lines: LogLine[];
+  readonly cut: true | undefined;
+  readonly earlier: string | undefined;
+}
+
+export function pageOf(read: Omit<LogEnd, "cursorUs">, tail: number, { sinceUs, untilUs }: TimeRange): LogPage {
+  const recent = read.lines.filter(({ atUs }) => atUs >= sinceUs);
+  const wanted = recent.filter(({ atUs }) => atUs <= untilUs);
+  const newest = new NewestLines(tail, LINES_MAX_BYTES);
+  for (const line of wanted) newest.add(line);
+  const { lines } = newest;
+  const lacksSome = read.isCut && recent[0] === read.lines[0] && lines.length < tail;
+  const cut = lacksSome || newest.isCut || undefined;
+  if (lines.length < wanted.length) return { lines, cut, earlier: wanted[wanted.length - lines.length]?.position };
+  // A device without a clock writes lines with an old time after each boot. So a few old lines do not end the search,
+  // but a read that has nothing else does.
+  const isPastRange = read.lines.length > 0 && recent.length === 0;
+  return { lines, cut, earlier: isPastRange ? undefined : read.earlier };
+}

@@ -1,0 +1,84 @@
+/**
+ * Reads more of a log than fits in one answer, by asking again for what lies before each answer.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { LOG_LINES_MAX, type LogAnswer, type LogLine, type LogRequest } from "../../contracts/logs.ts";
+
+/** How much is collected at most, in characters. The lines arrive newest first, so all of them wait in memory. */
+const COLLECTED_MAX_CHARS = 256 * 1_024 * 1_024;
+/** What a line or an answer costs besides its text, in characters. */
+const OVERHEAD_CHARS = 64;
+
+/** An age in s, or a time by the device's clock in µs. */
+export type LogTime = { readonly ageS: number } | { readonly atUs: number };
+
+export interface LogQuery {
+  /** `Infinity` for all lines. */
+  readonly tail: number;
+  readonly since?: LogTime | undefined;
+  readonly until?: LogTime | undefined;
+}
+
+type PageRequest = Pick<LogRequest, "before" | "sinceS" | "sinceUs" | "tail" | "untilS" | "untilUs">;
+
+export interface LogPages {
+  /** The first answer, which has the cursors for following the log. */
+  readonly newest: LogAnswer;
+  /** The last answer. If it is `cut` or `late`, wanted lines are left out. */
+  readonly oldest: LogAnswer;
+  /** Oldest first. */
+  readonly lines: readonly LogLine[];
+  /** Why the device stopped answering before all lines were read. */
+  readonly failure?: FleetError;
+}
+
+/** @throws {FleetError} if the first request fails, or `E_LOGS` if the agent is too old for the query */
+export async function readLogPages(
+  device: string,
+  ask: (request: PageRequest) => Promise<LogAnswer>,
+  query: LogQuery,
+): Promise<LogPages> {
+  const newest = await ask({ tail: Math.min(query.tail, LOG_LINES_MAX), ...rangeOf(query) });
+  if (newest.nowUs === undefined) return fromOlderAgent(device, newest, query);
+  const pages = [newest.lines];
+  const collected = () => ({ newest, lines: pages.toReversed().flat() });
+  let [oldest, left, chars] = [newest, query.tail - newest.lines.length, 0];
+  while (left > 0 && oldest.earlier !== undefined) {
+    chars += oldest.lines.reduce((sum, { text }) => sum + text.length + OVERHEAD_CHARS, OVERHEAD_CHARS);
+    if (chars > COLLECTED_MAX_CHARS) return { ...collected(), oldest: { ...oldest, cut: true } };
+    try {
+      // Ages count from the first answer. Otherwise the range would move while a slow link carries the lines.
+      const range = rangeOf(query, newest.nowUs);
+      oldest = await ask({ tail: Math.min(left, LOG_LINES_MAX), before: oldest.earlier, ...range });
+    } catch (failure) {
+      if (!isFleetError(failure)) throw failure;
+      return { ...collected(), oldest, failure };
+    }
+    pages.push(oldest.lines);
+    left -= oldest.lines.length;
+  }
+  return { ...collected(), oldest };
+}
+
+function rangeOf({ since, until }: LogQuery, nowUs?: number): Omit<PageRequest, "tail"> {
+  const end = (time: LogTime | undefined): { ageS?: number; atUs?: number } => {
+    if (time === undefined || "atUs" in time || nowUs === undefined) return time ?? {};
+    return { atUs: Math.max(0, nowUs - 1e6 * time.ageS) };
+  };
+  const [from, to] = [end(since), end(until)];
+  return defined({ sinceS: from.ageS, sinceUs: from.atUs, untilS: to.ageS, untilUs: to.atUs });
+}
+
+/** An older agent ignores the members that it does not know, and sends its newest lines. */
+function fromOlderAgent(device: string, answer: LogAnswer, { since, tail, until }: LogQuery): LogPages {
+  if (until !== undefined || (since !== undefined && "atUs" in since)) {
+    const message =
+      `Cannot read the logs of ${device}: its agent is too old for --until and absolute times; upgrade it`;
+    throw new FleetError(message, { code: "E_LOGS" });
+  }
+  const isFull = answer.lines.length === LOG_LINES_MAX && tail > LOG_LINES_MAX;
+  return { newest: answer, oldest: isFull ? { ...answer, cut: true } : answer, lines: answer.lines };
+}
