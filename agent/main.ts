@@ -38,6 +38,7 @@ import { deviceLogs } from "./logs/device_logs.ts";
 import type { LastWords } from "./logs/last_words.ts";
 import { AddressBook } from "./moving/address_book.ts";
 import { PodmanEngine } from "./podman/podman_engine.ts";
+import { podmanSpace } from "./podman/podman_space.ts";
 import { podmanUserFiles } from "./podman/podman_user_files.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
@@ -243,7 +244,8 @@ async function runWithId(
 ): Promise<void> {
   const { config } = options;
   const formerIds = await formerIdsOf(config, host.log);
-  const { log, ...logs } = deviceLogs(config, podmanSocket(config), host, formerIds, Deno.env.get("HOME"));
+  const socket = podmanSocket(config);
+  const { log, ...logs } = deviceLogs(config, socket, host, formerIds, Deno.env.get("HOME"));
   using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
   const login = joining && memberAuth(joining.member);
   const auth = login ? { ...login, source: joining } : configuredAuth(config, tokens);
@@ -259,6 +261,7 @@ async function runWithId(
     },
     tokens,
     engine: engineOf(config, log, logs.lastWords),
+    podmanSpace: socket === null ? undefined : () => podmanSpace(socket),
     formerIds,
     logs: logs.service,
     random: Math.random,

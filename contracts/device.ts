@@ -41,6 +41,7 @@ import {
   MOUNTS_MAX,
   SHORT_TEXT_MAX_CHARS,
 } from "./limits.ts";
+import { type DiskUse, diskUse, MACHINE_READINGS } from "./machine_health.ts";
 import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { described } from "./schema.ts";
 import { serverTrust } from "./server_move.ts";
@@ -196,6 +197,10 @@ export const heartbeat: Decoder<Heartbeat> = object({
     credentialsExpireAt: optional(instant),
     rssBytes: optional(integer(0)),
     loginInClear: optional(flag),
+    diskPct: optional(integer(0, 100)),
+    diskUse: optional(diskUse),
+    upS: optional(integer(0)),
+    ...MACHINE_READINGS,
   }),
   deferred: optional(deferredIntent),
   blocked: optional(detail),
@@ -227,6 +232,20 @@ export type Heartbeat = {
     readonly rssBytes?: number;
     /** Whether the agent's password or token goes to NATS over the network without encryption. */
     readonly loginInClear?: boolean;
+    /** The share in use of the fuller of the disks of `/usr` and `/var`, in percent, as `df` counts it. */
+    readonly diskPct?: number;
+    /** What takes the space of a disk that is over 90% full. Only an occasional heartbeat has it. */
+    readonly diskUse?: DiskUse;
+    /** The time since the machine booted, in s. */
+    readonly upS?: number;
+    /** The memory that programs can still get without swapping, in MiB. */
+    readonly memMiB?: number;
+    /** The processor's temperature in °C; absent without a sensor. */
+    readonly tempC?: number;
+    /** Whether the machine stays short of memory. */
+    readonly lowMem?: boolean;
+    /** Whether the machine stays too hot. */
+    readonly hot?: boolean;
   };
   /** The deferred intent, if any. */
   readonly deferred?: DeferredIntent;

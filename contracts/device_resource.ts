@@ -31,6 +31,7 @@ import {
   NOT_RETRIED_MAX,
   TIED_RELEASES_MAX,
 } from "./limits.ts";
+import { type DiskUse, diskUse } from "./machine_health.ts";
 import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { described } from "./schema.ts";
@@ -194,6 +195,10 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     "Mount points with too little free space for an upgrade.",
     optional(list(shortText, MOUNTS_MAX)),
   ),
+  diskNearlyFull: described("Whether a disk is over 90% full. Cleared at 88%.", optional(flag)),
+  diskUse: described("What takes the space of that disk. Small changes are not recorded.", optional(diskUse)),
+  memoryLow: described("Whether the device stays short of memory.", optional(flag)),
+  tooHot: described("Whether the device stays too hot.", optional(flag)),
   clockWrong: described("Whether the device's clock is too far from the server's for an upgrade.", optional(flag)),
   restartingSince: described(
     "When the agent was found to restart again and again. Cleared once it keeps running.",
@@ -258,6 +263,10 @@ export type DeviceStatus = {
   readonly heartbeatIntervalMs?: number;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];
+  readonly diskNearlyFull?: boolean;
+  readonly diskUse?: DiskUse;
+  readonly memoryLow?: boolean;
+  readonly tooHot?: boolean;
   readonly clockWrong?: boolean;
   readonly restartingSince?: string;
   readonly upgrade?: DeviceUpgrade;

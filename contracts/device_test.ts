@@ -33,11 +33,12 @@ pure("a device info validates every field", () => {
   });
 });
 
-pure(
-  "a heartbeat validates every field",
-  () =>
-    assertStrictDecoder(heartbeat, { ...beat, intervalMs: 900_000, vitals: { ...beat.vitals, loginInClear: true } }),
-);
+pure("a heartbeat validates every field", () => {
+  const diskUse = { mount: "/var", images: 1, volumes: 2, containers: 3, logs: 4, agents: 5, other: 6 };
+  const machine = { diskPct: 91, diskUse, upS: 60, memMiB: 50, tempC: 81, lowMem: true, hot: true };
+  const vitals = { ...beat.vitals, ...machine, loginInClear: true };
+  assertStrictDecoder(heartbeat, { ...beat, intervalMs: 900_000, vitals });
+});
 
 pure("a device info accepts every step and form, and no others", () => {
   for (const step of READINESS_STEPS) deviceInfo({ ...info, step }, "");

@@ -18,9 +18,12 @@ import type { Notifier } from "../../lib/systemd/notify.ts";
 import type { AgentConfig } from "../config.ts";
 import type { LogService } from "../logs/log_service.ts";
 import { MoveFollower, type MovePorts } from "../moving/move_follower.ts";
+import type { PodmanSpace } from "../podman/podman_space.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { ClockSkew } from "../reporting/clock_skew.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
+import { fullerDisk, measureDiskUse } from "../reporting/disk_use.ts";
+import { DiskWatch } from "../reporting/disk_watch.ts";
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
 import { readHostSettings } from "../reporting/host_settings.ts";
 import { Metering } from "../reporting/metering.ts";
@@ -64,6 +67,8 @@ export interface AgentPorts {
   readonly client: UpdaterClient;
   /** Null when the agent manages no workloads. */
   readonly engine: ContainerEngine | null;
+  /** Without it, Podman's files count as other when the disk is nearly full. */
+  readonly podmanSpace?: (() => Promise<PodmanSpace>) | undefined;
   /** Without it, the agent takes over nothing from an earlier ID. */
   readonly formerIds?: FormerIds;
   /** Absent if the device serves no logs. */
@@ -331,13 +336,21 @@ export class Session {
   #heartbeatLoop(): HeartbeatLoop {
     const { bus, config, facts, ports, starts } = this.#options;
     const { bounds, deviceId, paths, root } = config;
+    const { clock, log, podmanSpace: podman } = ports;
+    const disk = new DiskWatch({
+      read: () => fullerDisk(root),
+      measure: (full) => measureDiskUse(full, { root, binariesDirectory: paths.binariesDirectory, podman, log }),
+      settleMs: 2 * bounds.heartbeatIntervalMs,
+      clock,
+      log,
+    });
     return new HeartbeatLoop({
       deviceId,
       facts,
       bus,
       bind: () => bus.bucket(BUCKETS.deviceHeartbeat),
-      clock: ports.clock,
-      log: ports.log,
+      clock,
+      log,
       intervalMs: bounds.heartbeatIntervalMs,
       random: ports.random,
       metering: this.#metering,
@@ -351,6 +364,8 @@ export class Session {
           restarts: ports.restarts ?? starts,
           credentialsExpireAt: await credentialsExpireAt(config, ports.tokens?.lockoutMs, ports.moves?.book.endpoints),
           loginInClear: bus.loginInClear,
+          machine: { ...this.updater.machine, ...disk.next() },
+          uptimeMs: readUptimeMs(root),
         });
       },
       deferred: () => this.upgrades.deferred,

@@ -127,6 +127,12 @@ export async function strayStacks({ driver, root }: StorageLocation): Promise<St
   });
 }
 
+/** The size of all layers of images. A container's own layer has no recorded size. */
+export async function layersBytes({ driver, root }: StorageLocation): Promise<number> {
+  const layers = await entries(`${root}/${driver}-layers/layers.json`);
+  return [...layers.values()].reduce((sum, layer) => sum + Math.max(0, storedLayer(layer).sizeBytes), 0);
+}
+
 /** The IDs of the images that have never had a name. A pull creates its image first, and names it last. */
 export async function unnamedImages({ driver, root }: StorageLocation): Promise<string[]> {
   const images = [...(await entries(`${root}/${driver}-images/images.json`)).values()];

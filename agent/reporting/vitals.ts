@@ -1,5 +1,5 @@
 /**
- * The device's health as heartbeats report it: disk space, clock skew, restarts and expiring credentials.
+ * The device's health as heartbeats report it: disk space, memory, heat, clock skew, restarts and expiring credentials.
  *
  * Sizes are read synchronously: the kernel has them cached, and each call through the runtime's pool wakes two threads.
  *
@@ -10,6 +10,7 @@ import { statfsSync } from "node:fs";
 import { defined } from "../../contracts/defined.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import type { MachineReadings } from "../../contracts/machine_health.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import { readGuardedFile, SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
@@ -36,6 +37,9 @@ interface VitalsSource {
   readonly credentialsExpireAt: string | undefined;
   /** Whether the NATS login crosses the network unencrypted. */
   readonly loginInClear: boolean;
+  readonly machine?: MachineReadings & Pick<Vitals, "diskPct" | "diskUse">;
+  /** The machine's; null if it has no kernel of its own. */
+  readonly uptimeMs?: number | null;
 }
 
 /** File systems that stop upgrades or logging when they fill up. */
@@ -89,7 +93,7 @@ export async function diskProblem(
 
 /** Omits whatever cannot be read: a missing number must never cost a heartbeat. */
 export function gatherVitals(source: VitalsSource): Vitals {
-  const { clockSkewMs, credentialsExpireAt, loginInClear, paths, restarts, root } = source;
+  const { clockSkewMs, credentialsExpireAt, loginInClear, machine, paths, restarts, root, uptimeMs = null } = source;
   const free: Record<string, number> = {};
   for (const mountPoint of MOUNT_POINTS) {
     const bytes = freeBytes(`${root}${mountPoint}`);
@@ -103,6 +107,8 @@ export function gatherVitals(source: VitalsSource): Vitals {
     credentialsExpireAt,
     rssBytes: Deno.memoryUsage().rss,
     loginInClear: loginInClear || undefined,
+    upS: uptimeMs === null ? undefined : Math.round(uptimeMs / 1_000),
+    ...machine,
   });
 }
 

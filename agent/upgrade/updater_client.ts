@@ -11,6 +11,7 @@ import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { Inventory } from "../../contracts/inventory.ts";
 import { CLOCK_EARLIEST_MS, SOCKET_STATUS_TIMEOUT_MS, SOCKET_WATCH_MS } from "../../contracts/limits.ts";
+import { type MachineReadings, machineResponse } from "../../contracts/machine_health.ts";
 import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt } from "../../contracts/reboot.ts";
 import {
   UPDATER_PROTOCOL,
@@ -27,6 +28,8 @@ import type { Blockers } from "../reporting/heartbeat.ts";
 type Exchange = (document: unknown, timeoutMs: number, signal: AbortSignal) => Promise<unknown>;
 
 export interface UpdaterClient {
+  /** What came with the last {@link status}. Undefined with an older updater. */
+  readonly machine?: MachineReadings | undefined;
   /** @throws {FleetError} transient if the updater is unreachable or refuses; `E_DECODE` if the response is invalid */
   status(timeoutMs: number, signal: AbortSignal): Promise<UpdaterState>;
   /**
@@ -65,12 +68,17 @@ function refusalError({ code, message }: UpdaterRefusal): FleetError {
 export function updaterClient(exchange: Exchange, agentVersion?: string): UpdaterClient {
   /** As received, since a newer updater may have added fields. */
   let known: unknown = null;
+  let machine: MachineReadings | undefined;
   return {
+    get machine() {
+      return machine;
+    },
     async status(timeoutMs, signal) {
       const answer = await exchange({ protocol: UPDATER_PROTOCOL, request: "status" }, timeoutMs, signal);
       const response = updaterResponse(answer, "");
       if (!response.ok) throw refusalError(response.error);
       known = (answer as { state: unknown }).state;
+      machine = machineResponse(answer, "").machine;
       return response.state;
     },
     async untilChange(signal) {
@@ -147,6 +155,11 @@ export class UpdaterMonitor {
 
   get inventory(): Inventory | undefined {
     return this.#inventory;
+  }
+
+  /** Undefined once the updater is unreachable, because nothing would renew the readings. */
+  get machine(): MachineReadings | undefined {
+    return this.#summary && this.#options.client.machine;
   }
 
   /** @throws {FleetError} like {@link UpdaterClient.status} */

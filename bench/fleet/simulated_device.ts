@@ -27,6 +27,8 @@ export const FIRST_VERSION = "1.0.0";
 
 /** Polling the updater costs the broker nothing, but thousands of agents doing it would take a whole core. */
 const UPDATER_POLL_MS = 30_000;
+/** A real updater's readings make each heartbeat longer. */
+const MACHINE = { memMiB: 1_400, tempC: 48 };
 
 /** As long as the id of a device that has joined the group `edge`, since each heartbeat carries it twice. */
 export function deviceIds(count: number, first = 0): string[] {
@@ -155,7 +157,10 @@ export class SimulatedDevice {
       log: createLogger({ level: "warn", format: "json", sink }),
       notifier: silentNotifier,
       connect: async (window) => watches.observe(await connectBusWithin(deviceLogin(url, deviceId), window)),
-      client: updaterClient((request) => this.#updater.answer(request), version),
+      client: updaterClient(
+        async (request) => ({ ...await this.#updater.answer(request) as object, machine: MACHINE }),
+        version,
+      ),
       engine: this.#options.engine ?? null,
       lock: (path) => Promise.resolve({ path, release() {} }),
       fileSystem: this.#disk,

@@ -42,7 +42,7 @@ const SERVER_PING_INTERVAL_MS = 120_000;
  * acknowledgement and its shortest retransmission timeout, so the packets are the same as in real time.
  */
 const LINKS = {
-  default: { speed: 100, aimMib: 60, isMetered: false },
+  default: { speed: 100, aimMib: 65, isMetered: false },
   metered: { speed: 400, aimMib: 10, isMetered: true },
 };
 type Link = (typeof LINKS)[keyof typeof LINKS];

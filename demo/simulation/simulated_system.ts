@@ -46,6 +46,7 @@ export async function simulatedSystem(root: string): Promise<OperatingSystem> {
   return {
     logs,
     readInventory: () => simulatedInventory(root),
+    readMachine: () => ({ memMiB: 1_400, tempC: 48 }),
     boot: { bootId, kernel: kernelOf(count) },
     host: hostWithKernel(count),
     steps: { packages: simulatedApt(count, logs), fallback: NO_FALLBACK, host: hostWithKernel(count + 1) },

@@ -4,7 +4,7 @@
  * @module
  */
 import type { DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
-import { INSTALL_RESERVE_BYTES, NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/limits.ts";
+import { NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/limits.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import type { ReadinessStep } from "../../contracts/readiness.ts";
 import type { SystemUpgradeReason } from "../../contracts/system_upgrade.ts";
@@ -12,14 +12,15 @@ import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import type { Advice } from "../display/blocks.ts";
-import { age, ageOf, byteSize, duration, joined, withCause, withDetail } from "../display/format.ts";
+import { age, ageOf, duration, joined, withCause, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
 import { usuallyBackByMs } from "../absences.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
 import { extraSilenceMs } from "../liveness.ts";
 import { hostLogCommand } from "../logs_command.ts";
-import { fullDisks, isClockWrong } from "./vitals.ts";
+import { machineAdvice } from "./machine_health.ts";
+import { isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
 import type { DeviceDetails } from "./sections.ts";
 import { workloadAdvice } from "./workload_advice.ts";
@@ -77,6 +78,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     failedPackage(status, name),
     damagedAgent(status, name),
     ...vitalsAdvice(details),
+    ...machineAdvice(details),
   ].filter((advice) => advice !== undefined);
 }
 
@@ -385,22 +387,13 @@ function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice 
 function* vitalsAdvice({ heartbeat, nowMs }: DeviceDetails): Iterable<Advice> {
   if (heartbeat.kind !== "value") return;
   const { deferred, vitals } = heartbeat.value;
-  const { clockSkewMs = 0, credentialsExpireAt, freeBytes, loginInClear } = vitals;
+  const { clockSkewMs = 0, credentialsExpireAt, loginInClear } = vitals;
   if (deferred !== undefined) {
     const { since, reason } = deferred;
     yield advise("Deferred", `An upgrade has been deferred since ${since} (${reason}); it starts when that clears`);
   }
   if (isClockWrong(vitals)) {
     yield advise("ClockWrong", `The device's clock is ${clockSkewText(clockSkewMs)}`, [CHECK_CLOCK]);
-  }
-  for (const mount of fullDisks(vitals)) {
-    yield advise(
-      "DiskFull",
-      `${mount} has ${byteSize(freeBytes[mount] ?? 0)} free, below the ${byteSize(INSTALL_RESERVE_BYTES)} reserve`,
-      [
-        `on the device, see what uses the space: ${shell`du -xh ${mount} | sort -h | tail`}`,
-      ],
-    );
   }
   if (loginInClear) {
     yield advise("LoginInClear", `The device's ${CLEAR_LOGIN}`, [

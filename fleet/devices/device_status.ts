@@ -94,6 +94,10 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     // slower.
     credentialsExpireAt: vitals?.credentialsExpireAt,
     fullDisks: vitals?.fullDisks,
+    diskNearlyFull: vitals?.diskNearlyFull,
+    diskUse: vitals?.diskUse,
+    memoryLow: vitals?.memoryLow,
+    tooHot: vitals?.tooHot,
     clockWrong: vitals?.clockWrong,
     heartbeatIntervalMs: vitals?.heartbeatIntervalMs,
     restartingSince: vitals?.restartingSince,

@@ -12,6 +12,7 @@ import type { Condition } from "../../contracts/resource.ts";
 import { conditionOf, type ConditionType } from "../conditions.ts";
 import { joined } from "../display/format.ts";
 import type { DesiredReason } from "../releases/attempt.ts";
+import { diskUseText } from "./machine_health.ts";
 import { cannotMeter } from "./metering.ts";
 
 /** One fault tends to show as several of these, so a device is reported for the first alone. */
@@ -37,6 +38,9 @@ export const DEVICE_PROBLEMS = [
   "Unreadable",
   "UpdaterPackageFailed",
   "AgentsDamaged",
+  "DisksNearlyFull",
+  "MemoryLow",
+  "DevicesHot",
   "SharedId",
   "GroupsUnknown",
   "DevicesUngrouped",
@@ -150,12 +154,15 @@ function signs(status: DeviceStatus): (DeviceProblem | undefined)[] {
   const sign = (applies: unknown, code: DeviceProblemCode | null, detail?: string, since?: string) =>
     applies && code !== null ? { code, detail, since } : undefined;
   const hasNoUpdater = isReady ? status.updaterVersion === undefined : step === "updater" && blocked !== undefined;
+  const taken = status.diskUse && diskUseText(status.diskUse);
+  // What a silent device last said about its machine may be long over. 'describe' still shows it.
+  const isHeard = !isSilent(status);
   // Every upgrade starts an agent.
   const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
   return [
     sign(true, isSilent(status) ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
     sign(status.agentVersion === undefined, "DevicesNeverSeen"),
-    sign(fullDisks?.length, "DisksFull", fullDisks?.join(", ")),
+    sign(fullDisks?.length, "DisksFull", joined([fullDisks?.join(", "), taken], ": ")),
     sign(hasNoUpdater, "UpdatersUnreachable", blocked),
     sign(
       !isReady && !isStarting && !hasNoUpdater,
@@ -165,6 +172,9 @@ function signs(status: DeviceStatus): (DeviceProblem | undefined)[] {
     sign(restartingSince, "AgentsRestarting", undefined, restartingSince),
     sign(blocked !== undefined && !hasNoUpdater, "AgentsBlocked", blocked),
     sign(status.clockWrong, "ClocksWrong"),
+    sign(isHeard && status.diskNearlyFull && !fullDisks?.length, "DisksNearlyFull", taken),
+    sign(isHeard && status.memoryLow, "MemoryLow"),
+    sign(isHeard && status.tooHot, "DevicesHot"),
     sign(status.quarantined, "DevicesQuarantined"),
     sign(packageProblem !== undefined, "UpdaterPackageFailed", packageProblem),
     ...status.conditions?.map(conditionSign) ?? [],

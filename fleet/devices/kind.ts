@@ -39,6 +39,7 @@ import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
 import { type Heard, overdueLiveness } from "../liveness.ts";
 import { isPlacedOn } from "../placement.ts";
 import { hostColumn, machineColumns, machineSection } from "./inventory.ts";
+import { absencesSection, healthSection } from "./machine_health.ts";
 import { meteringCell } from "./metering.ts";
 import { patchedColumn } from "./patching.ts";
 import { DeploymentPasts, readRecentChanges } from "./recent_changes.ts";
@@ -218,9 +219,11 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
     blocks: [
       { fields: [...identityFields(details), ...heartbeatFields(details), ...releaseFields(details)] },
       section("Containers", tableBlock(containersOf(rowOf(details), nowMs), CONTAINER_COLUMNS)),
+      healthSection(details),
       machineSection(device),
       ...deviceSections(details),
       restartsSection(restarts.found, nowMs),
+      absencesSection(device),
       conditionsSection(device.status?.conditions, nowMs),
     ],
     advice: deviceAdvice(details),

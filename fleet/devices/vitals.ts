@@ -8,12 +8,20 @@ import { defined } from "../../contracts/defined.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
+import {
+  DISK_NEARLY_FULL_PERCENT,
+  DISK_PARTS,
+  DISK_RECOVERED_PERCENT,
+  type DiskUse,
+} from "../../contracts/machine_health.ts";
 import { bootNumber } from "./shared_id.ts";
 
 /** How long an agent must run before its restarts are forgotten, in ms: several times its start timeout. */
 export const AGENT_STEADY_AFTER_MS = 30 * 60_000;
 /** Restarts of one version, with no steady run between them, that make a loop. An installation and a reboot are fewer. */
 export const RESTARTS_IN_A_ROW_MIN = 4;
+/** A status records a new measurement of a disk only if a part has changed by this share of the whole. */
+const DISK_USE_STEP = 0.05;
 
 /** Differs for each agent process. */
 export function processNumber({ bootId, startedAt }: { readonly bootId: string; readonly startedAt: string }): number {
@@ -32,6 +40,11 @@ export function fullDisks({ freeBytes }: Heartbeat["vitals"]): string[] {
     .map(([mount]) => mount).sort();
 }
 
+export function diskLevel({ diskPct = 0 }: Heartbeat["vitals"]): HeartbeatReport["diskLevel"] {
+  if (diskPct > DISK_NEARLY_FULL_PERCENT) return "over";
+  return diskPct > DISK_RECOVERED_PERCENT ? "near" : undefined;
+}
+
 export function isClockWrong({ clockSkewMs = 0 }: Heartbeat["vitals"]): boolean {
   return Math.abs(clockSkewMs) > CLOCK_SKEW_MAX_MS;
 }
@@ -45,6 +58,11 @@ export interface HeartbeatReport {
   readonly loginInClear?: true;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];
+  /** `near` is too full to end a finding, and not full enough to begin one. */
+  readonly diskLevel?: "near" | "over";
+  readonly diskUse?: DiskUse;
+  readonly memoryLow?: true;
+  readonly tooHot?: true;
   readonly clockWrong?: true;
   /** The agent has been running for so long that it is not in a restart loop. */
   readonly isSteady?: true;
@@ -65,6 +83,10 @@ export function heartbeatFacts({ blocked, deferred, intervalMs, uptimeMs, vitals
     loginInClear: vitals.loginInClear || undefined,
     credentialsExpireAt: vitals.credentialsExpireAt,
     fullDisks: full.length === 0 ? undefined : full,
+    diskLevel: diskLevel(vitals),
+    diskUse: vitals.diskUse,
+    memoryLow: vitals.lowMem || undefined,
+    tooHot: vitals.hot || undefined,
     clockWrong: isClockWrong(vitals) || undefined,
   });
   const routine = uptimeMs >= AGENT_STEADY_AFTER_MS ? STEADY_AGENT : NEW_AGENT;
@@ -92,7 +114,15 @@ interface VitalsFacts {
 
 export type VitalsStatus = Pick<
   DeviceStatus,
-  "clockWrong" | "credentialsExpireAt" | "fullDisks" | "heartbeatIntervalMs" | "restartingSince"
+  | "clockWrong"
+  | "credentialsExpireAt"
+  | "diskNearlyFull"
+  | "diskUse"
+  | "fullDisks"
+  | "heartbeatIntervalMs"
+  | "memoryLow"
+  | "restartingSince"
+  | "tooHot"
 >;
 
 /**
@@ -104,9 +134,31 @@ export function nextVitals(
   { heartbeat, info, nowMs, restarts = 0 }: VitalsFacts,
 ): VitalsStatus {
   // Kept when the heartbeat is lost, because they may be why the device is silent.
-  const { clockWrong, credentialsExpireAt, fullDisks, heartbeatIntervalMs } = heartbeat ?? previous ?? {};
+  const { clockWrong, credentialsExpireAt, fullDisks, heartbeatIntervalMs, memoryLow, tooHot } = heartbeat ??
+    previous ?? {};
+  const mayStayFull = heartbeat === null || heartbeat.diskLevel === "near";
+  const diskNearlyFull = heartbeat?.diskLevel === "over" || (mayStayFull && previous?.diskNearlyFull) || undefined;
+  const diskUse = diskNearlyFull && nextDiskUse(previous?.diskUse, heartbeat?.diskUse);
   const isOver = heartbeat?.isSteady || (info !== null && info.agentVersion !== previous?.agentVersion);
   const seenAt = restarts >= RESTARTS_IN_A_ROW_MIN ? new Date(nowMs).toISOString() : undefined;
   const restartingSince = isOver ? undefined : previous?.restartingSince ?? seenAt;
-  return defined({ heartbeatIntervalMs, credentialsExpireAt, fullDisks, clockWrong, restartingSince });
+  return defined({
+    heartbeatIntervalMs,
+    credentialsExpireAt,
+    fullDisks,
+    diskNearlyFull,
+    diskUse,
+    memoryLow,
+    tooHot,
+    clockWrong,
+    restartingSince,
+  });
+}
+
+/** Few heartbeats carry a measurement, so the status keeps the last one until the picture changes. */
+function nextDiskUse(stored: DiskUse | undefined, measured: DiskUse | undefined): DiskUse | undefined {
+  if (stored === undefined || measured === undefined) return measured ?? stored;
+  const stepMiB = DISK_USE_STEP * DISK_PARTS.reduce((sum, part) => sum + (measured[part] ?? 0), 0);
+  const hasChanged = DISK_PARTS.some((part) => Math.abs((measured[part] ?? 0) - (stored[part] ?? 0)) > stepMiB);
+  return hasChanged || measured.mount !== stored.mount ? measured : stored;
 }

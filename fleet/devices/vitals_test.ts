@@ -1,4 +1,4 @@
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeviceInfo, Heartbeat } from "../../contracts/device.ts";
 import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
@@ -22,6 +22,39 @@ Deno.test("a status shows a full disk and a wrong clock past their limits, also 
   };
   assertEquals([after(-1), after(0), after(1)], [{}, {}, { fullDisks: ["/var"], clockWrong: true }]);
   assertEquals(nextVitals(sampleDeviceStatus(after(1)), FACTS), after(1));
+});
+
+Deno.test("a status follows a disk that fills up and changes only when a verdict or the picture does", () => {
+  const use = { mount: "/var", volumes: 600, other: 400 } as const;
+  const shifted = (byMiB: number) => ({ ...use, volumes: 600 - byMiB, other: 400 + byMiB });
+  let status = {};
+  const after = (vitals: Partial<Heartbeat["vitals"]> | null) => {
+    const heartbeat = vitals && beat({ vitals: { freeBytes: {}, ...vitals } });
+    return status = nextVitals(sampleDeviceStatus(status), { ...FACTS, heartbeat });
+  };
+  assertEquals([after({ diskPct: 89 }), after({ diskPct: 90 }), after({ diskPct: 91 })], [{}, {}, {
+    diskNearlyFull: true,
+  }]);
+  const measured = { diskNearlyFull: true, diskUse: use };
+  for (const vitals of [{ diskPct: 91, diskUse: use }, { diskPct: 89 }, null, { diskPct: 99, diskUse: shifted(50) }]) {
+    assertEquals(after(vitals), measured);
+  }
+  assertEquals(after({ diskPct: 99, diskUse: shifted(51) }), { ...measured, diskUse: shifted(51) });
+  assertEquals(after({ diskPct: 88 }), {});
+  const strained = { memoryLow: true, tooHot: true };
+  assertEquals([after({ lowMem: true, hot: true }), after(null), after({ memMiB: 1, tempC: 99 })], [
+    strained,
+    strained,
+    {},
+  ]);
+});
+
+Deno.test("the figures of a healthy machine give the operator nothing to reconcile or to keep", () => {
+  const factsOf = (value: number) =>
+    heartbeatFacts(
+      sampleHeartbeat("d1", { vitals: { freeBytes: {}, diskPct: value, memMiB: value, tempC: value, upS: value } }),
+    );
+  assert(factsOf(1) === factsOf(88));
 });
 
 Deno.test("four restarts mark an agent until it runs steadily or is replaced, whichever operator looks", () => {

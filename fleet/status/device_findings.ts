@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { DISK_NEARLY_FULL_PERCENT } from "../../contracts/machine_health.ts";
 import { CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { DAMAGE_SHOWN_MS } from "../devices/damage.ts";
@@ -87,6 +88,21 @@ const WORDING: Readonly<Record<Exclude<DeviceProblemCode, "DevicesSilent">, Word
   AgentsDamaged: {
     what: "The updater has replaced a damaged agent on",
     next: `Each installs its release again, but its disk may be failing; this clears after ${age(DAMAGE_SHOWN_MS)}`,
+  },
+  DisksNearlyFull: {
+    what: `A disk is over ${DISK_NEARLY_FULL_PERCENT}% full on`,
+    why: "They have not yet reported what takes the space",
+    next: "Once it is full, containers cannot write, and upgrades and image pulls fail",
+  },
+  MemoryLow: {
+    what: "Memory stays short on",
+    why: "A program leaks memory, or the containers need more than the device has",
+    next: "The kernel may kill a container; limits.memoryMiB keeps one container from starving the others",
+  },
+  DevicesHot: {
+    what: "The processor stays too hot on",
+    why: "A fan or a vent is blocked, the place is too warm, or a program keeps the processor busy",
+    next: "They may slow down or switch off until they cool down",
   },
   SharedId: {
     what: "Several machines share the id of",

@@ -504,6 +504,7 @@ export {
   type WaveStatus,
 } from "../../contracts/rollout.ts";
 export type { Inventory } from "../../contracts/inventory.ts";
+export type { DiskUse } from "../../contracts/machine_health.ts";
 export type { DeviceValues } from "../../contracts/secrets.ts";
 export {
   APT_FULL_UPGRADE_V1,

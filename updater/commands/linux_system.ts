@@ -12,6 +12,7 @@ import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import type { UpdaterBounds, UpdaterConfig } from "../config.ts";
 import { journalctl } from "../host_logs/journalctl.ts";
 import { machineInventory } from "../inventory/machine_inventory.ts";
+import { machineReadings } from "../inventory/machine_readings.ts";
 import { currentBootId } from "../services/processes.ts";
 import { systemTool } from "../services/systemd/system_tool.ts";
 import { AptPackageManager } from "../system_upgrade/apt/apt_package_manager.ts";
@@ -26,6 +27,7 @@ export async function linuxSystem(paths: ManagedPaths, config: UpdaterConfig, lo
   const host = config.services.kind === "systemd" ? systemdHost(paths, config.bounds ?? {}, log) : null;
   return {
     readInventory: machineInventory(systemClock),
+    readMachine: machineReadings(systemClock),
     boot: bootId === undefined ? null : { bootId, kernel: Deno.osRelease() },
     host,
     steps: host && await aptSteps(host, paths, config.bounds ?? {}, log),

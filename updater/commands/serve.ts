@@ -9,6 +9,7 @@ import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { isActive, isQuarantined, type UpdaterRecord } from "../../contracts/journal.ts";
 import type { Inventory } from "../../contracts/inventory.ts";
+import type { MachineReadings } from "../../contracts/machine_health.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { aborted, pause, WakeUp } from "../../lib/async.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
@@ -67,6 +68,7 @@ export interface OperatingSystem {
   /** Null if it has no system journal. */
   readonly logs: SystemJournal | null;
   readonly readInventory?: () => Inventory;
+  readonly readMachine?: () => MachineReadings;
 }
 
 interface ServeCommand {
@@ -148,6 +150,7 @@ interface Updater {
   readonly reboots: RebootService;
   readonly systemUpgrades: SystemUpgrades;
   readonly hostLogs: HostLogService;
+  readonly readMachine: OperatingSystem["readMachine"];
   /** Starts the part of an agent upgrade's recovery that comes after READY. */
   readonly proceed: () => void;
   readonly admissionLock: Mutex;
@@ -236,6 +239,7 @@ async function recoverUpdater(
     upgrades,
     reboots,
     systemUpgrades,
+    readMachine: system.readMachine,
     hostLogs: new HostLogService({
       journal: system.logs,
       passwords: proxyPasswords(processEnvironment),
@@ -261,6 +265,7 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
     reboots: updater.reboots,
     handlers: upgrades,
     hostLogs: updater.hostLogs,
+    readMachine: updater.readMachine,
     onRequest: () => requested.wake(),
     bounds: { readTimeoutMs: config.bounds?.socketReadTimeoutMs },
     log,

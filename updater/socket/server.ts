@@ -18,6 +18,7 @@ import {
   SOCKET_STATUS_TIMEOUT_MS,
   SOCKET_UPGRADE_TIMEOUT_MS,
 } from "../../contracts/limits.ts";
+import type { MachineReadings } from "../../contracts/machine_health.ts";
 import { REBOOT_REQUEST, type RebootRequest, rebootRequest } from "../../contracts/reboot.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import {
@@ -71,6 +72,8 @@ export interface SocketBounds {
 interface UpdaterSocketOptions extends UnixSocketPlace {
   readonly handlers: UpdaterHandlers;
   readonly hostLogs?: Pick<HostLogService, "answer">;
+  /** Its result goes beside the state. In the state, each change of a reading would wake the waiting clients. */
+  readonly readMachine?: (() => MachineReadings) | undefined;
   readonly onRequest?: () => void;
   readonly reboots?: Pick<RebootService, "request">;
   readonly log: Logger;
@@ -97,11 +100,14 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
   const watch = new StateWatch(() => handlers.status(), clock);
   let waiters = 0;
 
-  async function handle(request: ControlRequest, deadline: AbortSignal): Promise<UpdaterResponse> {
+  async function handle(
+    request: ControlRequest,
+    deadline: AbortSignal,
+  ): Promise<UpdaterResponse & { machine?: MachineReadings }> {
     switch (request.request) {
       case "status":
         if (request.withdraw !== undefined) handlers.withdraw(request.withdraw);
-        return { ok: true, state: await watch.read() };
+        return { ok: true, state: await watch.read(), ...options.readMachine && { machine: options.readMachine() } };
       case "upgrade":
         return await handlers.upgrade(request.attempt, request.document, deadline, request.agentVersion);
       case "system-upgrade":

@@ -444,6 +444,64 @@ spec:
                     type: string
                     maxLength: 128
                     pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                diskNearlyFull:
+                  description: Whether a disk is over 90% full. Cleared at 88%.
+                  type: boolean
+                diskUse:
+                  description: What takes the space of that disk. Small changes are not recorded.
+                  type: object
+                  required:
+                    - mount
+                    - other
+                  properties:
+                    mount:
+                      description: The folder whose disk was measured.
+                      type: string
+                      enum:
+                        - /usr
+                        - /var
+                    images:
+                      description: Container images, in MiB.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    volumes:
+                      description: Podman's volumes, in MiB.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    containers:
+                      description: What containers have written outside their volumes, in MiB.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    logs:
+                      description: The logs of containers and of the system, in MiB.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    agents:
+                      description: The agent's binaries, in MiB.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    other:
+                      description: Everything else, and whatever could not be measured, in MiB.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                memoryLow:
+                  description: Whether the device stays short of memory.
+                  type: boolean
+                tooHot:
+                  description: Whether the device stays too hot.
+                  type: boolean
                 clockWrong:
                   description: Whether the device's clock is too far from the server's for an upgrade.
                   type: boolean

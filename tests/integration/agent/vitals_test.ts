@@ -1,6 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
+import { randomBytes } from "node:crypto";
+import { fullerDisk, measureDiskUse } from "../../../agent/reporting/disk_use.ts";
 import { BINARIES_LISTED_MAX, binariesBytes, freeBytes, gatherVitals } from "../../../agent/reporting/vitals.ts";
 import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { silentLogger } from "../../../lib/log.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
 
 Deno.test("binariesBytes() sums only files, up to its limit", () =>
@@ -27,4 +30,39 @@ Deno.test("gatherVitals() leaves out what cannot be read", () =>
     assert((free["/usr"] ?? 0) > 0 && (rssBytes ?? 0) > 0);
     assertEquals(rest, {});
     assertEquals(freeBytes(`${root}/none`), null);
+  }));
+
+Deno.test("fullerDisk() counts the share in use as df does", async () => {
+  const { stdout } = await new Deno.Command("df", { args: ["--output=pcent", "/usr", "/var"] }).output();
+  const percents = new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [];
+  assert(Math.abs((fullerDisk("")?.percent ?? NaN) - Math.max(...percents)) <= 1);
+  assertEquals(fullerDisk("/nonexistent"), null);
+});
+
+Deno.test("measureDiskUse() counts as other what Podman cannot tell, or keeps on another disk", () =>
+  inTempDir(async (root) => {
+    const mib = 1_024 * 1_024;
+    for (const [folder, sizeMiB] of [["var/log/journal/id", 3], ["agents", 2], ["userdata", 1]] as const) {
+      await Deno.mkdir(`${root}/${folder}`, { recursive: true });
+      await Deno.writeFile(`${root}/${folder}/file`, randomBytes(sizeMiB * mib));
+    }
+    const space = { root, images: 10 * mib, volumes: 20 * mib, containers: 0, logFolders: [`${root}/userdata`] };
+    const measure = (podman: () => Promise<typeof space>) =>
+      measureDiskUse({ mount: "/var", usedBytes: 100 * mib, percent: 95 }, {
+        root,
+        binariesDirectory: `${root}/agents`,
+        podman,
+        log: silentLogger,
+      });
+    assertEquals(await measure(async () => space), {
+      mount: "/var",
+      images: 10,
+      volumes: 20,
+      logs: 4,
+      agents: 2,
+      other: 64,
+    });
+    for (const podman of [() => Promise.reject(new Error("it hangs")), async () => ({ ...space, root: "/proc" })]) {
+      assertEquals(await measure(podman), { mount: "/var", logs: 3, agents: 2, other: 95 });
+    }
   }));

@@ -1,5 +1,5 @@
 /** The agent's client waits on the updater's real socket for the state to change. */
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { defined } from "../../../contracts/defined.ts";
 import { SOCKET_MESSAGE_MAX_BYTES, SOCKET_WATCH_MS } from "../../../contracts/limits.ts";
@@ -31,7 +31,17 @@ Deno.test("a waiting agent hears of a hold, its end, an attempt and a stop, but 
   const status = async () => defined({ ...IDLE, hold: await readHold(context).finally(() => reads++) });
   const handlers = { withdraw() {}, status, upgrade: busy, systemUpgrade: busy };
   const path = paths.updaterSocket;
-  const { finished } = serveUpdaterSocket({ path, mode: 0o600, handlers, log, clock, signal: stop.signal });
+  // A reading that changes each time is no change of the state.
+  const readMachine = () => ({ memMiB: reads });
+  const { finished } = serveUpdaterSocket({
+    path,
+    mode: 0o600,
+    handlers,
+    readMachine,
+    log,
+    clock,
+    signal: stop.signal,
+  });
   undo.defer(() => (stop.abort(), finished));
   const client = updaterClient((document, timeoutMs, signal) =>
     exchange(path, document, { timeoutMs, signal, maxBytes: SOCKET_MESSAGE_MAX_BYTES })
@@ -53,6 +63,7 @@ Deno.test("a waiting agent hears of a hold, its end, an attempt and a stop, but 
     await waitUntil(`word of ${what}`, () => ended > before);
   }
   await assertHeard("a hold", () => holdCommand({ reason: "disk" }, context));
+  assert(client.machine?.memMiB);
   await assertHeard("its end", () => unholdCommand(context));
   await assertHeard("an attempt", () => client.upgrade(sampleAttempt(), 5_000, signal));
   await assertHeard("the time limit", () => clock.advance(SOCKET_WATCH_MS));

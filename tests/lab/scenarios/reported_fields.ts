@@ -116,6 +116,21 @@ async function checkVitals({ device, kind, paths }: LabFleet, vitals: Heartbeat[
       const pid = await device.property(AGENT, "MainPID");
       near(1_024 * await numberFrom(`awk '/^VmRSS/ { print $2 }' /proc/${pid}/status`), 30 * MIB)(bytes);
     },
+    diskPct: near(await numberFrom("df --output=pcent /usr /var | tr -dc '0-9\\n' | sort -n | tail -n 1"), 1),
+    // Only an occasional heartbeat of a nearly full disk has it.
+    diskUse: (use) => assert(use === undefined || (vitals.diskPct ?? 0) > 90),
+    async upS(seconds) {
+      const isContainer = await device.sh("cat /run/systemd/container 2>/dev/null || true") !== "";
+      (isContainer ? is(undefined) : near(await numberFrom("cut -d ' ' -f 1 /proc/uptime"), 120))(seconds);
+    },
+    async memMiB(available) {
+      const expected = await numberFrom("awk '/^MemAvailable/ { print $2 / 1024 }' /proc/meminfo");
+      near(expected, expected / 2)(available);
+    },
+    // Few of the lab's machines have a sensor.
+    tempC: (degrees = 20) => assert(degrees > 0 && degrees < 110),
+    lowMem: is(undefined),
+    hot: is(undefined),
     // The lab's NATS has no TLS.
     loginInClear: is(kind.hostAddress === "127.0.0.1" ? undefined : true),
   });

@@ -1,0 +1,73 @@
+/**
+ * Reports how full the device's disk is, and what takes the space of one that is nearly full. Heartbeats drive it, so it
+ * has no timer, and they never wait for a measurement.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { Heartbeat } from "../../contracts/device.ts";
+import { errorText } from "../../contracts/errors.ts";
+import { DISK_NEARLY_FULL_PERCENT, DISK_RECOVERED_PERCENT, type DiskUse } from "../../contracts/machine_health.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { Disk } from "./disk_use.ts";
+
+/** The least time between two measurements, in ms: each one visits every file of the volumes and containers. */
+export const MEASURE_GAP_MS = 60 * 60_000;
+/** One heartbeat in this many says what takes the space, and the Device's status keeps it. That costs 3 bytes each. */
+export const DISK_USE_ONE_IN = 40;
+
+interface DiskWatchOptions {
+  readonly read: () => Disk | null;
+  readonly measure: (disk: Disk) => Promise<DiskUse>;
+  /** How long a new agent waits before it measures, in ms. Otherwise one in a crash loop would measure at each start. */
+  readonly settleMs: number;
+  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly log: Logger;
+}
+
+export class DiskWatch {
+  readonly #options: DiskWatchOptions;
+  #notBeforeMs: number;
+  #use: DiskUse | undefined;
+  #isMeasuring = false;
+  /** How many heartbeats go without {@link #use} before the next one that has it. */
+  #skipsLeft = 0;
+
+  constructor(options: DiskWatchOptions) {
+    this.#options = options;
+    this.#notBeforeMs = options.clock.monotonicMs() + options.settleMs;
+  }
+
+  /** Call it once for each heartbeat. */
+  next(): Pick<Heartbeat["vitals"], "diskPct" | "diskUse"> {
+    const disk = this.#options.read();
+    if (disk === null) return {};
+    // The status forgets what took the space, so it must hear that again as soon as the disk fills up again.
+    if (disk.percent <= DISK_RECOVERED_PERCENT) this.#skipsLeft = 0;
+    const diskUse = disk.percent > DISK_NEARLY_FULL_PERCENT ? this.#useIfDue(disk) : undefined;
+    return defined({ diskPct: disk.percent, diskUse });
+  }
+
+  #useIfDue(disk: Disk): DiskUse | undefined {
+    if (this.#skipsLeft-- > 0 || this.#isMeasuring) return undefined;
+    if (this.#options.clock.monotonicMs() >= this.#notBeforeMs) {
+      void this.#measure(disk);
+      return undefined;
+    }
+    if (this.#use !== undefined) this.#skipsLeft = DISK_USE_ONE_IN - 1;
+    return this.#use;
+  }
+
+  async #measure(disk: Disk): Promise<void> {
+    const { clock, log, measure } = this.#options;
+    this.#isMeasuring = true;
+    try {
+      this.#use = await measure(disk);
+    } catch (error) {
+      log.warn("cannot measure what fills the disk", { mount: disk.mount, error: errorText(error) });
+    }
+    this.#isMeasuring = false;
+    this.#notBeforeMs = clock.monotonicMs() + MEASURE_GAP_MS;
+  }
+}

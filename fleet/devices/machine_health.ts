@@ -1,0 +1,130 @@
+/**
+ * Shows the health of a device's machine, and advises on it. The figures come from the last heartbeat, and the verdicts
+ * from the status, which outlives a heartbeat.
+ *
+ * @module
+ */
+import type { Heartbeat } from "../../contracts/device.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import { INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
+import { DISK_NEARLY_FULL_PERCENT, DISK_PARTS, type DiskPart, type DiskUse } from "../../contracts/machine_health.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { type Advice, type Block, section, tableBlock, toned } from "../display/blocks.ts";
+import { age, byteSize, instantWithAge, joined } from "../display/format.ts";
+import type { Reported } from "../fleet_access.ts";
+import { hostLogCommand } from "../logs_command.ts";
+import { diskLevel, fullDisks } from "./vitals.ts";
+
+const MIB = 1_024 * 1_024;
+const MINUTE_MS = 60_000;
+
+interface MachineDetails {
+  readonly device: Device;
+  readonly heartbeat: Reported<Heartbeat>;
+  readonly nowMs: number;
+}
+
+function largestFirst(use: DiskUse): DiskPart[] {
+  return DISK_PARTS.filter((part) => use[part]).sort((one, other) => (use[other] ?? 0) - (use[one] ?? 0));
+}
+
+/** `volumes 18.6 GiB, images 4.0 GiB, other 2.9 GiB` */
+export function diskUseText(use: DiskUse): string | undefined {
+  return joined(largestFirst(use).map((part) => `${part} ${byteSize(MIB * (use[part] ?? 0))}`));
+}
+
+/** The heartbeat's verdicts count too, because the operator may be older than the agent. */
+function machineOf({ device: { status }, heartbeat }: MachineDetails) {
+  const vitals: Heartbeat["vitals"] = heartbeat.kind === "value" ? heartbeat.value.vitals : { freeBytes: {} };
+  return {
+    ...vitals,
+    diskUse: status?.diskUse ?? vitals.diskUse,
+    isNearlyFull: status?.diskNearlyFull || diskLevel(vitals) === "over",
+    lowMem: status?.memoryLow || vitals.lowMem,
+    hot: status?.tooHot || vitals.hot,
+  };
+}
+
+/** The broker's time dates the boot, because the device's clock may be wrong. Whole minutes hide the link's delay. */
+function bootedAt(heardAtMs: number, upS: number): string {
+  return new Date(Math.max(0, Math.floor((heardAtMs - 1_000 * upS) / MINUTE_MS) * MINUTE_MS)).toISOString();
+}
+
+export function healthSection(details: MachineDetails): Block {
+  const { device: { status }, heartbeat, nowMs } = details;
+  const { diskPct, diskUse, hot, isNearlyFull, lowMem, memMiB, tempC, upS } = machineOf(details);
+  const figure = (value: number | undefined, text: (value: number) => string, isBad?: boolean) =>
+    toned(value === undefined ? undefined : text(value), isBad ? "bad" : undefined);
+  const hasFigures = heartbeat.kind === "value" && (diskPct ?? memMiB ?? upS) !== undefined;
+  const heardAtMs = heartbeat.kind === "value" ? heartbeat.receivedAtMs : nowMs;
+  return section("Health", {
+    fields: [
+      [
+        "As of",
+        hasFigures && status?.liveness !== "Online" ? toned(`${age(nowMs - heardAtMs)} ago`, "busy") : undefined,
+      ],
+      ["Disk", figure(diskPct, (percent) => `${percent}% in use`, isNearlyFull)],
+      ["Taken by", diskUse && diskUseText(diskUse)],
+      ["Memory", figure(memMiB, (sizeMiB) => `${byteSize(MIB * sizeMiB)} available`, lowMem)],
+      ["Temperature", figure(tempC, (degrees) => `${degrees} °C`, hot)],
+      ["Last boot", figure(upS, (seconds) => instantWithAge(bootedAt(heardAtMs, seconds), nowMs))],
+    ],
+  });
+}
+
+export function absencesSection({ status }: Device): Block {
+  const table = tableBlock(status?.absences?.toReversed() ?? [], [
+    { title: "FROM", cell: ({ from }) => from },
+    { title: "UNTIL", cell: ({ until }) => until },
+    { title: "LENGTH", align: "right", cell: ({ from, until }) => age(Date.parse(until) - Date.parse(from)) },
+  ]);
+  return { title: "Offline periods", hint: "(of half an hour or more)", blocks: [table] };
+}
+
+/** What to do about the largest part. */
+const REMEDIES: Readonly<Record<Exclude<DiskPart, "other">, (device: string) => string>> = {
+  images: () => "use smaller images, or images that share their layers",
+  volumes: () => "have the application delete old data from its volumes",
+  containers: (device) =>
+    `delete what a container wrote outside its volumes: ${shell`fleetctl restart ${device} DEPLOYMENT --recreate`}`,
+  logs: () => "on the device, as root: journalctl --vacuum-size=100M; du -sh /var/log/*",
+  agents: (device) => `the updater deletes old agents when it starts: ${shell`fleetctl device reboot ${device}`}`,
+};
+
+export function* machineAdvice(details: MachineDetails): Iterable<Advice> {
+  const { name } = details.device.metadata;
+  const { diskUse, freeBytes, hot, isNearlyFull, lowMem } = machineOf(details);
+  const diskSteps = (mount: string) => {
+    const [largest = "other"] = diskUse ? largestFirst(diskUse) : [];
+    if (largest !== "other") return [REMEDIES[largest](name)];
+    return [`on the device, see what uses the space: ${shell`du -xh ${mount} | sort -h | tail`}`];
+  };
+  const full = fullDisks({ freeBytes });
+  for (const mount of full) {
+    const problem = `${mount} has ${byteSize(freeBytes[mount] ?? 0)} free, below the ${
+      byteSize(INSTALL_RESERVE_BYTES)
+    } reserve`;
+    yield { code: "DiskFull", problem, steps: diskSteps(mount) };
+  }
+  if (isNearlyFull && full.length === 0) {
+    const cause = diskUse && `the largest part is ${largestFirst(diskUse)[0] ?? "other"}`;
+    const problem = `The disk is over ${DISK_NEARLY_FULL_PERCENT}% full; ${
+      cause ?? "what takes the space is not reported yet"
+    }`;
+    yield { code: "DiskNearlyFull", problem, steps: diskSteps(diskUse?.mount ?? "/var") };
+  }
+  if (lowMem) {
+    const steps = [
+      `see whether the kernel has killed a program: ${hostLogCommand(name, "kernel")}`,
+      "give each container a limits.memoryMiB",
+    ];
+    yield { code: "MemoryLow", problem: "The device stays short of memory", steps };
+  }
+  if (hot) {
+    yield {
+      code: "TooHot",
+      problem: "The processor stays too hot",
+      steps: ["have somebody check its fan, its vents and where it stands"],
+    };
+  }
+}
