@@ -136,6 +136,7 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   // The new value may be the fix, and can do no more harm here.
   if (valuesMayFix(report) && isSuspectUnstable(deployment, view)) {
     const suspect = suspectOf(deployment, entry);
+    // The device joins the round only if values broke it. A workload's failure must not count against the round.
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
     return { put: withPast(deployment, view, fixed, { suspect, wasFailing: true }) };
   }
@@ -151,7 +152,7 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   // A device that is away keeps an unstable change in its entry, so that its silence still counts against that.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
   const blame = nextBlame(deployment, view, suspectOf(deployment, entry));
-  // This needs no turn, but the values are stable only if their record is up to date, which `reliesOn` has checked.
+  // This needs no turn. `reliesOn` only makes the operator check that the record which calls the values stable is current.
   return { put: withPast(deployment, view, withValues(entry, values), blame), reliesOn: ["values", "open"] };
 }
 
@@ -179,7 +180,8 @@ function withValues(entry: EntryContent, values: DeviceValues | undefined): Stag
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
   const { entry, report } = view;
   // After a restore a generation can come twice, and an older agent's report on one would pass for that on the other.
-  const isNumberUsed = document.generation === (entry ?? report)?.generation;
+  const lastGeneration = entry?.generation ?? report?.generation;
+  const isNumberUsed = document.generation === lastGeneration;
   const generation = isNumberUsed ? document.generation + 1 : document.generation;
   const isRetry = report !== undefined && reportedVersion(report, [entry]) === document.version;
   const values = valuesWith(deployment, view, document.podmanV0);

@@ -221,9 +221,10 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   if (!progress.isSent) return progress.mustWait ? "waiting" : "due";
   const state = entryState(entry, report);
   if (state !== "pending") return state === "ready" ? "done" : "failed";
-  // A device that has just been told has not started. An offline device may have, unless its entry can be withdrawn.
-  const isBeyondRecall = device.status?.liveness !== "Online" && !(isUntaken(view) && canTakeBack(deployment, view));
-  return progress.isAnswered || isBeyondRecall ? "underWay" : "due";
+  if (progress.isAnswered) return "underWay";
+  // An online device reports when it starts. An offline device may have started, unless its entry can still be withdrawn.
+  if (device.status?.liveness === "Online") return "due";
+  return isUntaken(view) && canTakeBack(deployment, view) ? "due" : "underWay";
 }
 
 /**
@@ -242,7 +243,7 @@ function tookAt(deployment: StagedDeployment, { entry, report }: WorkloadView, p
 function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {
   const { device: { status }, entry, unknown } = view;
   // If this rollout wrote the entry, only the entry remembers the time before. A device may also have the workload from an
-  // earlier rollout, because the spec went away and came back before its turn.
+  // earlier rollout, because the spec went away and came back. Its entry then has an older generation.
   const isReached = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
   const past = (isReached ? entry?.ranWell : ranWell(deployment, view)) ?? [];
   // Unstable values have waves of their own, and must not delay the rollback of a workload.
@@ -290,6 +291,7 @@ export function canTakeBack(deployment: StagedDeployment, view: WorkloadView): b
   const { entry, report } = view;
   if (report === undefined) return entry === undefined || (isUntaken(view) && entry.ranWell.length === 0);
   const running = reportedEntry(deployment, view, report);
+  // `reportedEntry` names a suspect if the device runs values that are not stable, or not known any more.
   const isKnown = running !== undefined && running.suspect === undefined;
   return isKnown && (isStableVersion(deployment, running.version) || running.generation === entry?.generation);
 }

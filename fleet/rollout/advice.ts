@@ -80,7 +80,9 @@ export function holdAdvice(
     ],
     CanaryDeferred: [look, `fix it, ${byItself}`],
     CanarySilent: [look, `check its power and network; if they are fine, ${undo}`],
-    NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
+    NoCanaryOnline: [
+      "bring a canary online, end its hold, or label another device: fleetctl get devices -l canary=true",
+    ],
     DevicesSilent: [
       look,
       `if they were switched off or lost their network, the ${noun} continues when they return`,

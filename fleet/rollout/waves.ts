@@ -70,6 +70,7 @@ function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
       tried: [...wave.places, ...wave.spared].filter(({ target }) => target && traitOf(target, key) === trait),
     }))
   );
+  // After `proceed`, the wave no longer waits for devices that are offline.
   const isAwaited = ({ role }: Place) => role === "busy" || (role === "paused" && wave.excused === 0);
   return gaps.filter(({ tried }) => !tried.some(({ role }) => role === "passed"))
     .filter(({ tried }) => tried.length < TRIES_PER_KIND || tried.some(isAwaited));
@@ -89,7 +90,8 @@ function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
 function mayWiden(wave: Wave, facts: WaveFacts): boolean {
   if (wave.number === 1) return isOver(wave, facts) && gapsIn(wave, facts).length === 0;
   // Only the analysis judges this period, and a hold keeps the waves from advancing at all.
-  return facts.nowMs - Date.parse(wave.cohorts[0]?.passedAt ?? "") >= facts.soakMs;
+  const passedAt = wave.cohorts[0]?.passedAt;
+  return passedAt !== undefined && facts.nowMs - Date.parse(passedAt) >= facts.soakMs;
 }
 
 /** A cohort in which nothing has passed stays behind, and gets a first wave of its own. */
@@ -109,12 +111,12 @@ function widen(wave: Wave, facts: WaveFacts): Cohort[] {
  * Devices that cannot start give their places to those that can. A canary that defers its upgrade keeps its place. A device
  * that has been sent the change is *leaving*: its place is free only once the operator has withdrawn the change.
  */
-function displace(wave: Wave, facts: WaveFacts, { openedAt }: RolloutRecord): Cohort[] {
+function displace(wave: Wave, facts: WaveFacts, { phase }: RolloutRecord): Cohort[] {
   const leaving = wave.cohorts.flatMap(({ leaving = [] }) => leaving);
   const needed = wave.waiting.filter(([, { isOnline }]) => isOnline).length - Math.max(0, roomIn(wave)) -
     leaving.length;
   const canLeave = (id: string) =>
-    isIdle(facts.targets.get(id), facts) && (openedAt !== undefined || facts.targets.get(id)?.deferral === undefined);
+    isIdle(facts.targets.get(id), facts) && (phase !== "Canaries" || facts.targets.get(id)?.deferral === undefined);
   const displaced = new Set(
     wave.cohorts.flatMap(({ offered }) => offered).filter(canLeave).slice(0, Math.max(0, needed)),
   );

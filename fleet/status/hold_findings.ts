@@ -150,7 +150,9 @@ export function holdFinding(
     };
   }
   const common = { subject, since: conditionOf(resource, "Held")?.lastTransitionTime };
-  const changes = hasSucceeded(status?.rollout) ? [] : otherChangeLines(view, subject, hold.device);
+  // No change is to blame for a canary that is away or lacks something.
+  const isHarmless = ["NoCanaryOnline", "CanaryWithdrawn", "CanaryIncapable"].includes(hold.reason);
+  const changes = isHarmless || hasSucceeded(status?.rollout) ? [] : otherChangeLines(view, subject, hold.device);
   const why = [`${hold.reason}: ${hold.message}`, ...changes, ...failures];
   const remedy = remedyHint(resource, view);
   const next = (forWaiting: string) => {

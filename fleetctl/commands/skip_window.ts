@@ -58,6 +58,8 @@ async function skipWindowCommand(
     throw conflictError("skip the window of", KIND, name, "its workload has just been edited");
   });
   if (result === null) return await notFound(KIND, name, context);
-  if (hasValues) await note(terminal, "the secrets and labels that have been edited so far skip the window too");
+  if (hasValues) {
+    await note(terminal, "the secrets and labels that have been edited so far skip the window too; later edits wait");
+  }
   return await report(result.changed ? `skips its window for workload ${version}` : "unchanged (already skipped)");
 }
