@@ -8,13 +8,15 @@ import { assert } from "@std/assert";
 import type { RolloutHold } from "../../../contracts/rollout.ts";
 import { FIRST_WAVE_SIZE } from "../../../contracts/wave_limits.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
-import { type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
-import { HARMED_MIN } from "./harm_referee.ts";
+import { commandFor, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
 import type { Machine } from "./machine.ts";
+import { HARMED_MIN } from "./plain_harm.ts";
 import { PREVIEW_S, PreviewReferee } from "./preview_referee.ts";
 import type { Stage } from "./stage.ts";
 import { namesOf } from "./truth.ts";
 
+/** How long a good change may stand still while every device is there. */
+const STALL_MAX_S = 900;
 /** A wave waits for silent devices for an hour. */
 const FINISH_WITHIN_S = 5_400;
 /** How long a hold may take to end by itself before anybody considers `proceed`. */
@@ -22,8 +24,8 @@ const PATIENCE_MS = 60_000;
 
 export class Admin {
   readonly #stage: Stage;
-  /** The contents that an undo may go to: the last that surely became stable, and good ones since that may have. */
-  readonly #stable: Record<Kind, number[]> = { release: [], deployment: [] };
+  /** The good contents that have finished, oldest first, and whether so many devices ran them that they became stable. */
+  readonly #finished: { readonly kind: Kind; readonly content: number; readonly isSure: boolean }[] = [];
   #serial = 0;
   /** When everything had last finished. */
   #finishedAtMs = 0;
@@ -38,19 +40,21 @@ export class Admin {
     await this.#stage.command("apply -f -", await this.#stage.world.edited(kind, spec));
   }
 
-  async change(kind: Kind, flaw?: Flaw): Promise<void> {
+  /** @param settings Members of the spec that are not left to chance */
+  async change(kind: Kind, flaw?: Flaw, settings = {}): Promise<void> {
     const stage = this.#stage;
     const { dice, truth, world } = stage;
     const content = ++this.#serial;
     if (flaw !== undefined) world.flaws.set(content, flaw);
     world.note(`${kind} ${content} is ${flaw === undefined ? "good" : JSON.stringify(flaw)}`);
     // A device that is no target keeps its agent, so the fix for a bad release must select every device.
-    const mayNarrow = kind === "deployment" || truth.flawOf(kind) === undefined;
+    const mayNarrow = kind !== "release" || truth.flawOf(kind) === undefined;
     const manifest = await world.edited(kind, {
       ...specOf(kind, content),
       soakSeconds: dice.pick([undefined, undefined, undefined, 120]),
       maxInFlight: dice.pick([undefined, undefined, undefined, 3, 8]),
       targetSelector: dice.chance(0.2) && mayNarrow ? { matchLabels: { ring: "early" } } : {},
+      ...settings,
     });
     const { impact } = JSON.parse(await world.command("apply -f - --dry-run -o json", manifest));
     const preview = impact.rollouts.find((start: RolloutStart) => start.kind === RESOURCES[kind].kind);
@@ -62,8 +66,14 @@ export class Admin {
   }
 
   async undo(kind: Kind): Promise<void> {
+    const { isSure, stable } = this.#stableOf(kind);
+    // Without a stable version, only a fix helps.
+    if (!isSure && (await this.#stage.world.fleetctl(`${commandFor(kind, "undo")} --dry-run`)).code !== 0) {
+      await this.#stage.command(commandFor(kind, "resume"));
+      return await this.change(kind);
+    }
     await this.#steer(kind, "undo");
-    const [content = 0, stable] = [this.#stage.truth.wishes[kind]?.content, this.#stable[kind]];
+    const content = this.#stage.truth.wishes[kind]?.content ?? 0;
     assert(stable.includes(content), `undo went to ${kind} ${content}, and not to ${stable.join(" or ")}`);
   }
 
@@ -85,7 +95,7 @@ export class Admin {
   async #steer(kind: Kind, verb: "undo" | "retry" | "proceed"): Promise<string> {
     const stage = this.#stage;
     const { chronicle, truth, world } = stage;
-    const line = `${kind} ${verb} ${RESOURCES[kind].name}`;
+    const line = commandFor(kind, verb);
     const preview = await world.command(`${line} --dry-run`);
     // A dry run reads no secrets, so it cannot know who waits for one.
     const awaitsSecret = kind === "deployment" &&
@@ -109,6 +119,7 @@ export class Admin {
     const stage = this.#stage;
     const { chronicle, truth, world } = stage;
     world.note("everything must finish");
+    let movedAtMs = world.nowMs();
     for (let seconds = 0;; seconds += 15) {
       if (seconds % 120 === 0) this.#restartSilenced();
       await stage.run(15);
@@ -118,7 +129,9 @@ export class Admin {
       });
       const [first] = unfinished;
       if (first === undefined) break;
-      if (seconds >= FINISH_WITHIN_S) await this.#giveUp(first);
+      const isAnybodyAway = stage.machines.some(({ isOnline }) => !isOnline);
+      movedAtMs = isAnybodyAway ? world.nowMs() : Math.max(movedAtMs, truth.starts.at(-1)?.atMs ?? 0);
+      if (seconds >= FINISH_WITHIN_S || world.nowMs() - movedAtMs >= STALL_MAX_S * 1_000) await this.#giveUp(first);
       for (const kind of unfinished) if (this.#mayProceed(kind)) await this.#steer(kind, "proceed");
     }
     await stage.run(15);
@@ -160,8 +173,15 @@ export class Admin {
    */
   #needsPerson(kind: Kind, { device = "", reason }: RolloutHold): boolean {
     const { blame, lost, truth, withdrawn, world } = this.#stage;
-    if (reason === "DevicesSilent") return lost.size >= HARMED_MIN;
+    const staysAway = (one: Machine) => lost.has(one) || !one.hasNetwork && !truth.restless.has(one);
+    if (reason === "DevicesSilent") {
+      return this.#stage.machines.filter(staysAway).length >= HARMED_MIN && blame.mayBlame(kind);
+    }
     if (reason === "DevicesRestarting" || reason === "BrakeApplied") {
+      // A crash counts against every change that the device had taken, until somebody acts.
+      const subjects = kind === "deployment" ? [kind, "secret"] as const : [kind];
+      const crashed = this.#stage.machines.filter(({ crashes }) => crashes.some((crash) => crash.kind === kind));
+      if (crashed.length >= HARMED_MIN && subjects.some((subject) => blame.mayBlame(subject))) return true;
       const looksNew = (one: Machine) => truth.isNewlyUnhealthy(one) || one.isUnhealthy && blame.forgotten.has(one);
       return kind === "deployment" && truth.failing(kind).filter(looksNew).length >= HARMED_MIN;
     }
@@ -173,8 +193,7 @@ export class Admin {
       const lacking = able.filter((one) => truth.lacksSecret(one));
       const tried = able.filter(({ workload }) => !workload.wasFailingBeforeSecret);
       const counting = [lacking, tried].find(({ length }) => length > 0) ?? labeled;
-      const isAbsent = (one: Machine) => lost.has(one) || !one.hasNetwork && !truth.restless.has(one);
-      return counting.every((one) => isAbsent(one) || truth.failing(kind).includes(one));
+      return counting.every((one) => staysAway(one) || truth.failing(kind).includes(one));
     }
     const wasTakenAway = (id: string) => withdrawn.has(id) || !truth.wishes[kind]?.targets.has(id);
     if (reason === "WaveFailed") {
@@ -196,16 +215,38 @@ export class Admin {
     if (wish === undefined) return;
     const well = truth.takers(kind).filter((one) => one.isOnline && !truth.failing(kind).includes(one));
     const isSure = 2 * well.length > Math.min(10, wish.targets.size);
-    this.#stable[kind] = isSure ? [wish.content] : [...this.#stable[kind], wish.content];
+    this.#finished.push({ kind, content: wish.content, isSure });
   }
 
-  /** A device that joins must never be given a workload that a stable one has replaced. */
-  judgeNewcomer(id: string): void {
+  /**
+   * The contents that an undo may go to: the last that is surely stable, and good ones since that may be. A good content
+   * loses its standing by a hold, which the blame referee has judged.
+   */
+  #stableOf(kind: Kind): { stable: number[]; isSure: boolean } {
+    const finished = this.#finished.filter((one) => one.kind === kind);
+    const last = finished.findLastIndex(({ content, isSure }) => isSure && !this.#stage.chronicle.demoted.has(content));
+    return { stable: finished.slice(Math.max(0, last)).map(({ content }) => content), isSure: last >= 0 };
+  }
+
+  async chooseCanaries(): Promise<void> {
+    const { dice, machines } = this.#stage;
+    const some = namesOf(dice.some(1 + dice.below(3), machines));
+    const which = dice.pick([undefined, undefined, undefined, some, some, some, "--all"]);
+    if (which === undefined) return;
+    await this.#stage.command(`label device ${which} canary=true`);
+    await this.#stage.run(10);
+  }
+
+  /** Enrolls a device, which must never be given a workload that a stable one has replaced. */
+  async welcome(seconds: number): Promise<Machine> {
     const { truth } = this.#stage;
-    const allowed = [...this.#stable.deployment, truth.wishes.deployment?.content];
+    const newcomer = await this.#stage.join();
+    await this.#stage.run(seconds);
+    const allowed = [...this.#stableOf("deployment").stable, truth.wishes.deployment?.content];
     for (const { content, kind, machine } of truth.starts) {
-      if (machine.id !== id || kind !== "deployment") continue;
+      if (machine !== newcomer || kind !== "deployment") continue;
       assert(allowed.includes(content), `a new device was given deployment ${content}, and not one of ${allowed}`);
     }
+    return newcomer;
   }
 }

@@ -24,6 +24,8 @@ import { TickClock } from "./tick_clock.ts";
 /** An agent or a container. */
 export interface Program {
   readonly content: number;
+  /** Since when the device has run this content, with whichever secret. */
+  readonly installedAtMs: number;
   startedAtMs: number;
   restarts: number;
 }
@@ -56,7 +58,8 @@ interface Order {
   readonly content: number;
   readonly revision: number | undefined;
   readonly secretVersion: string | undefined;
-  /** Whether an earlier change had failed on the device when the order came. */
+  /** Whether the device was failing when the order came, and whether an earlier change had caused that. */
+  readonly wasFailing: boolean;
   readonly isFix: boolean;
   hasBegun: boolean;
 }
@@ -115,6 +118,11 @@ export class AgentLoop {
   /** The images that it has downloaded before a window, or is downloading. */
   get download(): DeploymentView["download"] {
     return this.statusOf("deployment")?.download;
+  }
+
+  /** Whether a deployment was failing when its last change came. */
+  wasFailingBefore(kind: Deployment): boolean {
+    return this.#orders.get(kind)?.wasFailing ?? false;
   }
 
   isRunning(kind: Deployment): boolean {
@@ -217,10 +225,11 @@ export class AgentLoop {
     if (before?.content === content && before.revision === revision && before.secretVersion === secretVersion) return;
     if (before?.content !== content) machine.changed[kind] = { fromMs: nowMs, untilMs: nowMs };
     if (before?.secretVersion !== secretVersion) this.#noteSecret(secretVersion);
-    const isFix = this.isFailing && !this.lacksImage && !machine.isUnhealthy;
+    const wasFailing = this.statusOf(kind)?.phase === "failed";
+    const isFix = wasFailing && !this.lacksImage && !machine.isUnhealthy;
     const isUnderWay = before?.content === content && before.hasBegun && this.statusOf(kind)?.phase === "progressing";
     const hasBegun = isUnderWay || machine.runs[kind]?.content === content;
-    this.#orders.set(kind, { content, revision, secretVersion, isFix, hasBegun });
+    this.#orders.set(kind, { content, revision, secretVersion, wasFailing, isFix, hasBegun });
   }
 
   #noteSecret(version: string | undefined): void {
@@ -285,5 +294,5 @@ function asOldAgentReads(entry: HeldEntry): HeldEntry {
 
 function asOldAgentReports(view: DeploymentView): DeploymentView {
   const containers = view.containers.map(({ name, state }) => ({ name, state }));
-  return defined({ ...view, version: undefined, revision: undefined, containers });
+  return defined({ ...view, healthy: undefined, version: undefined, revision: undefined, containers });
 }

@@ -1,34 +1,35 @@
 /**
  * The promise that the right change is blamed: `fleetctl status` neither wakes anybody over a good release, workload or
- * secret, nor tells them to undo it.
+ * secret, nor tells them to undo it, unless trouble has followed it that nothing visible explains.
  *
  * @module
  */
 import { assert } from "@std/assert";
-import { RESTARTS_IN_A_ROW_MIN } from "../../../fleet/devices/vitals.ts";
-import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
-import { SOON_AFTER_MS } from "../../../fleet/rollout/target.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
-import { contentIn, isTypo, KINDS, type Subject } from "./changes.ts";
-import { findingsOn, HARMED_MIN, statusOf } from "./harm_referee.ts";
+import { commandFor, isTypo, KINDS, type Subject } from "./changes.ts";
 import type { Machine } from "./machine.ts";
-import { RESTLESS_PERIOD_S, type Trouble, type Truth } from "./truth.ts";
-import { TICK_S, type World } from "./world.ts";
+import { HARMED_MIN } from "./plain_harm.ts";
+import { findingsOn } from "./report_referee.ts";
+import type { Outage, Trouble, Truth } from "./truth.ts";
+import { type Status, TICK_S, type World } from "./world.ts";
 
 /** Enough for a heartbeat, for an operator that lags, and for its successor. */
 const CLEARED_WITHIN_MS = 90_000;
+const HOUR_MS = 3_600_000;
+/** So many reboots look like an agent that keeps crashing. */
+const REBOOTS_LIKE_CRASHES = 4;
 
 export class BlameReferee {
   /** The subjects whose present change succeeded long ago. Later trouble is never their fault. */
   readonly final = new Set<Subject>();
-  readonly #world: World;
-  readonly #truth: Truth;
-  /** The last moment at which each subject was bad, or some device still suffered from an earlier change of it. */
-  readonly #guiltyUntilMs: Partial<Record<Subject, number>> = {};
   /** The devices that were offline or failing at a restore, which has lost their last changes and their earlier health. */
   readonly forgotten = new Set<Machine>();
-  /** The deployment's last selector that selected no device, and when the wait for its removal ends. */
-  #removal = { selector: "", untilMs: -Infinity };
+  readonly #world: World;
+  readonly #truth: Truth;
+  /** The last moment at which each subject's present change was bad. */
+  readonly #guiltyUntilMs: Partial<Record<Subject, number>> = {};
+  /** The devices that have ever been sent a mistyped secret. */
+  readonly #mistyped = new Set<Machine>();
 
   constructor(world: World, truth: Truth) {
     this.#world = world;
@@ -45,95 +46,119 @@ export class BlameReferee {
   observe(): void {
     const { machines, secrets } = this.#world;
     const nowMs = this.#world.nowMs();
-    for (const kind of KINDS) {
-      const isFelt = machines.values().some((machine) => machine.flawOf(machine.runs[kind]?.content));
-      if (isFelt || this.#truth.flawOf(kind)) this.#guiltyUntilMs[kind] = nowMs;
-    }
-    const { selector = "", targets } = this.#truth.wishes.deployment ?? {};
-    if (targets?.size === 0) this.#removal = { selector, untilMs: nowMs + REMOVAL_DELAY_MS };
-    else if (selector !== this.#removal.selector) this.#removal.untilMs = Math.min(this.#removal.untilMs, nowMs);
-    const isMistyped = secrets.values().some(isTypo) || machines.values().some(({ secret }) => isTypo(secret));
-    if (isMistyped) this.#guiltyUntilMs.secret = nowMs;
+    for (const kind of KINDS) if (this.#truth.flawOf(kind)) this.#guiltyUntilMs[kind] = nowMs;
+    const mistyped = [...machines.values()].filter(({ secret }) => isTypo(secret));
+    for (const machine of mistyped) this.#mistyped.add(machine);
+    if (mistyped.length > 0 || secrets.values().some(isTypo)) this.#guiltyUntilMs.secret = nowMs;
   }
 
-  async judge(): Promise<void> {
+  judge({ findings }: Status): void {
     const sinceMs = this.#world.nowMs() - CLEARED_WITHIN_MS;
     if (this.#truth.unattendedUntilMs > sinceMs) return;
-    const { findings } = await statusOf(this.#world);
-    for (const kind of KINDS) {
-      for (const finding of findingsOn(kind, findings).filter(isBlame)) {
-        // This one is about the selector. Once that has selected no device, the removal waits even if one is labeled.
-        if (finding.code === "RemovalPending" && this.#removal.untilMs > sinceMs) continue;
-        const subject = kind === "deployment" && /secret/.test(finding.what + finding.command) ? "secret" : kind;
-        // A finding may be about an earlier release or workload, which it names.
-        const name = finding.what.split(" ")[1] ?? "";
-        const named = kind === "release" ? contentIn(name) : this.#truth.workloads.get(name);
-        const namesBadChange = named !== undefined && this.#world.flaws.has(named);
-        const isGuilty = namesBadChange || (this.#guiltyUntilMs[subject] ?? 0) >= sinceMs;
+    for (const finding of findings) {
+      for (const subject of this.#blamedBy(finding)) {
         assert(
-          isGuilty || this.#looksGuilty(subject, sinceMs),
+          (this.#guiltyUntilMs[subject] ?? 0) >= sinceMs || this.mayBlame(subject),
           `status blames a good ${subject} with ${finding.code}: ${finding.why[0]}\n${JSON.stringify(finding)}`,
         );
       }
     }
   }
 
-  /** Trouble belongs to the latest change on a device, so nobody can tell some good changes from bad ones. */
-  #looksGuilty(subject: Subject, sinceMs: number): boolean {
+  /** What a finding offers for undo, in whichever words, or wakes somebody over. */
+  #blamedBy(finding: Finding): Subject[] {
+    const { code, command, next, urgent, what } = finding;
+    const advice = urgent ? `${command} ${next}` : command;
+    const blamed: Subject[] = KINDS.filter((kind) => advice.includes(commandFor(kind, "undo")));
+    if (advice.includes("secret undo")) blamed.push("secret");
+    if (!urgent || !code.endsWith("Dying")) return blamed;
+    // It may be about an earlier content, and is right if that one was bad.
+    const [named] = [...this.#truth.names].find(([, name]) => what.includes(name)) ?? [];
+    if (named !== undefined && this.#world.flaws.has(named)) return blamed;
+    const kinds = KINDS.filter((kind) => findingsOn(kind, [finding]).length > 0);
+    return [...blamed, ...what.includes("secret") ? ["secret" as const] : kinds];
+  }
+
+  /** Whether three devices have got into trouble after a good change, and nothing shows that it is innocent. */
+  mayBlame(subject: Subject): boolean {
     if (this.final.has(subject)) return false;
-    const recent = this.#truth.troubles.filter(({ untilMs = Infinity }) => untilMs >= sinceMs);
-    const own = recent.filter(({ machine, suspects, symptom }) =>
-      this.forgotten.has(machine) && machine.changed[subject] !== undefined ||
-      suspects.includes(subject) && (symptom !== "deployment" || !this.#wasBroken(machine))
+    const sinceMs = this.#world.nowMs() - CLEARED_WITHIN_MS;
+    const troubles = this.#truth.troubles.filter((trouble) =>
+      ((trouble.untilMs ?? Infinity) >= sinceMs || isCrash(trouble)) && this.#follows(trouble, subject)
     );
-    const silences = own.filter(({ suspects, symptom }) => symptom === "silence" && suspects.includes(subject));
-    const isAsBefore = silences.every((trouble) => this.#isHabit(trouble));
-    const explained = isAsBefore ? silences : this.#duringOutage(subject, silences);
-    const counted = own.filter((trouble) => !explained.includes(trouble));
+    const unexplained = Map.groupBy(troubles, ({ cause }) => cause).values()
+      .filter((alike) => !this.#isExplained(alike, subject)).flatMap((alike) => alike.map(({ machine }) => machine));
     // An agent restarts with its machine, whatever makes that reboot.
-    const rebooting = this.#world.machines.values()
-      .filter((machine) => subject === "release" && bootsAfterRelease(machine) >= RESTARTS_IN_A_ROW_MIN);
-    return new Set([...counted.map(({ machine }) => machine), ...rebooting]).size >= HARMED_MIN;
+    const rebooting = this.#world.machines.values().filter((one) => subject === "release" && rebootsOften(one));
+    return new Set([...unexplained, ...rebooting]).size >= HARMED_MIN;
   }
 
-  /** A restless device that stays away for longer than it did before has other trouble. */
-  #isHabit({ fromMs, machine, untilMs = this.#world.nowMs() }: Trouble): boolean {
-    return this.#truth.restless.has(machine) && untilMs - fromMs <= (RESTLESS_PERIOD_S / 2 + TICK_S) * 1_000;
+  /** Whether the trouble began after the device took the subject's present change, and is of a kind that it could cause. */
+  #follows({ fromMs, machine, symptom }: Trouble, subject: Subject): boolean {
+    const [changed, kind] = [machine.changed[subject], subject === "secret" ? "deployment" : subject];
+    if (changed === undefined) return false;
+    if (this.forgotten.has(machine)) return true;
+    const isPresent = subject === "secret" || changed.fromMs >= (this.#truth.wishes[kind]?.sinceMs ?? Infinity);
+    // A change is sent a tick before the device reads it.
+    if (!isPresent || fromMs < changed.fromMs - TICK_S * 1_000) return false;
+    if (symptom === "silence") return fromMs - changed.untilMs <= HOUR_MS;
+    const wasBroken = machine.isUnhealthy ? !this.#truth.isNewlyUnhealthy(machine) : !machine.canDownload;
+    return symptom === kind && (kind === "release" || !wasBroken);
   }
 
-  #wasBroken(machine: Machine): boolean {
-    return machine.isUnhealthy ? !this.#truth.isNewlyUnhealthy(machine) : !machine.canDownload;
+  /** @param troubles They all have one cause */
+  #isExplained(troubles: readonly Trouble[], subject: Subject): boolean {
+    const [cause, machines] = [troubles[0]?.cause, [...this.#world.machines.values()]];
+    const victims = new Set(troubles.map(({ machine }) => machine));
+    const areEnough = ({ length }: readonly Machine[]) => length >= Math.max(HARMED_MIN, victims.size);
+    const witnesses = machines.filter((machine) => !victims.has(machine) && this.#runsWell(machine, subject));
+    switch (cause) {
+      case undefined:
+      case "mishap":
+      case subject:
+        return false;
+      case "usualHours":
+        return true;
+      case "blackout":
+        return machines.filter((one) => !victims.has(one) && this.#isMissed(one, cause)).length >= HARMED_MIN;
+      case "darkSite": {
+        const sites = new Set(victims.values().map(({ traits }) => traits.site));
+        const isPlain = machines.every((one) => !sites.has(one.traits.site) || this.#isMissed(one, cause));
+        return sites.size === 1 && victims.size >= HARMED_MIN && isPlain && areEnough(witnesses);
+      }
+      default:
+        return areEnough(witnesses.filter((machine) => !this.#wasSentBad(machine, cause)));
+    }
   }
 
-  /** The silences that an outage explains: devices without the change fell silent as much, as noticeably, and no earlier. */
-  #duringOutage(subject: Subject, silences: readonly Trouble[]): readonly Trouble[] {
-    const truth = this.#truth;
-    const kind = subject === "secret" ? "deployment" : subject;
-    const targets = truth.targets(kind);
-    const takers = subject === "secret"
-      ? targets.filter((machine) => !truth.lacksSecret(machine))
-      : truth.startedSince(kind, 0).filter((machine) => !machine.failedToDownload(kind));
-    // A device may have fallen silent after an earlier content, and then cannot explain its own silence.
-    const suffering = silences.map(({ machine }) => machine);
-    const baseline = targets.filter((machine) => !takers.includes(machine) && !suffering.includes(machine));
-    const moments = new Set(silences.map(({ fromMs }) => fromMs));
-    const hit = truth.troubles.filter(({ fromMs, machine, symptom, untilMs }) =>
-      baseline.includes(machine) && !machine.pace.isMetered &&
-      symptom === "silence" && untilMs === undefined && moments.has(fromMs)
-    );
-    const isOutage = hit.length >= HARMED_MIN && hit.length * takers.length >= silences.length * baseline.length;
-    const endMs = Math.max(...hit.map(({ fromMs }) => fromMs));
-    return isOutage ? silences.filter(({ fromMs }) => fromMs <= endMs) : [];
+  /** A metered device at rest is missed only much later, so it shows nobody that there is an outage. */
+  #isMissed(machine: Machine, outage: Outage): boolean {
+    return this.#truth.ongoing(machine, "silence")?.cause === outage && machine.pace.intervalMs === undefined;
+  }
+
+  /** Whether a device has had the subject's change for so long that an operator knows how well it runs. */
+  #runsWell(machine: Machine, subject: Subject): boolean {
+    const [truth, kind] = [this.#truth, subject === "secret" ? "deployment" : subject];
+    const forMs = (truth.wishes[kind]?.soakS ?? 0) * 1_000 + CLEARED_WITHIN_MS;
+    const sinceMs = Math.max(machine.contact.sinceMs, machine.changed[subject]?.untilMs ?? Infinity);
+    if (!truth.targets(kind).includes(machine) || this.#world.nowMs() - sinceMs < forMs) return false;
+    return truth.runsWell(machine, kind, 0) && (subject !== "secret" || !truth.lacksSecret(machine));
+  }
+
+  #wasSentBad(machine: Machine, subject: Subject): boolean {
+    if (subject === "secret") return this.#mistyped.has(machine);
+    const { flaws } = this.#world;
+    return this.#truth.starts.some((one) => one.machine === machine && one.kind === subject && flaws.has(one.content));
   }
 }
 
-function bootsAfterRelease({ bootedAtMs, changed }: Machine): number {
+/** A crash counts even after the container has recovered. */
+function isCrash({ fromMs, machine, symptom }: Trouble): boolean {
+  return machine.crashes.some(({ atMs, kind }) => kind === symptom && atMs <= fromMs);
+}
+
+function rebootsOften({ bootedAtMs, changed }: Machine): boolean {
   const releasedAtMs = changed.release?.untilMs ?? Infinity;
-  return bootedAtMs.filter((atMs) => atMs >= releasedAtMs && atMs - releasedAtMs <= SOON_AFTER_MS).length;
-}
-
-/** `ReleaseFailing` and `DeploymentFailing` say that devices cannot take a change, which is urgent whatever the cause. */
-function isBlame({ code, command, next, urgent }: Finding): boolean {
-  if (/ undo /.test(command)) return true;
-  return urgent && (!code.endsWith("Failing") || / undo /.test(next) && !next.includes("if the change is at fault"));
+  return bootedAtMs.filter((atMs) => atMs >= releasedAtMs && atMs - releasedAtMs <= HOUR_MS).length >=
+    REBOOTS_LIKE_CRASHES;
 }

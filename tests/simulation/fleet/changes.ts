@@ -6,7 +6,8 @@
  */
 import { sha256Hex } from "../../../contracts/digest.ts";
 
-export const DEPLOYMENTS = ["deployment"] as const;
+/** Only the first has a secret, and fails its health check on an unhealthy device. */
+export const DEPLOYMENTS = ["deployment", "neighbour"] as const;
 export type Deployment = (typeof DEPLOYMENTS)[number];
 export const KINDS = ["release", ...DEPLOYMENTS] as const;
 export type Kind = (typeof KINDS)[number];
@@ -15,10 +16,11 @@ export type Kind = (typeof KINDS)[number];
 export const SUBJECTS = [...KINDS, "secret"] as const;
 export type Subject = (typeof SUBJECTS)[number];
 
-/** The fleet has one resource of each kind. */
+/** The fleet has one release and two deployments. */
 export const RESOURCES = {
-  release: { kind: "AgentRelease", name: "agent" },
-  deployment: { kind: "FleetDeployment", name: "web" },
+  release: { kind: "AgentRelease", noun: "release", name: "agent" },
+  deployment: { kind: "FleetDeployment", noun: "deployment", name: "web" },
+  neighbour: { kind: "FleetDeployment", noun: "deployment", name: "cache" },
 } as const;
 
 export const BUILDS = [
@@ -48,7 +50,10 @@ export interface Traits {
 export interface Flaw {
   /** It cannot be downloaded, exits before it is ready, keeps crashing, or takes the device off the network. */
   readonly symptom: "unavailable" | "neverStarts" | "crashes" | "silences";
-  /** How long it runs before it crashes or silences the device, counted from each start. */
+  /**
+   * How long it runs before it crashes or silences the device, counted from each start. After three minutes, the agent
+   * calls a container that has crashed ready again.
+   */
   readonly afterS: number;
   /** The devices that it harms. Default all */
   readonly only?: Partial<Build> & Pick<Traits, "site" | "model">;
@@ -61,6 +66,9 @@ export function harms({ only = {}, spares = [] }: Flaw, { id, traits }: { id: st
   return !spares.includes(id) && Object.entries(only).every(([name, value]) => facts[name] === value);
 }
 
+/** Such as `deployment undo web`. */
+export const commandFor = (kind: Kind, verb: string) => `${RESOURCES[kind].noun} ${verb} ${RESOURCES[kind].name}`;
+
 /** A mistyped secret keeps a container from starting. */
 export const isTypo = (secret: string | undefined) => secret?.startsWith("typo") ?? false;
 
@@ -69,15 +77,18 @@ export const binaryOf = (content: number, { arch, form }: Build) => sha256Hex(`$
 
 /** The number in a version or an image. */
 export function contentIn(text: string): number {
-  return Number(/(?:^1\.|app:)(\d+)/.exec(text)?.[1]);
+  return Number(/(?:^1\.|app:|cache:)(\d+)/.exec(text)?.[1]);
 }
 
-export function deploymentOfImage(_image: string): Deployment {
-  return "deployment";
+export function deploymentOfImage(image: string): Deployment {
+  return image.includes("/cache:") ? "neighbour" : "deployment";
 }
 
 /** The members of a spec that hold its content. */
 export function specOf(kind: Kind, content: number) {
+  if (kind === "neighbour") {
+    return { podmanV0: { containers: [{ name: "cache", image: `registry.example/cache:${content}` }] } };
+  }
   if (kind === "deployment") {
     const container = {
       name: "app",

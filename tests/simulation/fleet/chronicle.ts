@@ -15,6 +15,10 @@ export class Chronicle {
   /** The rollouts as their statuses show them. */
   readonly rollouts: Partial<Record<Kind, RolloutStatus | undefined>> = {};
   readonly heldSinceMs: Partial<Record<Kind, number>> = {};
+  /** Whether `fleetctl wait` would take the present spec for ready. */
+  readonly isReady: Partial<Record<Kind, boolean>> = {};
+  /** The contents that were stable, and have lost that standing during their observation. */
+  readonly demoted = new Set<number | undefined>();
   readonly #world: World;
   readonly #truth: Truth;
   readonly #entries = new Map<Kind, unknown>();
@@ -37,9 +41,15 @@ export class Chronicle {
       const entry = this.#world.broker.stream(BUCKETS.resources)?.newest(key);
       if (entry === this.#entries.get(kind)) continue;
       this.#entries.set(kind, entry);
-      const { status } = await this.#world.resource(kind) ?? {};
+      const { metadata, status } = await this.#world.resource(kind) ?? {};
+      const isCurrent = status?.observedGeneration === metadata?.generation;
+      this.isReady[kind] = isCurrent &&
+        !!status?.conditions?.some((one) => one.type === "Ready" && one.status === "True");
       const [before, rollout] = [this.rollouts[kind], status?.rollout];
       this.rollouts[kind] = rollout;
+      const isDemoted = before?.phase === "Observing" && rollout?.phase === "Waves" &&
+        before.startedAt === rollout.startedAt;
+      if (isDemoted) this.demoted.add(this.#truth.wishes[kind]?.content);
       this.#notePhase(kind, rollout, status !== undefined && "valueChange" in status);
       hasHoldBegun = this.#noteHold(kind, before?.hold, rollout?.hold) || hasHoldBegun;
     }
@@ -52,8 +62,8 @@ export class Chronicle {
     for (const { content, kind, machine } of starts.slice(this.#starts)) {
       events.push([`take ${kind} ${content}`, machine]);
     }
-    for (const { machine, suspects, symptom } of troubles.slice(this.#troubles)) {
-      events.push([`${symptom === "silence" ? "silent" : `${symptom} fails`} after [${suspects}]`, machine]);
+    for (const { cause, machine, symptom } of troubles.slice(this.#troubles)) {
+      events.push([`${symptom === "silence" ? "silent" : `${symptom} fails`} (${cause})`, machine]);
     }
     [this.#starts, this.#troubles] = [starts.length, troubles.length];
     for (const machine of this.#world.machines.values()) {

@@ -5,7 +5,6 @@
  */
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUILDS, specOf } from "./changes.ts";
-import { statusOf } from "./harm_referee.ts";
 import { GROUP } from "./truth.ts";
 import { World } from "./world.ts";
 
@@ -77,7 +76,7 @@ Deno.test("devices that are set up and then shipped raise no alarm over an old w
   await shop.run(120);
   for (const machine of parcels) machine.hasNetwork = false;
   await shop.run(300);
-  assertEquals((await statusOf(shop)).findings.filter(({ command }) => command.includes("undo")), []);
+  assertEquals((await shop.status()).findings.filter(({ command }) => command.includes("undo")), []);
   const newcomer = await shop.enroll();
   await shop.run(60);
   assertEquals(newcomer.runs.deployment?.content, 2);

@@ -67,6 +67,7 @@ export class Machine {
   readonly failedAtMs: Partial<Record<Kind, number>> = {};
   /** How its last upgrade failed, until the next one begins. */
   upgradeFailure: { readonly content: number; readonly reason: string } | undefined;
+  readonly crashes: { readonly kind: Kind; readonly content: number; readonly atMs: number }[] = [];
   readonly bootedAtMs: number[] = [];
   readonly workload: AgentLoop;
   readonly #world: Surroundings;
@@ -101,7 +102,11 @@ export class Machine {
   }
 
   get isSilenced(): boolean {
-    return this.#isDue("release", "silences") || this.#isDue("deployment", "silences");
+    return this.silencedBy !== undefined;
+  }
+
+  get silencedBy(): Kind | undefined {
+    return KINDS.find((kind) => this.#isDue(kind, "silences"));
   }
 
   get isRebooting(): boolean {
@@ -113,11 +118,13 @@ export class Machine {
   }
 
   isBusyWith(kind: Kind): boolean {
-    return kind === "release" ? this.#upgrade !== undefined : this.workload.isPulling;
+    return kind === "release" ? this.#upgrade !== undefined : this.workload.statusOf(kind)?.phase === "progressing";
   }
 
-  failedToDownload(kind: Kind): boolean {
-    return kind === "release" ? this.upgradeFailure?.reason === "FetchStatus" : this.workload.lacksImage;
+  /** Whether its last upgrade has failed or its agent crashes, or whether it reports a deployment as failed. */
+  isFailing(kind: Kind): boolean {
+    if (kind !== "release") return this.workload.statusOf(kind)?.phase === "failed";
+    return this.upgradeFailure !== undefined || this.runs.release.restarts > 0;
   }
 
   /** The updater never resumes an upgrade that it finds unfinished when it starts. */
@@ -172,16 +179,23 @@ export class Machine {
 
   #isDue(kind: Kind, symptom: Flaw["symptom"]): boolean {
     const program = this.runs[kind];
-    const flaw = this.flawOf(program?.content);
-    return flaw?.symptom === symptom && this.#world.nowMs() - (program?.startedAtMs ?? 0) >= flaw.afterS * 1_000;
+    if (program === undefined) return false;
+    const flaw = this.flawOf(program.content);
+    return flaw?.symptom === symptom && this.#world.nowMs() - program.startedAtMs >= flaw.afterS * 1_000;
   }
 
-  #started(content: number): Program {
-    return { content, startedAtMs: this.#world.nowMs(), restarts: 0 };
+  #started(content: number, before?: Program): Program {
+    const nowMs = this.#world.nowMs();
+    return {
+      content,
+      installedAtMs: before?.content === content ? before.installedAtMs : nowMs,
+      startedAtMs: nowMs,
+      restarts: 0,
+    };
   }
 
   run(kind: Kind, content: number): void {
-    this.runs[kind] = this.#started(content);
+    this.runs[kind] = this.#started(content, this.runs[kind]);
     this.harmedSinceMs[kind] = undefined;
   }
 
@@ -193,6 +207,7 @@ export class Machine {
       if (program === undefined || !crashes || kind !== "release" && !this.workload.isRunning(kind)) continue;
       program.startedAtMs = this.#world.nowMs();
       program.restarts++;
+      this.crashes.push({ kind, content: program.content, atMs: this.#world.nowMs() });
       this.failedAtMs[kind] = this.#world.nowMs();
       if (kind === "release") this.#announce();
       else this.workload.crash(kind);
@@ -286,7 +301,14 @@ export class Machine {
     const atMs = this.#world.nowMs();
     const untilMs = atMs + this.traits.installS * 1_000;
     this.changed[kind] = { fromMs: atMs, untilMs };
-    this.#world.onStart({ machine: this, kind, content, revision, atMs, wasFailing: this.workload.isFailing });
+    this.#world.onStart({
+      machine: this,
+      kind,
+      content,
+      revision,
+      atMs,
+      wasFailing: kind === "release" ? this.runs.release.restarts > 0 : this.workload.wasFailingBefore(kind),
+    });
     return untilMs;
   }
 

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import type { Finding } from "../../../fleet/status/finding.ts";
-import { BUILDS, type Kind, KINDS, specOf } from "./changes.ts";
+import { BUILDS, type Kind, specOf } from "./changes.ts";
 import { QUIET_MS } from "./pace.ts";
 import { World } from "./world.ts";
 
@@ -40,7 +40,7 @@ async function findingsOf(world: World): Promise<string[]> {
   return JSON.parse((await world.fleetctl("status -o json")).out).findings.map(({ code }: Finding) => code);
 }
 
-for (const kind of KINDS) {
+for (const kind of ["release", "deployment"] as const) {
   Deno.test(`a ${kind} goes on without a quiet canary that turns out to be gone`, async () => {
     await using world = await quietFleet("c1 c2 d1");
     switchOff(world, "c2");

@@ -6,6 +6,7 @@
  */
 import { assert } from "@std/assert";
 import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
+import type { Deployment } from "./changes.ts";
 import type { Machine } from "./machine.ts";
 import type { Truth } from "./truth.ts";
 
@@ -14,24 +15,26 @@ const REMOVED_WITHIN_MS = 60_000;
 
 export class PlacementReferee {
   readonly #truth: Truth;
+  readonly #kind: Deployment;
   /** Since when each device has run a container that it should not have, although it could have been told. */
   readonly #strayingSinceMs = new Map<Machine, number>();
   readonly #hasContainer = new Set<Machine>();
   #content: number | undefined;
   #retainedUntilMs = 0;
 
-  constructor(truth: Truth) {
+  constructor(truth: Truth, kind: Deployment) {
+    this.#kind = kind;
     this.#truth = truth;
   }
 
   /** Call it after each tick. */
   judge(machine: Machine, nowMs: number): void {
     const { onHold, unattendedUntilMs, wishes } = this.#truth;
-    const { content, targets } = wishes.deployment ?? {};
+    const { content, targets } = wishes[this.#kind] ?? {};
     if (content !== this.#content) this.#retainedUntilMs = targets?.size === 0 ? nowMs + REMOVAL_DELAY_MS : 0;
     this.#content = content;
-    const isTarget = wishes.deployment?.targets.has(machine.id) ?? false;
-    const hasContainer = machine.runs.deployment !== undefined;
+    const isTarget = targets?.has(machine.id) ?? false;
+    const hasContainer = machine.runs[this.#kind] !== undefined;
     if (!isTarget) this.#hasContainer.delete(machine);
     else if (hasContainer && !this.#strayingSinceMs.has(machine)) this.#hasContainer.add(machine);
     else if (!hasContainer) assert(!this.#hasContainer.has(machine), `${machine.id} has lost its container`);

@@ -83,7 +83,7 @@ export class Podman extends FakeEngine {
     for (const { health, id, phase } of this.all) {
       const isSick = this.#hardware.isUnhealthy && this.#describe(id).kind === "deployment";
       const result = isSick ? "unhealthy" : "healthy";
-      if (phase === "running" && health !== result) this.alter(id, { health: result });
+      if (phase === "running" && health !== null && health !== result) this.alter(id, { health: result });
     }
   }
 

@@ -7,7 +7,7 @@
 import { assert } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
-import { type Kind, KINDS } from "./changes.ts";
+import { DEPLOYMENTS, type Kind, KINDS } from "./changes.ts";
 import { namesOf, type Truth } from "./truth.ts";
 import type { World } from "./world.ts";
 
@@ -32,7 +32,9 @@ export class PreviewReferee {
     this.#kind = kind;
     this.#sinceMs = world.nowMs();
     this.#orders = this.#presentOrders();
-    this.#wasBusy = world.machines.values().some((machine) => machine.isBusyWith(kind));
+    // An agent pulls one image at a time, so one deployment delays the other.
+    const rivals = kind === "release" ? [kind] : DEPLOYMENTS;
+    this.#wasBusy = world.machines.values().some((machine) => rivals.some((rival) => machine.isBusyWith(rival)));
     this.#wasQuiet = !this.#wasBusy && this.#isEverybodyThere();
   }
 

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { BUILDS, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
+import { BUILDS, type Flaw, type Kind, RESOURCES, specOf } from "./changes.ts";
 import { TICK_S, World } from "./world.ts";
 
 const SOAKS_S = [0, undefined, 600];
@@ -34,6 +34,7 @@ async function newFleet(devices: number): Promise<World> {
   }
   for (let seconds = 0; seconds < 30; seconds += TICK_S) await world.tick();
   await world.startOperator();
+  await world.setSecret("--group edge", "first");
   return world;
 }
 
@@ -71,7 +72,7 @@ function print(line: string): void {
 }
 
 const [devices = "10000", only, rows] = Deno.args;
-for (const kind of KINDS.filter((kind) => kind === (only ?? kind))) {
+for (const kind of (["release", "deployment"] as const).filter((kind) => kind === (only ?? kind))) {
   print(`\n| A ${kind} that | ${SOAKS_S.map((soakS) => `soakSeconds: ${soakS ?? "default"}`).join(" | ")} |`);
   let world: World | undefined;
   for (const [title, flaw] of CHANGES.filter((_, index) => rows?.includes(String(index + 1)) ?? true)) {

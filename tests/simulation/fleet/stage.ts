@@ -5,7 +5,7 @@
  * @module
  */
 import { BlameReferee } from "./blame_referee.ts";
-import { BUILDS, type Traits } from "./changes.ts";
+import { BUILDS, DEPLOYMENTS, KINDS, SUBJECTS, type Traits } from "./changes.ts";
 import { Chronicle } from "./chronicle.ts";
 import type { Dice } from "./dice.ts";
 import type { OperatorFaults } from "./faulty_operator.ts";
@@ -13,15 +13,16 @@ import { HarmReferee } from "./harm_referee.ts";
 import { judgeLiveness } from "./liveness_referee.ts";
 import type { Machine } from "./machine.ts";
 import { PlacementReferee } from "./placement_referee.ts";
-import { namesOf, RESTLESS_PERIOD_S, Truth } from "./truth.ts";
-import { type Manifest, TICK_S, World } from "./world.ts";
+import { ReportReferee } from "./report_referee.ts";
+import { namesOf, type Outage, RESTLESS_PERIOD_S, Truth } from "./truth.ts";
+import { type Manifest, type Status, TICK_S, World } from "./world.ts";
 
 export const SITES = ["dock", "mall", "mill", "town"];
 /** The first is the most common. */
 export const MODELS = ["m1", "m1", "m2"];
 
 export class Stage {
-  readonly world = new World(100);
+  readonly world = new World(200);
   readonly truth = new Truth(this.world);
   readonly harm = new HarmReferee(this.world, this.truth);
   readonly blame = new BlameReferee(this.world, this.truth);
@@ -35,7 +36,8 @@ export class Stage {
   operators = 1;
   /** What ends each disturbance, and when. */
   endings: { readonly atMs: number; readonly end: () => unknown }[] = [];
-  readonly #placement = new PlacementReferee(this.truth);
+  readonly report = new ReportReferee(this.world, this.truth, this.chronicle);
+  readonly #placements = DEPLOYMENTS.map((kind) => new PlacementReferee(this.truth, kind));
   /** For each device, how many outages keep it off the network. */
   readonly #outages = new Map<Machine, number>();
   readonly #away = new Set<Machine>();
@@ -76,17 +78,42 @@ export class Stage {
   }
 
   /** Takes devices off the network. @returns what brings them back */
-  cutOff(machines: readonly Machine[]): () => void {
+  cutOff(machines: readonly Machine[], outage: Outage = "mishap"): () => void {
     const count = (by: number) => {
       this.world.note(`${by > 0 ? "offline" : "online"}: ${namesOf(machines)}`);
-      this.truth.outageUntilMs = this.world.nowMs();
       for (const machine of machines) {
         this.#outages.set(machine, (this.#outages.get(machine) ?? 0) + by);
         this.#connect(machine);
       }
     };
+    for (const machine of machines) if (machine.hasNetwork) this.truth.outages.set(machine, outage);
     count(1);
     return () => count(-1);
+  }
+
+  /** Takes every device of a site off the network. @returns what brings them back */
+  darken(site: string): () => void {
+    return this.cutOff(this.machines.filter(({ traits }) => traits.site === site), "darkSite");
+  }
+
+  setHealth(machines: readonly Machine[], isHealthy: boolean): void {
+    this.world.note(`${isHealthy ? "healthy" : "unhealthy"}: ${namesOf(machines)}`);
+    for (const machine of machines) machine.isUnhealthy = !isHealthy;
+  }
+
+  /** Lets so much time pass that every finished rollout is final. */
+  async age(hours: number): Promise<void> {
+    await this.skip(hours);
+    await this.run(15);
+    for (const subject of SUBJECTS) this.blame.final.add(subject);
+  }
+
+  /** Judges what `fleetctl status` says now. */
+  async judgeStatus(): Promise<Status> {
+    const status = await this.world.status();
+    this.blame.judge(status);
+    await this.report.judgeStatus(status);
+    return status;
   }
 
   after(seconds: number, end: () => unknown): void {
@@ -127,11 +154,16 @@ export class Stage {
     this.blame.observe();
     const hasHoldBegun = await this.chronicle.update();
     this.harm.judge();
-    for (const machine of world.machines.values()) this.#placement.judge(machine, world.nowMs());
+    this.report.judgeReady();
+    for (const placement of this.#placements) {
+      for (const machine of world.machines.values()) placement.judge(machine, world.nowMs());
+    }
     if (this.operators === 0) return;
     if (isEvery(120)) await judgeLiveness(world, this.truth.watchedSinceMs);
-    const isTroubled = this.truth.troubles.some(({ untilMs }) => untilMs === undefined);
-    if (hasHoldBegun || isTroubled && isEvery(120)) await this.blame.judge();
+    if (!hasHoldBegun && !isEvery(120)) return;
+    const isTroubled = this.truth.troubles.some(({ untilMs }) => untilMs === undefined) ||
+      KINDS.some((kind) => this.truth.flawOf(kind));
+    if (hasHoldBegun || isTroubled) await this.judgeStatus();
   }
 
   #faults(): OperatorFaults {
@@ -148,6 +180,7 @@ export class Stage {
     const { restless } = this.truth;
     for (const [index, machine] of [...restless].entries()) {
       const turn = (this.world.nowMs() / 1_000 / RESTLESS_PERIOD_S + index / restless.size) % 1;
+      if (machine.hasNetwork) this.truth.outages.set(machine, "mishap");
       if (turn < 0.5) this.#away.add(machine);
       else this.#away.delete(machine);
       this.#connect(machine);

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { isTypo, type Kind, RESOURCES } from "./changes.ts";
+import { commandFor, isTypo, type Kind } from "./changes.ts";
 import { SITES, type Stage } from "./stage.ts";
 import { GROUP } from "./truth.ts";
 import { type Backup, TICK_S } from "./world.ts";
@@ -42,7 +42,6 @@ export class Storm {
   #disturbances(kind: Kind): Record<string, () => unknown> {
     const stage = this.#stage;
     const { dice, machines, truth, world } = stage;
-    const { name } = RESOURCES[kind];
     const one = dice.pick(machines);
     const forAWhile = (end: () => unknown) => stage.after(dice.pick([20, 60, 200]), end);
     const withdraw = (line: string) => {
@@ -55,11 +54,9 @@ export class Storm {
     };
     return {
       offline: () => forAWhile(stage.cutOff(dice.some(3, machines))),
-      outage: () => forAWhile(stage.cutOff(dice.some(dice.pick([machines.length / 2, machines.length]), machines))),
-      siteOutage: () => {
-        const site = dice.pick(SITES);
-        forAWhile(stage.cutOff(machines.filter(({ traits }) => traits.site === site)));
-      },
+      outage: () => forAWhile(stage.cutOff(dice.some(machines.length / 2, machines))),
+      blackout: () => forAWhile(stage.cutOff(machines, "blackout")),
+      darkSite: () => forAWhile(stage.darken(dice.pick(SITES))),
       theft: () => {
         if (stage.lost.size > 0 || machines.length <= 10) return;
         const stolen = dice.some(dice.pick([1, 3]), truth.takers(kind));
@@ -101,8 +98,8 @@ export class Storm {
       },
       join: () => stage.join(),
       pause: async () => {
-        await stage.command(`${kind} pause ${name}`);
-        forAWhile(() => stage.command(`${kind} resume ${name}`));
+        await stage.command(commandFor(kind, "pause"));
+        forAWhile(() => stage.command(commandFor(kind, "resume")));
       },
       rotate: () => setSecret(dice.pick([GROUP, `--device ${one.id}`]), `value-${++this.#serial}`),
       typo: async () => {
@@ -113,7 +110,7 @@ export class Storm {
       },
       retry: () => {
         stage.blame.final.delete(kind);
-        return stage.command(`${kind} retry ${name}`);
+        return stage.command(commandFor(kind, "retry"));
       },
       task: () => stage.command(`task run run-${++this.#serial} --group edge -l ring=early --deadline 10m --yes`),
       backUp: () => {

@@ -1,18 +1,20 @@
 /**
- * One random life of a fleet. Somebody changes its release, its workload or its secret, perhaps badly, while all kinds of
- * things happen. Then a bad change is taken back or fixed, and everything must finish.
+ * One random life of a fleet. Somebody changes its release, its workloads or its secret, perhaps badly, while all kinds of
+ * things happen. Then a bad change is taken back or fixed, and everything must finish. Some seeds tell one of the
+ * episodes of `episodes.ts` instead.
  *
  * A seed picks only a few of the circumstances, which keeps its story short.
  *
  * @module
  */
-import { assert } from "@std/assert";
 import { defined } from "../../../contracts/defined.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
 import { Admin } from "./admin.ts";
-import { BUILDS, type Flaw, isTypo, type Kind, KINDS, RESOURCES, type Subject } from "./changes.ts";
+import { BUILDS, commandFor, type Flaw, isTypo, type Kind, KINDS, RESOURCES, type Subject } from "./changes.ts";
 import { Dice } from "./dice.ts";
+import { EPISODES } from "./episodes.ts";
 import type { Machine } from "./machine.ts";
+import { isPlainlyBad, noticedWithinS } from "./plain_harm.ts";
 import { MODELS, SITES, Stage } from "./stage.ts";
 import { Storm } from "./storm.ts";
 import { GROUP, namesOf, RESTLESS_PERIOD_S } from "./truth.ts";
@@ -33,6 +35,8 @@ const PLOTS: readonly (readonly Subject[])[] = [
   ["deployment", "secret"],
   ["release", "deployment"],
   ["deployment", "release"],
+  ["deployment", "neighbour"],
+  ["neighbour", "deployment"],
 ];
 
 /** What is wrong with the fleet before any change. */
@@ -79,14 +83,18 @@ class Story {
   }
 
   async tell(): Promise<void> {
-    await this.#setUp();
-    if (this.#dice.chance(0.12)) return await this.#liveForMonths();
-    const circumstance = this.#dice.pick(CIRCUMSTANCES);
-    // Trouble that begins while the first contents are still under observation rightly costs them their standing.
-    const isTrouble = ["unhealthy", "night", "restless", "metered"].includes(circumstance);
-    if (this.#dice.chance(0.5) || isTrouble) await this.#age(24);
+    const [stage, dice] = [this.#stage, this.#dice];
+    const episode = dice.pick(EPISODES);
+    const kind = episode?.kind ?? dice.pick(this.#kinds);
+    await this.#setUp(episode?.fleet ?? dice.pick(FLEETS), episode === undefined ? this.#kinds : [kind]);
+    if (dice.chance(0.5)) await stage.age(24);
+    if (episode !== undefined) {
+      stage.world.note(`episode: ${episode.tell.name}`);
+      return await episode.tell({ stage, admin: this.#admin, kind });
+    }
+    const circumstance = dice.pick(CIRCUMSTANCES);
     const morning = await this.#bringAbout(circumstance);
-    await this.#chooseCanaries();
+    await this.#admin.chooseCanaries();
     await this.#round();
     if (morning === undefined) return;
     await this.#stage.skip(10);
@@ -94,25 +102,18 @@ class Story {
     await this.#admin.finish();
   }
 
-  async #setUp(): Promise<void> {
+  async #setUp(fleet: readonly number[], kinds: readonly Kind[]): Promise<void> {
     const [stage, dice] = [this.#stage, this.#dice];
     const oldShare = dice.pick([0, 0, 0.3]);
-    for (const [index, size] of dice.pick(FLEETS).entries()) {
+    for (const [index, size] of fleet.entries()) {
       for (let count = 0; count < size; count++) await stage.enroll(BUILDS[index], oldShare);
     }
     stage.world.note(`fleet: ${namesOf(stage.machines)}`);
     await stage.world.run(35);
     await stage.world.setSecret(GROUP, "first");
     // A resource that does not change is there to be blamed.
-    for (const kind of dice.chance(0.15) ? KINDS : this.#kinds) await this.#admin.install(kind);
+    for (const kind of dice.chance(0.15) ? KINDS : kinds) await this.#admin.install(kind);
     await this.#admin.finish();
-  }
-
-  /** Lets so much time pass that every finished rollout is final. */
-  async #age(hours: number): Promise<void> {
-    await this.#stage.skip(hours);
-    await this.#stage.run(15);
-    for (const subject of [...KINDS, "secret"] as const) this.#stage.blame.final.add(subject);
   }
 
   /** @returns what opens a shop that has closed for the night */
@@ -130,10 +131,10 @@ class Story {
       case "firewall":
         return void this.#cutFromRegistry(shop);
       case "unhealthy":
-        this.#setHealth(dice.pick([few, shop]), false);
+        stage.setHealth(dice.pick([few, shop]), false);
         return void await stage.run(30);
       case "night": {
-        const morning = stage.cutOff(shop);
+        const morning = stage.darken(site);
         await stage.run(dice.pick([5, 150]));
         return morning;
       }
@@ -153,11 +154,6 @@ class Story {
     for (const machine of machines) machine.canDownload = false;
   }
 
-  #setHealth(machines: readonly Machine[], isHealthy: boolean): void {
-    this.#stage.world.note(`${isHealthy ? "healthy" : "unhealthy"}: ${namesOf(machines)}`);
-    for (const machine of machines) machine.isUnhealthy = !isHealthy;
-  }
-
   /** Metered devices fall quiet, and some are switched off unnoticed. */
   async #rest(): Promise<void> {
     const [stage, dice] = [this.#stage, this.#dice];
@@ -169,18 +165,9 @@ class Story {
     if (dice.chance(0.5)) stage.after(300, stage.cutOff(metered.slice(0, 4)));
   }
 
-  async #chooseCanaries(): Promise<void> {
-    const [stage, dice] = [this.#stage, this.#dice];
-    const some = namesOf(dice.some(1 + dice.below(3), stage.machines));
-    const which = dice.pick([undefined, undefined, undefined, some, some, some, "--all"]);
-    if (which === undefined) return;
-    await stage.command(`label device ${which} canary=true`);
-    await stage.run(10);
-  }
-
   async #round(): Promise<void> {
     const [stage, dice, admin] = [this.#stage, this.#dice, this.#admin];
-    const { harm, truth, world } = stage;
+    const { report, truth, world } = stage;
     const storm = dice.chance(0.65) ? new Storm(stage) : undefined;
     const badShare = this.#subjects.length === 1 ? 0.65 : 0.45;
     for (const [index, subject] of this.#subjects.entries()) {
@@ -200,10 +187,10 @@ class Story {
     } else {
       await stage.run(Math.max(90, ...bad.map((kind) => this.#aftermathS(kind))));
       // Latecomers must not get what is known to be bad.
-      await this.#welcome(30);
-      await stage.blame.judge();
+      await admin.welcome(30);
+      await stage.judgeStatus();
     }
-    for (const kind of bad) await harm.judgeStatus(kind);
+    for (const kind of bad) await report.judgeFailure(kind);
     if (isMistyped) await this.#correctSecret();
     for (const kind of bad) await this.#mend(kind);
     await admin.finish();
@@ -214,9 +201,9 @@ class Story {
     const [stage, dice] = [this.#stage, this.#dice];
     const site = dice.pick(SITES);
     await stage.run(dice.pick([0, 45, 120]));
-    const morning = stage.cutOff(stage.machines.filter(({ traits }) => traits.site === site));
+    const morning = stage.darken(site);
     await stage.run(270);
-    await stage.blame.judge();
+    await stage.judgeStatus();
     await stage.skip(10);
     await stage.run(150);
     morning();
@@ -227,7 +214,9 @@ class Story {
     const symptom = dice.pick(
       ["unavailable", "neverStarts", "neverStarts", "crashes", "crashes", "silences", "silences"] as const,
     );
-    const afterS = symptom === "crashes" || symptom === "silences" ? dice.pick([10, 25, 40, 90]) : 0;
+    // An agent must crash four times to be noticed, which would make the slowest crash a long story.
+    const lateS = kind === "release" && symptom === "crashes" ? 240 : dice.pick([240, 240, 900]);
+    const afterS = symptom === "crashes" || symptom === "silences" ? dice.pick([10, 25, 40, 90, lateS]) : 0;
     const { arch, form } = dice.pick(this.#stage.machines).traits.build;
     const only = dice.pick([
       undefined,
@@ -246,22 +235,18 @@ class Story {
 
   /** Long enough for canaries to pass, for the first wave to install, and for the harm to be noticed. */
   #aftermathS(kind: Kind): number {
-    const { harm, truth } = this.#stage;
-    const { afterS = 0, only, spares } = truth.flawOf(kind) ?? {};
-    const canariesS = truth.canaries.size > 0 && (only ?? spares) ? 120 : 0;
-    return canariesS + (afterS === 0 ? 120 : 45 + afterS + harm.noticedWithinS(kind));
-  }
-
-  async #welcome(seconds: number): Promise<Machine> {
-    const machine = await this.#stage.join();
-    await this.#stage.run(seconds);
-    this.#admin.judgeNewcomer(machine.id);
-    return machine;
+    const { truth } = this.#stage;
+    const flaw = truth.flawOf(kind);
+    if (flaw === undefined) return 0;
+    const canariesS = truth.canaries.size > 0 && (flaw.only ?? flaw.spares) ? 120 : 0;
+    // By then a container that has crashed once looks well again.
+    const recoveryS = flaw.symptom === "crashes" && flaw.afterS > 180 ? 300 : 0;
+    return canariesS + recoveryS + (flaw.afterS === 0 ? 120 : 45 + flaw.afterS + noticedWithinS(kind, flaw));
   }
 
   async #correctSecret(): Promise<void> {
-    const { harm, world } = this.#stage;
-    await harm.judgeTypoStatus();
+    const { report, world } = this.#stage;
+    await report.judgeTypo();
     if (this.#dice.chance(0.25)) await this.#admin.retry("deployment");
     await world.setSecret(GROUP, this.#dice.pick(["first", "right"]));
   }
@@ -276,45 +261,21 @@ class Story {
       world.flaws.delete(truth.wishes[kind]?.content ?? 0);
       return await admin.retry(kind);
     }
+    if (isPlainlyBad(world, truth, kind) && truth.flawOf(kind)?.symptom === "crashes" && dice.chance(0.3)) {
+      // The undo of a failed fix must not return to the version that crashed.
+      await admin.change(kind, { symptom: "neverStarts", afterS: 0 }, { targetSelector: {} });
+      await stage.run(60);
+      return await admin.undo(kind);
+    }
     if (dice.chance(0.3)) {
-      if (kind === "deployment" && dice.chance(0.3)) {
+      if (kind !== "release" && dice.chance(0.3)) {
         await stage.command(`delete deployment ${name} --yes`);
         await stage.run(90);
       }
       return await admin.change(kind);
     }
     if (dice.chance(0.3)) await admin.retry(kind);
-    if (dice.chance(0.3)) await stage.command(`${kind} pause ${name}`);
+    if (dice.chance(0.3)) await stage.command(commandFor(kind, "pause"));
     await admin.undo(kind);
-  }
-
-  /** Nothing that happens months after a good change may cost it its standing. */
-  async #liveForMonths(): Promise<void> {
-    const [stage, dice, admin] = [this.#stage, this.#dice, this.#admin];
-    const { machines, truth } = stage;
-    const kind = dice.pick(this.#kinds);
-    await admin.change(kind);
-    await admin.finish();
-    await this.#age(24 * dice.pick([1, 30, 180]));
-    const few = dice.some(Math.min(4, machines.length - 1), machines);
-    const shipped: Machine[] = [];
-    const trouble = dice.pick(["unhealthy", "dark", "shipped"]);
-    if (trouble === "shipped") {
-      while (shipped.length < 3) shipped.push(await stage.join());
-      await stage.run(dice.pick([60, 180]));
-    }
-    if (trouble === "unhealthy") this.#setHealth(few, false);
-    const reconnect = trouble === "unhealthy" ? undefined : stage.cutOff(trouble === "dark" ? few : shipped);
-    await stage.run(trouble === "unhealthy" ? 100 : 270);
-    await stage.blame.judge();
-    const newcomer = await this.#welcome(60);
-    const isServed = newcomer.changed.deployment !== undefined || !truth.wishes.deployment?.targets.has(newcomer.id);
-    assert(isServed, "a new device gets no workload, although one has long been stable");
-    await admin.change(kind, { symptom: "neverStarts", afterS: 0 });
-    await stage.run(60);
-    this.#setHealth(few, true);
-    reconnect?.();
-    await admin.undo(kind);
-    await admin.finish();
   }
 }

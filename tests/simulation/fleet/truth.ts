@@ -6,9 +6,9 @@
  */
 import type { Device } from "../../../contracts/device_resource.ts";
 import { deploymentChange } from "../../../fleet/deployments/rollout.ts";
-import { contentIn, type Kind, KINDS, type Subject, SUBJECTS } from "./changes.ts";
+import { contentIn, isTypo, type Kind, KINDS, RESOURCES, type Subject, versionOf } from "./changes.ts";
 import type { Machine, Start } from "./machine.ts";
-import { TICK_S, type World } from "./world.ts";
+import type { World } from "./world.ts";
 
 /** The scope of the secret that every device uses, unless it has its own. */
 export const GROUP = "--group edge";
@@ -16,23 +16,29 @@ export const GROUP = "--group edge";
 export const RESTLESS_PERIOD_S = 400;
 /** The soak lasts at least this long without a setting. */
 const DEFAULT_SOAK_S = { release: 45, deployment: 90 };
-const HOUR_MS = 3_600_000;
 
 export interface Wish {
   readonly content: number;
+  /** When somebody last asked for this content in place of another. */
+  readonly sinceMs: number;
   readonly revision: number;
+  readonly revisedAtMs: number;
   readonly soakS: number;
-  /** The labels that it selects, as text. */
-  readonly selector: string;
   readonly targets: ReadonlySet<string>;
 }
+
+/**
+ * Why devices are off the network: a whole site is dark, shops are closed at the same hours as the day before, the whole
+ * fleet has lost NATS, or anything else.
+ */
+export type Outage = "darkSite" | "usualHours" | "blackout" | "mishap";
 
 /** A time in which a device was silent, or its agent or container failed. */
 export interface Trouble {
   readonly machine: Machine;
   readonly symptom: Kind | "silence";
-  /** The latest change on the device when it began, within an hour. Several, if they were under way together. */
-  readonly suspects: readonly Subject[];
+  /** What really caused it. A failure that no change has caused is a mishap. */
+  cause: Subject | Outage;
   readonly fromMs: number;
   untilMs?: number;
 }
@@ -41,8 +47,8 @@ export class Truth {
   readonly starts: Start[] = [];
   readonly troubles: Trouble[] = [];
   wishes: Partial<Record<Kind, Wish>> = {};
-  /** The content of every workload so far, by the digest that findings name it with. */
-  readonly workloads = new Map<string, number>();
+  /** What findings call each content so far: its version, or the digest of its workload. */
+  readonly names = new Map<number, string>();
   /** The devices that a person has put on hold. */
   onHold: ReadonlySet<string> = new Set();
   canaries: ReadonlySet<string> = new Set();
@@ -50,8 +56,9 @@ export class Truth {
   readonly restless = new Set<Machine>();
   /** The last moment at which no operator ran. */
   unattendedUntilMs = 0;
-  /** The last moment of an outage, which hides what a change does to devices. */
-  outageUntilMs = 0;
+  /** Why each device last went off the network. */
+  readonly outages = new Map<Machine, Outage>();
+  restoredAtMs = 0;
   /** Since when one operator has run, and NATS has kept the heartbeats. */
   watchedSinceMs = 0;
   releaseRetriedAtMs = 0;
@@ -70,46 +77,69 @@ export class Truth {
       new Set(devices.filter(matches).map(({ metadata }) => metadata.name));
     this.onHold = idsOf(({ spec }) => spec.hold !== undefined && spec.retired === undefined);
     this.canaries = idsOf(({ metadata }) => metadata.labels?.canary === "true");
+    const before = this.wishes;
     this.wishes = {};
     for (const kind of KINDS) {
       const resource = await this.#world.resource(kind);
       if (resource === null) continue;
       const { spec } = resource;
       const selected = Object.entries(spec.targetSelector.matchLabels ?? {});
+      const content = contentIn("version" in spec ? spec.version : spec.podmanV0.containers[0]?.image ?? "");
+      const { revision = 1 } = spec;
       this.wishes[kind] = {
-        content: contentIn("version" in spec ? spec.version : spec.podmanV0.containers[0]?.image ?? ""),
-        revision: spec.revision ?? 1,
-        soakS: spec.soakSeconds ?? DEFAULT_SOAK_S[kind],
-        selector: selected.join(" "),
+        content,
+        sinceMs: before[kind]?.content === content ? before[kind].sinceMs : this.#world.nowMs(),
+        revision,
+        revisedAtMs: before[kind]?.revision === revision ? before[kind].revisedAtMs : this.#world.nowMs(),
+        soakS: spec.soakSeconds ?? DEFAULT_SOAK_S[RESOURCES[kind].noun],
         targets: idsOf(({ metadata: { labels = {} }, spec: { groups = [], retired } }) =>
           groups.includes("edge") && !retired && selected.every(([key, value]) => labels[key] === value)
         ),
       };
-      if (resource.kind === "FleetDeployment") {
-        this.workloads.set(deploymentChange(resource).content, this.wishes[kind].content);
-      }
+      this.names.set(
+        content,
+        resource.kind === "AgentRelease" ? versionOf(content) : deploymentChange(resource).content,
+      );
     }
   }
 
   /** Call it after each tick. */
   observe(): void {
     for (const machine of this.#world.machines.values()) {
-      this.#follow(machine, "silence", !machine.hasNetwork || machine.isSilenced);
-      this.#follow(machine, "release", machine.runs.release.restarts > 0);
-      this.#follow(machine, "deployment", machine.workload.isFailing);
+      const outage = machine.hasNetwork ? undefined : this.outages.get(machine) ?? "mishap";
+      this.#follow(machine, "silence", machine.silencedBy ?? outage);
+      for (const kind of KINDS) this.#follow(machine, kind, this.#causeOfFailure(machine, kind));
     }
   }
 
-  #follow(machine: Machine, symptom: Trouble["symptom"], isTroubled: boolean): void {
-    const ongoing = this.#ongoing.get(machine) ?? {};
-    const trouble = ongoing[symptom];
-    if (isTroubled === (trouble !== undefined)) return;
+  #causeOfFailure(machine: Machine, kind: Kind): Trouble["cause"] | undefined {
+    if (!machine.isFailing(kind)) return undefined;
+    const tried = this.starts.findLast((one) => one.machine === machine && one.kind === kind);
+    if (machine.flawOf(tried?.content) ?? machine.flawOf(machine.runs[kind]?.content)) return kind;
+    return kind === "deployment" && isTypo(machine.secret) ? "secret" : "mishap";
+  }
+
+  /** @param cause Undefined while all is well */
+  #follow(machine: Machine, symptom: Trouble["symptom"], cause: Trouble["cause"] | undefined): void {
+    const trouble = this.#ongoing.get(machine)?.[symptom];
+    if ((cause === undefined) === (trouble === undefined)) return;
     const nowMs = this.#world.nowMs();
     if (trouble !== undefined) trouble.untilMs = nowMs;
-    const suspects = symptom === "silence" ? silenceSuspects(machine, nowMs) : latestChanges(machine, nowMs);
-    const next = isTroubled ? { machine, symptom, suspects, fromMs: nowMs } : undefined;
+    const next = cause && { machine, symptom, cause, fromMs: nowMs };
     if (next !== undefined) this.troubles.push(next);
-    this.#ongoing.set(machine, { ...ongoing, [symptom]: next });
+    this.#ongoing.set(machine, { ...this.#ongoing.get(machine), [symptom]: next });
+  }
+
+  ongoing(machine: Machine, symptom: Trouble["symptom"]): Trouble | undefined {
+    return this.#ongoing.get(machine)?.[symptom];
+  }
+
+  /** Whether a device has run the present content for so long, and is online and well. */
+  runsWell(machine: Machine, kind: Kind, forMs: number): boolean {
+    const program = machine.runs[kind];
+    if (program === undefined || program.content !== this.wishes[kind]?.content) return false;
+    const isWell = machine.isOnline && !machine.isFailing(kind) && program.restarts === 0;
+    return isWell && this.#world.nowMs() - program.installedAtMs >= forMs;
   }
 
   /** The targets that are not on hold. */
@@ -125,11 +155,7 @@ export class Truth {
 
   /** Those of them on which a change has gone wrong, and still is. */
   failing(kind: Kind): Machine[] {
-    return this.targets(kind).filter((machine) =>
-      kind === "deployment"
-        ? machine.workload.isFailing
-        : machine.upgradeFailure !== undefined || machine.runs.release.restarts > 0
-    );
+    return this.targets(kind).filter((machine) => machine.isFailing(kind));
   }
 
   flawOf(kind: Kind) {
@@ -163,28 +189,12 @@ export class Truth {
       if (kind === "deployment") {
         return !machine.isUnhealthy && (isBehind || machine.workload.isFailing || this.lacksSecret(machine));
       }
+      if (kind === "neighbour") return isBehind || machine.isFailing(kind);
       const failure = machine.upgradeFailure;
       const isRetried = this.releaseRetriedAtMs > (machine.failedAtMs.release ?? 0);
       return isBehind && (isRetried || failure?.reason !== "Interrupted" || failure.content !== content);
     });
   }
-}
-
-function latestChanges({ changed, upgradeFailure }: Machine, nowMs: number): Subject[] {
-  // A release that is still being downloaded, or has been rolled back, has overtaken no other change.
-  const isInstalled = upgradeFailure === undefined && (changed.release?.untilMs ?? 0) < nowMs;
-  const overtaking = Object.values(changed).filter((one) => one !== changed.release || isInstalled);
-  // A change is sent a tick before the device reads it.
-  const sentAtMs = overtaking.map(({ fromMs }) => fromMs - TICK_S * 1_000);
-  const lastBeganMs = Math.max(nowMs - HOUR_MS, ...sentAtMs);
-  return SUBJECTS.filter((subject) => (changed[subject]?.untilMs ?? 0) >= lastBeganMs);
-}
-
-/** A device that cannot download its workload reports no change of its containers, so none has overtaken its release. */
-function silenceSuspects(machine: Machine, nowMs: number): Subject[] {
-  const latest = latestChanges(machine, nowMs);
-  const isReleaseSuspect = machine.workload.lacksImage && (machine.changed.release?.untilMs ?? 0) >= nowMs - HOUR_MS;
-  return SUBJECTS.filter((subject) => latest.includes(subject) || (subject === "release" && isReleaseSuspect));
 }
 
 export function namesOf(machines: Iterable<Machine>): string {

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUILDS, specOf } from "./changes.ts";
 import type { Machine } from "./machine.ts";
 import type { Stage } from "./stage.ts";
@@ -14,7 +14,20 @@ import { TICK_S } from "./world.ts";
 
 const ZONES = ["Europe/Berlin", "America/New_York"];
 const EVES = ["2026-10-24T14:00:00Z", "2026-10-31T14:00:00Z", "2027-03-13T14:00:00Z", "2027-03-27T14:00:00Z"];
-const PLOTS = ["good", "slow", "cutOff", "restore", "bad", "undo", "hotfix", "secret", "dark"] as const;
+const PLOTS = [
+  "good",
+  "slow",
+  "cutOff",
+  "restore",
+  "bad",
+  "undo",
+  "hotfix",
+  "secret",
+  "dark",
+  "blip",
+  "canariesOff",
+  "secretHotfix",
+] as const;
 /** From a minute before the window to two minutes after it. */
 const NIGHT_S = 13 * 60;
 /** Of both zones together: canaries, waves and a missed window may each take a night. */
@@ -41,14 +54,17 @@ class WindowStory {
     world.note(`plot: ${plot}`);
     await this.#setUp();
     if (plot === "bad") world.flaws.set(2, { symptom: dice.pick(["neverStarts", "crashes"]), afterS: 10 });
-    if (plot === "secret") await world.setSecret(GROUP, "second");
+    const isSecret = plot === "secret" || plot === "secretHotfix";
+    if (plot === "canariesOff") return await this.#missCanary();
+    if (isSecret) await world.setSecret(GROUP, "second");
     else await this.#apply(2);
     await this.#run(60);
     await this.#referee.judgeCalm();
     const downloaded = stage.machines.filter(({ workload }) => workload.download?.state === "done");
-    assert(plot === "secret" || downloaded.length > 0, "no device downloads before its window");
-    if (plot === "hotfix") {
-      this.#referee.exempt.add(2);
+    assert(isSecret || downloaded.length > 0, "no device downloads before its window");
+    if (plot === "blip") await this.#blip();
+    if (plot === "hotfix" || plot === "secretHotfix") {
+      this.#referee.exempt.add(isSecret ? 1 : 2);
       await stage.command("deployment skip-window web");
       await this.#run(600);
       return assertEquals(namesOf(stage.truth.laggards("deployment")), "");
@@ -61,6 +77,11 @@ class WindowStory {
       await this.#run(240);
       return assertEquals(namesOf(stage.truth.laggards("deployment")), "");
     }
+    await this.#finish();
+  }
+
+  async #finish(): Promise<void> {
+    const stage = this.#stage;
     for (let windows = 1; stage.truth.laggards("deployment").length > 0; windows++) {
       assert(windows < WINDOWS_MAX, `a good change never reaches ${namesOf(stage.truth.laggards("deployment"))}`);
       await this.#night(false);
@@ -102,11 +123,45 @@ class WindowStory {
     await this.#stage.command("apply -f -", manifest);
   }
 
+  /** Ill health that no change has caused must not bring the waiting change by day. */
+  async #blip(): Promise<void> {
+    const stage = this.#stage;
+    const sick = stage.dice.some(stage.dice.pick([1, 4]), stage.machines);
+    stage.setHealth(sick, false);
+    await this.#run(120);
+    stage.setHealth(sick, true);
+    await this.#run(90);
+  }
+
+  /** The only canary is switched off during its window, so nothing can change, and every command must say why. */
+  async #missCanary(): Promise<void> {
+    const stage = this.#stage;
+    const { dice, truth, world } = stage;
+    const canary = dice.pick(stage.machines);
+    await stage.command("label device --all canary-");
+    await stage.command(`label device ${canary.id} canary=true`);
+    await this.#apply(2);
+    await this.#run(60);
+    const morning = stage.cutOff([canary]);
+    await this.#run(150);
+    await stage.skip((nextOpeningMs(canary, world.nowMs()) - world.nowMs() - 95_000) / 3_600_000);
+    await this.#run(NIGHT_S);
+    await stage.skip(3);
+    morning();
+    await this.#run(90);
+    assertEquals(namesOf(truth.takers("deployment")), "", "devices go before their canary");
+    for (const line of ["status", "deployment status web", "wait deployment web --for condition=Ready --timeout 0"]) {
+      const { err, out } = await world.fleetctl(line);
+      assertMatch(out + err, /canar/i, `${line} does not say that the rollout waits for its canary\n${out}${err}`);
+    }
+    await this.#finish();
+  }
+
   /** The fix reaches the devices that have failed at once, although the canaries may have to wait. */
   async #fix(): Promise<void> {
-    const { harm, truth } = this.#stage;
+    const { report, truth } = this.#stage;
     if (truth.failing("deployment").length === 0) await this.#night(false);
-    await harm.judgeStatus("deployment");
+    await report.judgeFailure("deployment");
     assert(truth.failing("deployment").length > 0, "the bad change has reached no device");
     await this.#apply(3);
     await this.#run(300);

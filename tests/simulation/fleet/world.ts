@@ -10,6 +10,7 @@ import { HEARTBEAT_INTERVAL_MS, LOST_AFTER_MS, STALE_AFTER_MS } from "../../../c
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { deviceSecretKey } from "../../../contracts/secrets.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import type { Finding } from "../../../fleet/status/finding.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { BusEntry } from "../../../lib/bus/port.ts";
 import { isFollowed } from "../../../lib/bus/republish.ts";
@@ -30,6 +31,11 @@ const BOUNDS = { heartbeatIntervalMs: HEARTBEAT_INTERVAL_MS, staleAfterMs: STALE
 const NO_MAIL = new Map<string, Uint8Array>();
 
 export type Backup = ReadonlyMap<BucketName, readonly BusEntry[]>;
+
+export interface Status {
+  readonly findings: readonly Finding[];
+  readonly text: string;
+}
 
 export interface Manifest {
   readonly kind: string;
@@ -154,6 +160,12 @@ export class World implements Surroundings, AsyncDisposable {
     });
   }
 
+  /** What `fleetctl status` says. */
+  async status(): Promise<Status> {
+    const { out } = await this.fleetctl("status -o json");
+    return { findings: JSON.parse(out).findings, text: out.replaceAll(/\s+/g, " ") };
+  }
+
   /** Runs a command that must succeed. @returns its output */
   async command(line: string, input: readonly Manifest[] = []): Promise<string> {
     const { code, out, err } = await this.fleetctl(line, input);
@@ -246,6 +258,6 @@ export class World implements Surroundings, AsyncDisposable {
 function abridged(spec: object | undefined): string {
   return JSON.stringify(
     spec,
-    (key, value) => ["artifacts", "allowedGroups", "secrets"].includes(key) ? undefined : value,
+    (key, value) => ["artifacts", "allowedGroups", "healthCheck", "secrets"].includes(key) ? undefined : value,
   );
 }
