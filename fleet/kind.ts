@@ -105,6 +105,7 @@ export const LAST_ERROR_COLUMN: Column<{ readonly status?: { readonly lastError?
 
 export const LABELS_COLUMN: Column<Resource> = {
   title: "LABELS",
+  cuttable: true,
   cell: ({ metadata }) => joined(labelPairs(metadata.labels), ","),
 };
 
@@ -118,7 +119,7 @@ export function placementColumns<R>(ruleOf: (resource: R) => PlacementRule): Col
 }
 
 export function ageColumn(nowMs: number): Column<Resource> {
-  return { title: "AGE", cell: ({ metadata }) => ageOf(metadata.creationTimestamp, nowMs) };
+  return { title: "AGE", optional: 9, cell: ({ metadata }) => ageOf(metadata.creationTimestamp, nowMs) };
 }
 
 export function metadataFields(metadata: StoredMetadata, nowMs: number): Field[] {
@@ -153,7 +154,7 @@ export function conditionsSection(conditions: readonly Condition[] | undefined, 
     { title: "STATUS", cell: ({ status }) => status },
     { title: "REASON", cell: ({ reason }) => reason },
     { title: "SINCE", cell: ({ lastTransitionTime }) => ageOf(lastTransitionTime, nowMs) },
-    { title: "MESSAGE", cell: ({ message }) => message },
+    { title: "MESSAGE", cuttable: true, cell: ({ message }) => message },
   ]);
   return section("Conditions", table);
 }
@@ -189,11 +190,11 @@ export function phaseTone(phase: AgentUpgradeStatus["phase"] | SystemUpgradeStat
   return phase === "failed" || phase === "rollback-failed" || phase === "rolling-back" ? "bad" : "busy";
 }
 
-/** Several problems of one rollout often have the same remedy. Only the first of them offers its retry or undo. */
+/** Several problems of one rollout often have the same remedy. Only the first of them offers it. */
 export function withoutRepeats(advice: readonly Advice[]): Advice[] {
   const offered = new Set<string>();
   const isNew = (step: string) => {
-    const verb = /: fleetctl (?:release|deployment) (retry|undo) /.exec(step)?.[1];
+    const verb = /: fleetctl (?:(?:release|deployment) (?=retry|undo)|(?=describe device))(\w+)/.exec(step)?.[1];
     if (verb === undefined) return true;
     if (offered.has(verb)) return false;
     offered.add(verb);

@@ -39,6 +39,7 @@ import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
 import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
 import { addKubectlHabits, addStatusHints, refuseMisplacedVersion } from "./kubectl_habits.ts";
 import { indentedLines } from "./render/description.ts";
+import { sayAside } from "./render/terminal.ts";
 import { CommandRunner, type FleetctlWorld } from "./runner.ts";
 import { withoutDestructiveSuggestions } from "./suggestions.ts";
 
@@ -104,7 +105,7 @@ export async function runFleetctl(argv: readonly string[], world: FleetctlWorld)
     if (!isFleetError(error)) throw error;
     if (error.code === "E_OUTPUT_CLOSED") return EXIT.outputClosed;
     const { message, hints, exitCode } = explainError(error, runner.settings);
-    await world.terminal.err(`fleetctl: ${printable(message)}\n${indentedLines(hints.map(printable))}`);
+    await sayAside(world.terminal, `fleetctl: ${printable(message)}\n${indentedLines(hints.map(printable))}`);
     return exitCode;
   }
 }

@@ -5,14 +5,14 @@
  */
 import type { Column } from "../../fleet/display/blocks.ts";
 import { renderTable } from "../../fleetctl/render/table.ts";
-import type { Paint } from "../../fleetctl/render/terminal.ts";
+import { type Paint, plainPaint } from "../../fleetctl/render/terminal.ts";
 import type { DeviceRow } from "./device_news.ts";
 
 const COLUMNS: readonly Column<DeviceRow>[] = [
   { title: "DEVICE", cell: ({ device }) => device },
   { title: "AGENT", cell: ({ agent }) => agent },
   { title: "PHASE", cell: ({ phase, tone }) => ({ text: phase, tone }) },
-  { title: "ACTIVITY", cuttable: true, cell: ({ happens }) => happens },
+  { title: "ACTIVITY", cell: ({ happens }) => happens },
 ];
 
 /** A phase has up to 15 letters; the column is not to move when one changes. */
@@ -33,11 +33,12 @@ export interface FrameContent {
  * @param paint Colours
  */
 export function frameLines({ rows, activity }: FrameContent, width: number, paint: Paint): string[] {
-  const table = rows.length === 0 ? [] : renderTable(
-    COLUMNS,
-    rows.map((row) => ({ ...row, phase: row.phase.padEnd(PHASE_WIDTH_CHARS) })),
-    { width: width - 2, paint },
-  ).trimEnd().split("\n");
+  const padded = rows.map((row) => ({ ...row, phase: row.phase.padEnd(PHASE_WIDTH_CHARS) }));
+  // A frame is drawn over the one before, so its rows are cut off and never wrap.
+  const room = width - 2 - renderTable(COLUMNS, padded, { width: null, paint: plainPaint }).indexOf("ACTIVITY");
+  const cut = (text: string) => text.length <= room ? text : `${text.slice(0, Math.max(0, room - 1))}…`;
+  const shown = padded.map((row) => ({ ...row, happens: cut(row.happens) }));
+  const table = rows.length === 0 ? [] : renderTable(COLUMNS, shown, { width: null, paint }).trimEnd().split("\n");
   const waiting = activity === "" ? "" : paint(`  ${activity}`.slice(0, width), "faint");
   return ["", ...table.map((line) => `  ${line}`), waiting];
 }

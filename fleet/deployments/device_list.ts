@@ -60,7 +60,7 @@ export function isCountedAs({ state, unhealthy }: Target, phase: string): boolea
 export function deploymentDeviceColumns<T extends Target>(liveness: Column<T>[], nowMs: number): Column<T>[] {
   return [
     ...liveness,
-    { title: "COUNTED", cell: ({ state }) => deploymentPhaseCell(state) },
+    { title: "COUNTED", optional: 1, cell: ({ state }) => deploymentPhaseCell(state) },
     ...deploymentStatusColumns<T>(nowMs, ({ state }) => state === "pending"),
   ];
 }

@@ -16,11 +16,13 @@ import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import {
   type Advice,
+  type Cell,
   type CellValue,
   type Column,
   type Count,
   type Field,
   numberColumn,
+  optional,
   section,
   tableBlock,
   toned,
@@ -29,8 +31,8 @@ import { ageOf, byteSize, counted, joined, withDetail } from "../display/format.
 import { stateCell } from "../display/rollout_state.ts";
 import { awaitedBy, isAwaited, WAITING_FOR_COLUMN, waitingText } from "../display/waiting_text.ts";
 import { canaryAdvice, downloadText, windowAdvice, windowFields } from "../display/window_text.ts";
+import { imagesOf } from "../display/images.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
-import { workloadText } from "../history/content.ts";
 import { offersUndo } from "../history/way_back.ts";
 import {
   ageColumn,
@@ -51,6 +53,7 @@ import {
 import { procBindWarnings } from "../proc_bind.ts";
 import { pendingRemoval } from "../removal.ts";
 import { removalAdvice } from "../removal_advice.ts";
+import { isUpAfterRollback, upText } from "../rolled_back.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText, valueChangeText } from "../secrets/catalog.ts";
 import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";
@@ -81,11 +84,11 @@ spec:
 
   columns: (nowMs) => [
     NAME_COLUMN,
-    numberColumn("GEN", ({ metadata }) => metadata.generation),
+    optional(3, numberColumn("GEN", ({ metadata }) => metadata.generation)),
     { title: "STATE", cell: (deployment) => stateCell(deploymentState(deployment)) },
     { title: "READY", align: "right", cell: ({ status }) => status && `${status.ready}/${status.targets}` },
-    numberColumn("PENDING", ({ status }) => status?.pending, "busy"),
-    numberColumn("FAILED", ({ status }) => status?.failed, "bad"),
+    optional(2, numberColumn("PENDING", ({ status }) => status?.pending, "busy")),
+    optional(1, numberColumn("FAILED", ({ status }) => status?.failed, "bad")),
     LAST_ERROR_COLUMN,
     ageColumn(nowMs),
     WAITING_FOR_COLUMN,
@@ -119,7 +122,7 @@ const DEFAULT_SOAK = "three heartbeats";
 const CONTAINER_COLUMNS: readonly Column<WorkloadContainer>[] = [
   { title: "NAME", cell: ({ name }) => name },
   { title: "IMAGE", cell: ({ image }) => image },
-  { title: "PORTS", cell: portsText },
+  { title: "PORTS", cuttable: true, cell: portsText },
   { title: "RESTART", cell: ({ restartPolicy }) => restartPolicy ?? "always" },
 ];
 
@@ -136,11 +139,11 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
   const state = deploymentState(deployment);
   const { generation, uid } = resourceIdentity(metadata);
   const fields: Field[] = [
-    ...metadataFields(metadata, nowMs),
+    ...metadataFields(metadata, nowMs).toSpliced(1, 0, applicationField(deployment)),
     ["UID", metadata.uid],
     ["Generation", String(metadata.generation)],
     ["On devices", uid === metadata.uid ? undefined : `${uid}, generation ${generation}`],
-    ["Workload", workloadVersion(spec.podmanV0)],
+    ...workloadFields(deployment),
     ["Revision", String(spec.revision ?? 1)],
     ...placementFields(spec),
     ["State", stateCell(state)],
@@ -171,6 +174,15 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
   };
 }
 
+/** Empty unless devices have rolled a change back. A reader then wants to know first whether anything is down. */
+export function applicationField({ status }: FleetDeployment): Field {
+  return ["Application", toned(upText(status), "good")];
+}
+
+function workloadFields({ spec: { podmanV0 } }: FleetDeployment): Field[] {
+  return [["Images", imagesOf(podmanV0).join(", ")], ["Workload", workloadVersion(podmanV0)]];
+}
+
 /** The short form of a description, for `fleetctl deployment status`. */
 export function describeDeploymentProgress(deployment: FleetDeployment, canUndo: boolean): Description {
   const { metadata, spec } = deployment;
@@ -184,7 +196,8 @@ export function describeDeploymentProgress(deployment: FleetDeployment, canUndo:
   ]);
   const fields: Field[] = [
     ["Name", metadata.name],
-    ["Workload", workloadText(spec.podmanV0)],
+    applicationField(deployment),
+    ...workloadFields(deployment),
     ["State", stateCell(state)],
     ["Waiting for", waitingText(awaitedBy(deployment))],
     ["Rolling out", deployment.status?.valueChange && secretText(deployment.status.valueChange)],
@@ -277,6 +290,11 @@ export function deploymentPhaseCell(phase: DeploymentPhase | undefined): CellVal
   return phase && toned(phase, PHASE_TONES[phase]);
 }
 
+/** @param inPipe The state that the failure has */
+export function upAfterRollbackCell(inPipe: string): Cell {
+  return { text: "Up, rolled back", tone: "busy", inPipe };
+}
+
 /**
  * What a device reports about one deployment.
  *
@@ -291,18 +309,26 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
       title: "PHASE",
       cell: (row) => {
         if (row.status.kind === "unreadable") return toned("unreadable", "bad");
-        const phase = reportedValue(row.status)?.phase;
+        const report = reportedValue(row.status);
+        const phase = report?.phase;
         const isOfOtherSpec = (phase === "ready" || phase === "failed") && isPending(row);
-        return isOfOtherSpec ? toned(`${phase} (other spec)`, "faint") : deploymentPhaseCell(phase);
+        if (isOfOtherSpec) return toned(`${phase} (other spec)`, "faint");
+        return report && isUpAfterRollback(report) ? upAfterRollbackCell(report.phase) : deploymentPhaseCell(phase);
       },
     },
     {
       title: "REASON",
+      cuttable: true,
       cell: ({ status }) =>
         status.kind === "value" ? reasonText(status.value) ?? downloadText(status.value) : undefined,
     },
-    { title: "SINCE", cell: ({ status }) => ageOf(reportedValue(status)?.since, nowMs) },
-    { title: "OK", align: "right", cell: ({ status }) => status.kind === "value" ? okText(status.value) : undefined },
+    { title: "SINCE", optional: 2, cell: ({ status }) => ageOf(reportedValue(status)?.since, nowMs) },
+    {
+      title: "OK",
+      optional: 4,
+      align: "right",
+      cell: ({ status }) => status.kind === "value" ? okCell(status.value) : undefined,
+    },
     {
       title: "ERROR",
       cuttable: true,
@@ -321,7 +347,8 @@ function reasonText({ containers, reason }: DeploymentStatus): string | undefine
   return reason && withDetail(reason, joined([...new Set(pulls)]));
 }
 
-function okText({ containers }: DeploymentStatus): string {
-  const ok = containers.filter(({ state }) => state === "running" || state === "completed");
-  return `${ok.length}/${containers.length}`;
+function okCell(report: DeploymentStatus): CellValue {
+  const { containers, containers: { length } } = report;
+  const text = `${containers.filter(({ state }) => state === "running" || state === "completed").length}/${length}`;
+  return isUpAfterRollback(report) ? { text: `${length}/${length}`, inPipe: text } : text;
 }

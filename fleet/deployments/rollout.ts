@@ -15,6 +15,7 @@ import type { Change } from "../rollout/change.ts";
 import { summaryIn } from "../rollout/migration.ts";
 import type { ValueSource } from "../secrets/device_values.ts";
 import type { Report } from "./reports.ts";
+import { workloadTitle } from "../display/images.ts";
 
 /**
  * An agent looks at its containers 5 s after a change, and then once a minute. A release's soak could end before the
@@ -78,7 +79,7 @@ export function subjectOf(uid: string, part: Part): string {
 export const deploymentChange = memoized(({ metadata, spec, status }: FleetDeployment): Change => ({
   noun: "deployment",
   attemptNoun: "change",
-  title: `workload ${workloadVersion(spec.podmanV0)}`,
+  title: workloadTitle(spec.podmanV0),
   processText: "a container during its soak",
   uid: resourceIdentity(metadata).uid,
   subject: subjectOf(resourceIdentity(metadata).uid, "version"),

@@ -232,10 +232,10 @@ function failedUpgrade(status: DeviceStatus, { device, isReleaseStopped }: Devic
     ]);
   }
   const failure = withDetail(`The upgrade to ${upgrade.targetVersion ?? "the new version"} failed`, upgrade.reason);
-  const outcome = desiredReason === "RolledBack"
-    ? "and was rolled back; the previous agent is running again"
-    : "before the switch; the previous agent never stopped";
-  return advise(desiredReason, `${failure} ${outcome}`, failureSteps(upgrade, isReleaseStopped, device.metadata.name));
+  const problem = desiredReason === "RolledBack"
+    ? `The previous agent is running again. ${failure} and was rolled back`
+    : `${failure} before the switch; the previous agent never stopped`;
+  return advise(desiredReason, problem, failureSteps(upgrade, isReleaseStopped, device.metadata.name));
 }
 
 function failureSteps(
@@ -248,7 +248,7 @@ function failureSteps(
   switch (failureClass) {
     case "version":
       return [
-        "the new binary is at fault; read the post-mortem above",
+        "the new binary is at fault; read the post-mortem under Upgrade",
         ...isReleaseStopped ? [] : [`keep it from reaching more devices: ${pause}`],
         "fix it and release a new version",
       ];

@@ -243,7 +243,7 @@ function adviceFor(
     updatedAt: ago(1_000),
   } as const;
   const found = [{ deviceId: "d1", deploymentId: UID, desired: { kind: "absent" }, status: { kind: "value", value } }];
-  const [advice] = workloadAdvice({ deployments: { found } } as unknown as DeviceDetails);
+  const [advice] = workloadAdvice({ device: {}, deployments: { found } } as unknown as DeviceDetails);
   return { problem: advice?.problem ?? "", step: advice?.steps[0] };
 }
 

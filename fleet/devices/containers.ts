@@ -5,11 +5,12 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { type CellValue, type Column, numberColumn, toned } from "../display/blocks.ts";
-import { age, joined, withDetail } from "../display/format.ts";
+import { type CellValue, type Column, imagesCell, numberColumn, optional, toned } from "../display/blocks.ts";
+import { age, withDetail } from "../display/format.ts";
+import { shortDigest, shortImage } from "../display/images.ts";
 import type { ReceivedStatus } from "../fleet_access.ts";
 import type { ResourceRow } from "../kind.ts";
-import { isRolledBack } from "../rolled_back.ts";
+import { isRolledBack, isUpAfterRollback } from "../rolled_back.ts";
 
 type Row = ResourceRow<Device>;
 
@@ -21,6 +22,8 @@ export type DeviceContainer = DeploymentStatus["containers"][number] & {
   readonly isOnline: boolean;
   /** Absent unless it runs and its device is online. */
   readonly uptimeMs?: number | undefined;
+  /** Set if it is the previous container, which runs again after a change has failed. `state` is that of the change. */
+  readonly isRestored?: true | undefined;
 };
 
 const STATE_TONES = {
@@ -31,8 +34,6 @@ const STATE_TONES = {
   completed: "faint",
   failed: "bad",
 } as const;
-/** How much of a digest a table shows: `sha256:` and 12 digits. */
-const DIGEST_SHOWN_CHARS = 19;
 
 export function containersOf({ deployments = [], metadata, status }: Row, nowMs: number): DeviceContainer[] {
   const isOnline = status?.liveness === "Online";
@@ -43,6 +44,7 @@ export function containersOf({ deployments = [], metadata, status }: Row, nowMs:
       ...container,
       isOnline,
       uptimeMs: isOnline ? uptimeMs(container.startedAt, report, nowMs) : undefined,
+      isRestored: (container.startedAt !== undefined && isUpAfterRollback(report)) || undefined,
     }))
   );
 }
@@ -60,25 +62,32 @@ export function deploymentFailures({ deployments = [], spec }: Row): string[] {
     .map(({ deploymentId, name = deploymentId, reason = "failed" }) => `${name}: ${reason}`);
 }
 
+/** Whether deployments have failed on an online device, and each of them is up again on its previous version. */
+export function isUpOnPrevious({ deployments = [], status }: Row): boolean {
+  const failed = deployments.filter(({ phase }) => phase === "failed");
+  return status?.liveness === "Online" && failed.length > 0 && failed.every(isUpAfterRollback);
+}
+
 export const CONTAINER_COLUMNS: readonly Column<DeviceContainer>[] = [
   { title: "CONTAINER", cell: ({ deployment, name }) => `${deployment}/${name}` },
   {
     title: "IMAGE",
     cuttable: true,
-    cell: ({ image, nextImage }) => nextImage ? `${image ?? "unknown"} -> ${nextImage}` : image,
+    cell: ({ image, nextImage }) =>
+      nextImage ? imagesCell([image ?? "unknown", nextImage], " -> ") : imagesCell(image ? [image] : [], ""),
   },
-  { title: "DIGEST", cell: ({ digest }) => digest && shortDigest(digest) },
-  { title: "STATE", cell: stateCell },
-  { title: "UPTIME", cell: ({ uptimeMs }) => uptimeMs === undefined ? undefined : age(uptimeMs) },
-  numberColumn("RESTARTS", ({ restarts = 0 }) => restarts, "busy"),
+  { title: "DIGEST", optional: 3, cell: ({ digest }) => digest && shortDigest(digest) },
+  { title: "STATE", cuttable: true, cell: stateCell },
+  { title: "UPTIME", optional: 2, cell: ({ uptimeMs }) => uptimeMs === undefined ? undefined : age(uptimeMs) },
+  optional(1, numberColumn("RESTARTS", ({ restarts = 0 }) => restarts, "busy")),
 ];
 
-function stateCell({ isOnline, reason, state }: DeviceContainer): CellValue {
-  return isOnline ? toned(withDetail(state, reason), STATE_TONES[state]) : toned(`${state} (last known)`, "faint");
-}
-
-export function shortDigest(digest: string): string {
-  return digest.slice(0, DIGEST_SHOWN_CHARS);
+function stateCell({ isOnline, isRestored, reason, state }: DeviceContainer): CellValue {
+  if (!isOnline) return toned(`${state} (last known)`, "faint");
+  const text = withDetail(state, reason);
+  return isRestored
+    ? { text: "running (previous version)", tone: "busy", inPipe: text }
+    : toned(text, STATE_TONES[state]);
 }
 
 function reportedContainers({ deployments = [] }: Row) {
@@ -91,7 +100,11 @@ export const APPLICATION_COLUMNS: readonly Column<Row>[] = [
   {
     title: "IMAGES",
     cuttable: true,
-    cell: (row) => joined([...new Set(reportedContainers(row).map(({ image }) => image && shortImage(image)))], ","),
+    optional: 1,
+    cell: (row) => {
+      const images = [...new Set(reportedContainers(row).flatMap(({ image }) => image ?? []))];
+      return imagesCell(images, ",", [...new Set(images.map((image) => shortImage(image)))].join(","));
+    },
   },
 ];
 
@@ -112,13 +125,7 @@ function countCell(row: Row): CellValue {
   const well = containers.filter(({ state }) => state === "running" || state === "completed");
   const old = row.deployments.flatMap(({ containers, error }) => containers.filter((one) => isOldRunning(one, error)));
   const text = `${new Set([...well, ...old]).size}/${containers.length}`;
-  if (deploymentFailures(row).length > 0) return toned(text, "bad");
+  if (deploymentFailures(row).length > 0) return toned(text, isUpOnPrevious(row) ? "busy" : "bad");
   if (row.status?.liveness !== "Online") return toned(text, "faint");
   return toned(text, well.length === containers.length ? "good" : "busy");
-}
-
-/** `app:1.4` for `registry.example/shop/app:1.4`. */
-function shortImage(image: string): string {
-  const [name = "", digest] = image.slice(image.lastIndexOf("/") + 1).split("@");
-  return digest === undefined ? name : `${name}@${shortDigest(digest)}`;
 }

@@ -9,16 +9,16 @@ import { type Block, type Column, section, toned } from "../display/blocks.ts";
 import { byteSize, joined } from "../display/format.ts";
 
 export function hostColumn<Row>(inventoryOf: (row: Row) => Inventory | undefined): Column<Row> {
-  return { title: "HOST", cuttable: true, cell: (row) => inventoryOf(row)?.hostName };
+  return { title: "HOST", isAlias: true, cell: (row) => inventoryOf(row)?.hostName };
 }
 
 /** The columns show only the first of several addresses, to keep the table narrow. */
 export function machineColumns<Row>(inventoryOf: (row: Row) => Inventory | undefined): Column<Row>[] {
   return [
-    { title: "IP", cell: (row) => inventoryOf(row)?.addresses?.[0] },
-    { title: "MAC", cell: (row) => inventoryOf(row)?.macAddresses?.[0] },
-    { title: "MODEL", cuttable: true, cell: (row) => inventoryOf(row)?.model },
-    { title: "SERIAL", cuttable: true, cell: (row) => inventoryOf(row)?.serialNumber },
+    { title: "IP", optional: 2, cell: (row) => inventoryOf(row)?.addresses?.[0] },
+    { title: "MAC", optional: 1, cell: (row) => inventoryOf(row)?.macAddresses?.[0] },
+    { title: "MODEL", optional: 4, cuttable: true, cell: (row) => inventoryOf(row)?.model },
+    { title: "SERIAL", optional: 3, cuttable: true, cell: (row) => inventoryOf(row)?.serialNumber },
   ];
 }
 

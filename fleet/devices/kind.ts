@@ -32,6 +32,7 @@ import {
   CONTAINER_COLUMNS,
   containersOf,
   deploymentFailures,
+  isUpOnPrevious,
   RESTARTS_COLUMN,
 } from "./containers.ts";
 import { deviceProblems, isSilent } from "./health.ts";
@@ -44,6 +45,7 @@ import { meteringCell } from "./metering.ts";
 import { patchedColumn } from "./patching.ts";
 import { DeploymentPasts, readRecentChanges } from "./recent_changes.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
+import { upAfterRollbackCell } from "../deployments/kind.ts";
 
 export const DEVICE_KIND: KindDefinition<Device> = {
   ...KIND_RULES.Device,
@@ -65,8 +67,8 @@ spec: {groups: [production]}`,
     NAME_COLUMN,
     ...livenessColumns(nowMs, (device: ResourceRow<Device>) => device),
     ...APPLICATION_COLUMNS,
-    { title: "AGENT", cell: ({ status }) => status?.agentVersion },
-    { title: "RELEASE", cell: ({ status }) => status?.desiredRelease },
+    { title: "AGENT", optional: 2, cell: ({ status }) => status?.agentVersion },
+    { title: "RELEASE", optional: 5, cell: ({ status }) => status?.desiredRelease },
     { title: "STATE", cell: (device) => stateCell(device, nowMs) },
     {
       title: "REASON",
@@ -74,7 +76,7 @@ spec: {groups: [production]}`,
       cell: (device) =>
         joined([deviceReason(device), ...deploymentFailures(device), leftAloneReason(device, nowMs)], "; "),
     },
-    { title: "GROUPS", cuttable: true, cell: ({ spec }) => joined(spec.groups, ",") },
+    { title: "GROUPS", optional: 4, cuttable: true, cell: ({ spec }) => joined(spec.groups, ",") },
     patchedColumn(nowMs),
     ageColumn(nowMs),
     hostColumn(({ status }: Device) => status?.inventory),
@@ -103,7 +105,8 @@ const CALM_STATES: readonly (string | undefined)[] = ["UpToDate", "NoRelease", u
 function stateCell(device: ResourceRow<Device>, nowMs: number): Cell | undefined {
   const state = leftAloneState(device, nowMs) ?? deviceState(device);
   const hasFailed = CALM_STATES.includes(state?.text) && deploymentFailures(device).length > 0;
-  return hasFailed ? toned("DeploymentFailed", "bad") : state;
+  if (!hasFailed) return state;
+  return isUpOnPrevious(device) ? upAfterRollbackCell("DeploymentFailed") : toned("DeploymentFailed", "bad");
 }
 
 function findingsCell(device: ResourceRow<Device>): Cell | undefined {
@@ -143,7 +146,7 @@ export function livenessColumns<Row>(
   const seen = (atMs: number | undefined) => atMs === undefined ? undefined : age(nowMs - atMs);
   return [
     { title: "LIVENESS", cell: (row) => livenessCell(deviceOf(row)) },
-    { title: "SEEN", cell: (row) => seen(deviceOf(row)?.heartbeatAtMs) },
+    { title: "SEEN", optional: 3, cell: (row) => seen(deviceOf(row)?.heartbeatAtMs) },
   ];
 }
 
@@ -252,14 +255,16 @@ async function readRollouts(device: Device, { store }: FleetAccess) {
   };
 }
 
-function identityFields({ device, nowMs }: DeviceDetails): Field[] {
+function identityFields(details: DeviceDetails): Field[] {
+  const { device, nowMs } = details;
+  const up = isUpOnPrevious(rowOf(details)) ? "up on the previous version" : undefined;
   const { metadata, spec, status } = device;
   const { agentVersion, form, arch, step, os, updaterVersion, capabilities = [] } = status ?? {};
   const agent = joined([agentVersion, form, arch], " ");
   const updater = updaterVersion && withDetail(updaterVersion, joined(capabilities));
   const { text: liveness, tone } = livenessCell(device);
   return [
-    ...metadataFields(metadata, nowMs),
+    ...metadataFields(metadata, nowMs).toSpliced(1, 0, ["Application", toned(up, "good")]),
     ["Joined", status?.joined && `${instantWithAge(status.joined.at, nowMs)} with token ${status.joined.tokenId}`],
     ["Groups", joined(spec.groups) ?? toned("none", "busy")],
     ...activeHolds(device, nowMs).map((hold): Field => ["On hold", toned(holdText(hold), "busy")]),
@@ -305,11 +310,11 @@ function releaseFields(details: DeviceDetails): Field[] {
   const device = rowOf(details);
   if (device.status === undefined) return [];
   const failures = device.status.failedIdentities.length;
-  const state = stateCell(device, nowMs);
+  const { text, inPipe = text, tone }: Cell = stateCell(device, nowMs) ?? { text: "-" };
   const reason = joined([deviceReason(device), ...deploymentFailures(device)], "; ");
   return [
     ["Release", device.status.desiredRelease ?? "none"],
-    ["State", toned(withDetail(state?.text ?? "-", reason), state?.tone)],
+    ["State", { text: withDetail(text, reason), tone, inPipe: withDetail(inPipe, reason) }],
     ["Failed before", failures === 0 ? undefined : `${counted(failures, "release revision")}, not retried`],
   ];
 }

@@ -20,6 +20,7 @@ export function isUnpatchedSince({ spec, status }: Device, sinceMs: number): boo
 export function patchedColumn(nowMs: number): Column<Device> {
   return {
     title: "PATCHED",
+    optional: 6,
     cell: (device) => {
       const at = device.status?.systemUpgradedAt;
       if (at === undefined) return toned("never", "faint");

@@ -13,6 +13,7 @@ import { agentChangedAtMs, SOON_AFTER_MS } from "../rollout/target.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
 import { usuallyBackByMs } from "../absences.ts";
 import { isSilent } from "./health.ts";
+import { workloadTitle } from "../display/images.ts";
 
 export interface DeviceChange {
   /** As in a finding: `deployment/web`. */
@@ -144,7 +145,10 @@ function deploymentChanges(
   }
   const startedMs = Math.min(period.atMs, rollout === undefined ? Infinity : Date.parse(rollout.startedAt));
   if (!areOnlyValuesNew || (rollout !== undefined && startedMs >= period.fromMs)) {
-    const title = `${version === undefined ? `generation ${generation}` : `workload ${version}`} of ${subject}`;
+    const known = entry?.version === version ? entry?.document : past.rollouts.find((one) => one.version === version);
+    const workload = known?.podmanV0;
+    const digest = version === undefined ? `generation ${generation}` : `workload ${version}`;
+    const title = `${workload === undefined ? digest : workloadTitle(workload)} of ${subject}`;
     changes.push({ subject, title, version, atMs: startedMs });
   }
   // Only the last switch has a time of its own. The start of its rollout stands in for that of an earlier change.

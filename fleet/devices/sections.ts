@@ -113,8 +113,8 @@ function systemUpgradeBlocks({ device, systemUpgrades: { found: tasks, problem }
     { title: "PHASE", cell: (upgrade) => systemPhaseCell(upgrade, nowMs) },
     { title: "REASON", cell: ({ status }) => reportedValue(status)?.reason },
     { title: "STARTED", cell: ({ status }) => ageOf(reportedValue(status)?.startedAt, nowMs) },
-    { title: "PACKAGES", cell: ({ status }) => packagesText(reportedValue(status)?.summary) },
-    { title: "KERNEL", cell: ({ status }) => kernelText(reportedValue(status)?.summary) },
+    { title: "PACKAGES", cuttable: true, cell: ({ status }) => packagesText(reportedValue(status)?.summary) },
+    { title: "KERNEL", cuttable: true, cell: ({ status }) => kernelText(reportedValue(status)?.summary) },
   ]);
   const hidden = others.length - SYSTEM_UPGRADES_LISTED_MAX;
   const more = { lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [] };

@@ -13,6 +13,7 @@ import type { Advice } from "../display/blocks.ts";
 import { joined, withCause, withDetail } from "../display/format.ts";
 import { type FleetAccess, reportedValue } from "../fleet_access.ts";
 import { hostLogCommand, logsCommand } from "../logs_command.ts";
+import { isUpAfterRollback } from "../rolled_back.ts";
 import { setSecretCommand } from "../secrets/advice.ts";
 import { memberOf, namedBy } from "../secrets/device_values.ts";
 import { type DeviceDetails, isReportOutdated } from "./sections.ts";
@@ -79,7 +80,7 @@ function missingSecretSteps(names: readonly string[], groups: readonly string[])
   ];
 }
 
-export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
+export function workloadAdvice({ deployments, device }: DeviceDetails): Advice[] {
   return deployments.found.flatMap((found) => {
     const { deploymentId, desired, deviceId, status } = found;
     if (status.kind !== "value" || status.value.phase !== "failed" || isReportOutdated(found)) return [];
@@ -88,7 +89,9 @@ export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
     const help = WORKLOAD_HELP[reason ?? ""] ?? INSPECT_CONTAINERS;
     const { retries } = help;
     const steps = stepsOn(deviceId, help);
-    const problem = `The device cannot run ${withDetail(name, joined(failed))}${retries ? " and keeps retrying" : ""}`;
+    const problem = device.status?.liveness === "Online" && isUpAfterRollback(status.value)
+      ? `${name} is up on the previous version, and the new one has failed`
+      : `The device cannot run ${withDetail(name, joined(failed))}${retries ? " and keeps retrying" : ""}`;
     const compare = `see whether other devices fail too: ${shell`fleetctl describe deployment ${name}`}`;
     const logs = logsCommand(deviceId, name, status.value);
     return {

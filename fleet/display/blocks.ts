@@ -11,6 +11,10 @@ export type Tone = "good" | "busy" | "bad" | "faint" | "strong";
 export interface Cell {
   readonly text: string;
   readonly tone?: Tone | undefined;
+  /** What a pipe gets instead, because scripts know it. */
+  readonly inPipe?: string | undefined;
+  /** Set if the text is a list of images, so that a terminal can leave out the part of their paths that tells nothing. */
+  readonly images?: { readonly names: readonly string[]; readonly separator: string };
 }
 
 /** For `undefined`, a table shows a dash and a list of fields omits the line. */
@@ -21,14 +25,30 @@ export interface Column<Row> {
   readonly title: string;
   readonly cell: (row: Row) => CellValue;
   readonly align?: "right";
-  /** Whether it may be truncated to fit the screen. Never set for names or numbers. */
+  /** Whether its text may be broken into lines. Never set for names or numbers. */
   readonly cuttable?: boolean;
+  /** Set if a narrow terminal may leave it out: 1 is the most useful of such columns. The command needs `-o wide`. */
+  readonly optional?: number;
+  /** Whether a screen shows it second, because people know a row by it. In a pipe, no column ever moves. */
+  readonly isAlias?: boolean;
   /** Whether a table leaves it out if no row has a value. It comes last, so that the other columns never move. */
   readonly isSparse?: boolean;
 }
 
-/** The columns that a table of these rows has. */
+/** The columns that a screen shows for these rows, if it has the room. */
 export function shownColumns<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): Column<Row>[] {
+  return inScreenOrder(filledColumns(columns, rows));
+}
+
+export function inScreenOrder<Row>(columns: readonly Column<Row>[]): Column<Row>[] {
+  const others = columns.filter(({ isAlias }) => !isAlias);
+  // `fleetctl watch` puts the time before the name.
+  const afterName = Math.max(0, others.findIndex(({ title }) => title === "NAME")) + 1;
+  return others.toSpliced(afterName, 0, ...columns.filter(({ isAlias }) => isAlias));
+}
+
+/** The columns that a table of these rows has. */
+export function filledColumns<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): Column<Row>[] {
   const filled = columns.filter(({ cell, isSparse }) => isSparse && rows.some((row) => cell(row) !== undefined));
   return [...columns.filter(({ isSparse }) => !isSparse), ...filled];
 }
@@ -59,12 +79,21 @@ export function toned(text: string | undefined, tone: Tone | undefined): Cell | 
   return text === undefined ? undefined : { text, tone };
 }
 
+/** @param text What the dashboard and a pipe show, if not the whole names */
+export function imagesCell(names: readonly string[], separator: string, text = names.join(separator)): CellValue {
+  return names.length === 0 ? undefined : { text, images: { names, separator } };
+}
+
+export function optional<Row>(rank: number, column: Column<Row>): Column<Row> {
+  return { ...column, optional: rank };
+}
+
 export function section(title: string, ...blocks: Block[]): Block {
   return { title, blocks };
 }
 
 export function tableBlock<Row>(rows: readonly Row[], all: readonly Column<Row>[]): Block {
-  const columns = shownColumns(all, rows);
+  const columns = filledColumns(all, rows);
   return {
     columns: columns.map((column, index) => ({ ...column, cell: (cells) => cells[index] })),
     rows: rows.map((row) => columns.map(({ cell }) => cell(row))),

@@ -6,8 +6,8 @@
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
 import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
 import { sameJson } from "../same_json.ts";
+import { workloadTitle } from "../display/images.ts";
 
 export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
 
@@ -28,10 +28,5 @@ export function isSameVersion(a: Content, b: Content): boolean {
 }
 
 export function contentText(content: Content): string {
-  return "podmanV0" in content ? `workload ${workloadText(content.podmanV0)}` : `version ${content.version}`;
-}
-
-/** `3fa9c2d1e07b (registry.example/shop/app:1.4)` */
-export function workloadText(workload: PodmanV0): string {
-  return `${workloadVersion(workload)} (${workload.containers.map(({ image }) => image).join(", ")})`;
+  return "podmanV0" in content ? workloadTitle(content.podmanV0) : `version ${content.version}`;
 }

@@ -14,18 +14,30 @@ import type { KindDefinition } from "../kind.ts";
 import { TASK_KIND } from "../tasks/kind.ts";
 import { SCHEDULE_KIND } from "../schedules/kind.ts";
 import { withCause } from "./staged.ts";
+import { withoutQuoted } from "../display/repeats.ts";
 
 export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]> } = {
-  Device: DEVICE_KIND,
-  AgentRelease: RELEASE_KIND,
-  FleetDeployment: {
+  Device: sayingOnce(DEVICE_KIND),
+  AgentRelease: sayingOnce(RELEASE_KIND),
+  FleetDeployment: sayingOnce({
     ...DEPLOYMENT_KIND,
     describe: async (deployment, nowMs, fleet) =>
       await withCause(await DEPLOYMENT_KIND.describe(deployment, nowMs, fleet), deployment, fleet),
-  },
+  }),
   TaskRun: TASK_KIND,
   TaskSchedule: SCHEDULE_KIND,
 };
+
+/** For the kinds whose advice quotes errors. */
+function sayingOnce<R extends ResourceOf[ResourceKind]>(kind: KindDefinition<R>): KindDefinition<R> {
+  return {
+    ...kind,
+    describe: async (resource, nowMs, fleet) => {
+      const description = await kind.describe(resource, nowMs, fleet);
+      return { ...description, blocks: withoutQuoted(description.blocks, description.advice) };
+    },
+  };
+}
 
 /** Every lower-case word that selects a kind on the command line. */
 export function namesOfKind(kind: ResourceKind): string[] {

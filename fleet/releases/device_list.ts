@@ -16,11 +16,11 @@ export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab), "upd
 export function releaseDeviceColumns(name: string) {
   return <T extends { readonly device: Device }>(liveness: Column<T>[], nowMs: number): Column<T>[] => [
     ...liveness,
-    { title: "AGENT", cell: ({ device }) => device.status?.agentVersion },
-    { title: "COUNTED", cell: ({ device }) => countedAs(device) },
+    { title: "AGENT", optional: 1, cell: ({ device }) => device.status?.agentVersion },
+    { title: "COUNTED", optional: 4, cell: ({ device }) => countedAs(device) },
     { title: "STATE", cell: ({ device }) => deviceState(device) },
     { title: "REASON", cell: ({ device }) => deviceReason(device) },
-    { title: "SINCE", cell: ({ device }) => ageOf(device.status?.upgrade?.updatedAt, nowMs) },
+    { title: "SINCE", optional: 2, cell: ({ device }) => ageOf(device.status?.upgrade?.updatedAt, nowMs) },
     { title: "ERROR", cuttable: true, cell: ({ device }) => errorOf(device, name) },
   ];
 }

@@ -19,6 +19,7 @@ import {
   type Count,
   type Field,
   numberColumn,
+  optional,
   section,
   tableBlock,
   toned,
@@ -81,11 +82,11 @@ spec:
   columns: (nowMs) => [
     NAME_COLUMN,
     { title: "VERSION", cell: ({ spec }) => spec.version },
-    numberColumn("REV", ({ spec }) => spec.revision),
-    numberColumn("PRIORITY", ({ spec }) => spec.priority),
+    optional(3, numberColumn("REV", ({ spec }) => spec.revision)),
+    optional(2, numberColumn("PRIORITY", ({ spec }) => spec.priority)),
     { title: "STATE", cell: releaseCell },
     { title: "CURRENT", align: "right", cell: currentText },
-    numberColumn("UPGRADING", ({ status }) => status?.upgrading),
+    optional(1, numberColumn("UPGRADING", ({ status }) => status?.upgrading)),
     {
       title: "PROBLEMS",
       cuttable: true,

@@ -12,8 +12,9 @@ import { HISTORY_DEAD_MAX } from "../../contracts/limits.ts";
 import type { StoredMetadata } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { type Block, numberColumn, section, tableBlock, toned } from "../display/blocks.ts";
+import { type Block, imagesCell, numberColumn, optional, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
+import { imagesOf } from "../display/images.ts";
 import { analyze } from "./analysis.ts";
 import type { RolloutFacts } from "./change.ts";
 import { areMany } from "./groups.ts";
@@ -162,19 +163,19 @@ export function reasonsText(reasons: readonly FailureReason[] = []): string | un
 
 export function rolloutsSection(records: readonly RolloutHistoryRecord[], nowMs: number): Block {
   // A workload's version is a digest, by which nobody can choose where to go back to.
-  const images = ({ podmanV0 }: RolloutHistoryRecord) => joined(podmanV0?.containers.map(({ image }) => image) ?? []);
+  const images = ({ podmanV0 }: RolloutHistoryRecord) => imagesCell(podmanV0 ? imagesOf(podmanV0) : [], ", ");
   return section(
     "Rollouts",
     tableBlock(records, [
       numberColumn("GEN", ({ generation }) => generation),
-      { title: "VERSION", cell: ({ version }) => version },
-      numberColumn("REV", ({ revision }) => revision),
-      { title: "STARTED", cell: ({ startedAt }) => ageOf(startedAt, nowMs) },
-      { title: "ENDED", cell: ({ end }) => end && withDetail(ageOf(end.at, nowMs), end.reason) },
+      { title: "VERSION", ...records.every(images) && { optional: 3 }, cell: ({ version }) => version },
+      optional(4, numberColumn("REV", ({ revision }) => revision)),
+      { title: "STARTED", optional: 1, cell: ({ startedAt }) => ageOf(startedAt, nowMs) },
+      { title: "ENDED", optional: 2, cell: ({ end }) => end && withDetail(ageOf(end.at, nowMs), end.reason) },
       { title: "REACHED", align: "right", cell: ({ current, targets }) => `${current}/${targets}` },
       { title: "GOOD", cell: (record) => wentWell(record) ? toned("yes", "good") : "no" },
-      { title: "FAILURES", cell: ({ reasons }) => toned(reasonsText(reasons), "bad") },
-      ...records.some(images) ? [{ title: "IMAGES", cuttable: true, cell: images }] : [],
+      { title: "FAILURES", cuttable: true, cell: ({ reasons }) => toned(reasonsText(reasons), "bad") },
+      ...records.some(images) ? [{ title: "IMAGES", cuttable: true, isAlias: true, cell: images }] : [],
     ]),
   );
 }

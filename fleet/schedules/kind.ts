@@ -65,6 +65,7 @@ spec:
     },
     {
       title: "LAST SKIPPED",
+      optional: 1,
       cell: ({ status: { lastSkipped: skip } = {} }) => skip && `${shortTime(skip.dueAt, nowMs)} ${skip.reason}`,
     },
     ageColumn(nowMs),

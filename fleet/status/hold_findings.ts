@@ -13,7 +13,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
-import { versionOf } from "../history/content.ts";
+import { workloadTitle } from "../display/images.ts";
 import { targetCounts } from "../kinds/staged.ts";
 import { isPlacedOn } from "../placement.ts";
 import type { StagedResource } from "../resource_store.ts";
@@ -29,8 +29,8 @@ import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
 
 const WORDS = {
-  AgentRelease: { noun: "release", content: "Version", held: "ReleaseHeld", dying: "ReleaseDying" },
-  FleetDeployment: { noun: "deployment", content: "Workload", held: "DeploymentHeld", dying: "DeploymentDying" },
+  AgentRelease: { noun: "release", held: "ReleaseHeld", dying: "ReleaseDying" },
+  FleetDeployment: { noun: "deployment", held: "DeploymentHeld", dying: "DeploymentDying" },
 } as const;
 
 function valueChangeOf(resource: StagedResource): ValueChange | undefined {
@@ -42,11 +42,11 @@ function valueWayBack(resource: StagedResource) {
   return wayBackOf(resource.status.valueChange, resource.status.secretProblems);
 }
 
-/** Such as `Version 1.2.0`. */
+/** Such as `Version 1.2.0`, or `app:1.4 (workload 3fa9c2d1e07b)`. */
 export function changeTitle(resource: StagedResource): string {
   const change = valueChangeOf(resource);
   if (change !== undefined) return `The ${valueChangeText(change)}`;
-  return `${WORDS[resource.kind].content} ${versionOf(resource.spec)}`;
+  return resource.kind === "AgentRelease" ? `Version ${resource.spec.version}` : workloadTitle(resource.spec.podmanV0);
 }
 
 function succeededOn(resource: StagedResource): number {
@@ -153,7 +153,7 @@ export function holdFinding(
   // No change is to blame for a canary that is away or lacks something.
   const isHarmless = ["NoCanaryOnline", "CanaryWithdrawn", "CanaryIncapable"].includes(hold.reason);
   const changes = isHarmless || hasSucceeded(status?.rollout) ? [] : otherChangeLines(view, subject, hold.device);
-  const why = [`${hold.reason}: ${hold.message}`, ...changes, ...failures];
+  const why = [`${hold.reason}: ${hold.message}`, ...changes, ...failures.map((line) => withoutCause(line, hold))];
   const remedy = remedyHint(resource, view);
   const next = (forWaiting: string) => {
     const ending = `, or someone runs '${proceed}'${remedy}`;
@@ -198,6 +198,12 @@ export function holdFinding(
   };
 }
 
+/** A line such as `ContainerFailed on till-1: CAUSE`, without a cause that the hold's message has just given. */
+function withoutCause(line: string, { message }: RolloutHold): string {
+  const [, start = line, cause] = /^(.*?): (.*)$/s.exec(line) ?? [];
+  return cause !== undefined && message.endsWith(cause) ? start : line;
+}
+
 /**
  * Devices that went offline or kept crashing after a change that has since been undone, retried, replaced or deleted.
  * Each of these ends the hold, but the devices stay down. After {@link SILENCE_URGENT_FOR_MS}, only the findings about
@@ -207,9 +213,9 @@ export function holdFinding(
  */
 export function leftForDead(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
   const findings: Finding[] = [];
-  for (const { kind, record: { died, end, name, version } } of view.deadly) {
+  for (const { kind, record: { died, end, name, podmanV0, version } } of view.deadly) {
     if (died === undefined || end === undefined || nowMs - Date.parse(died.at) > SILENCE_URGENT_FOR_MS) continue;
-    const { content, dying: code, noun } = WORDS[kind];
+    const { dying: code, noun } = WORDS[kind];
     const subject = `${noun}/${name}`;
     const dead = died.devices.filter((id) => isStillDead(view.devices.get(id), version, Date.parse(died.at)));
     const urgent = dead.length >= URGENT_DEVICES_MIN;
@@ -217,11 +223,12 @@ export function leftForDead(view: FleetView, nowMs: number, others: readonly Fin
       .some((other) => other.code === code && other.subject === subject && (other.urgent || !urgent));
     if (dead.length === 0 || isReported) continue;
     const devices = `${died.devices.length === HISTORY_DEAD_MAX ? "at least " : ""}${counted(dead.length, "device")}`;
+    const numbered = `${kind === "AgentRelease" ? "Version" : "Workload"} ${version}`;
     findings.push({
       code,
       urgent,
       subject,
-      what: `${content} ${version} has left ${devices} down`,
+      what: `${podmanV0 === undefined ? numbered : workloadTitle(podmanV0)} has left ${devices} down`,
       why: [`Still down since they installed it: ${someNames(dead)}`, ...otherChangeLines(view, subject, dead[0])],
       since: died.at,
       next: "No undo or other change reaches a device until it connects. Restart those that stay down, or repair " +

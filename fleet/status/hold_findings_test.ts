@@ -67,7 +67,7 @@ for (const reason of ["DevicesSilent", "DevicesRestarting"] as const) {
       ["ReleaseDying", true, "fleetctl release undo agent"],
       ["DeploymentDying", true, "fleetctl deployment undo web"],
     ]);
-    assertMatch(findings.map(({ what }) => what).join(), /^Version \S+ is held: .*,Workload \w+ is held: /);
+    assertMatch(findings.map(({ what }) => what).join(), /^Version \S+ is held: .*,\S+:\S+ \(workload \w+\) is held: /);
   });
 }
 
@@ -100,7 +100,7 @@ Deno.test("status calls a device that is back on its previous container rolled b
     (await reportOn(...given)).findings.find(({ subject }) => subject === "deployment/web");
   const finding = await findingOn(status, "ContainerFailed", error);
   assertEquals(finding?.code, "DeploymentRolledBack");
-  assertMatch(finding?.what ?? "", /^Workload \w+ was rolled back on 1 of 1 device$/);
+  assertMatch(finding?.what ?? "", /^\S+:\S+ \(workload \w+\) was rolled back on 1 of 1 device$/);
   assertStringIncludes(finding?.next ?? "", "They run the previous workload, and try this one again after an hour");
   assertEquals((await findingOn(status, "ContainerRestarts", "app: restarted 4 times"))?.code, "DeploymentDying");
   const withSilent = { ...status, targets: 2, ready: 1, rollout: { ...unheld, dying: 2 } };
@@ -176,7 +176,7 @@ for (const reason of ["DevicesSilent", "DevicesRestarting", "BrakeApplied"] as c
       ...(await fleet.store.list("AgentRelease")).map((one) => releaseAdvice(one, true)),
       ...deployments.map((one) => deploymentAdvice(one, true)),
     ];
-    assertEquals(JSON.stringify([findings, advice]).match(/undo|Version \d|Workload \w/g), null);
+    assertEquals(JSON.stringify([findings, advice]).match(/undo|Version \d|[Ww]orkload [0-9a-f]{12}/g), null);
   });
 }
 

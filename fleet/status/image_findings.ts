@@ -7,8 +7,8 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { shortDigest } from "../devices/containers.ts";
 import { counted, someNames } from "../display/format.ts";
+import { shortDigest } from "../display/images.ts";
 import type { ImageGroup } from "../fleet_access.ts";
 import { type Finding, REASONS_SHOWN_MAX } from "./finding.ts";
 

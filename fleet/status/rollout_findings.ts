@@ -14,7 +14,7 @@ import { counted, kebab } from "../display/format.ts";
 import { logsCommand } from "../logs_command.ts";
 import { problemText } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
-import { isRolledBack } from "../rolled_back.ts";
+import { isRolledBack, upText } from "../rolled_back.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { type Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { secretText, valueChangeText } from "../secrets/catalog.ts";
@@ -107,7 +107,9 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   // An older operator counts a container that exits at its start as a crash, even if the previous container is back.
   const isOnlyRollback = areAllRestored && holdOn(deployment) === undefined && (status.rollout?.dying ?? 0) <= restored;
   const hold = isOnlyRollback ? undefined : holdFinding(deployment, view, why);
-  if (hold !== undefined) yield hold;
+  const up = areAllRestored && outage === undefined ? upText(status) : undefined;
+  const afterUp = (what: string) => up === undefined ? what : `The application is ${up}. ${what}`;
+  if (hold !== undefined) yield hold.code === "DeploymentHeld" ? { ...hold, what: afterUp(hold.what) } : hold;
   // The hold's finding already gives the cause. But a hold does not restart containers, so an outage is still reported.
   if (outage !== undefined && (hold === undefined || (outage.urgent && !hold.urgent))) yield outage;
   if (hold !== undefined || outage !== undefined || status.failed === 0) return;
@@ -129,10 +131,14 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   yield {
     ...common,
     code: "DeploymentRolledBack",
-    what: hasSucceeded(status.rollout)
-      ? `${devices} went back to an earlier workload`
-      : `${changeTitle(deployment)} was rolled back on ${devices}`,
-    next: `They run the previous workload, and ${retry}${remedy && `${remedy} everywhere`}`,
+    what: afterUp(
+      hasSucceeded(status.rollout)
+        ? `${devices} went back to an earlier workload`
+        : `${changeTitle(deployment)} was rolled back on ${devices}`,
+    ),
+    next: `They ${up === undefined ? "run the previous workload, and " : ""}${retry}${
+      remedy && `${remedy} everywhere`
+    }`,
   };
 }
 

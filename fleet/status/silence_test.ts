@@ -110,7 +110,7 @@ Deno.test("the finding about devices that are not back names their last change, 
   const [finding] = (await reportOn(fleet)).findings;
   assertEquals(finding?.what, "3 of 3 devices are not back at their usual hour");
   assertEquals(changesIn(finding), [
-    `Last change: workload ${version} of deployment/web, 5h before, on 3 of 3 devices checked`,
+    `Last change: app:1 (workload ${version}) of deployment/web, 5h before, on 3 of 3 devices checked`,
   ]);
 });
 

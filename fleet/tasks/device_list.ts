@@ -84,16 +84,17 @@ const STATE_TONES = {
 
 export function taskDeviceColumns<T extends TaskDevice>(liveness: Column<T>[], nowMs: number): Column<T>[] {
   return [
-    { title: "CANARY", cell: ({ isCanary }) => isCanary ? "yes" : undefined },
+    { title: "CANARY", optional: 4, cell: ({ isCanary }) => isCanary ? "yes" : undefined },
     ...liveness,
     { title: "STATE", cell: ({ state }) => toned(state, STATE_TONES[state]) },
     {
       title: "PHASE",
+      optional: 1,
       cell: ({ status }) => status.kind === "unreadable" ? toned("unreadable", "bad") : reportedValue(status)?.phase,
     },
     { title: "REASON", cell: reasonOf },
-    { title: "SINCE", cell: ({ status }) => ageOf(reportedValue(status)?.updatedAt, nowMs) },
-    { title: "PACKAGES", cell: ({ status }) => packageCounts(reportedValue(status)?.summary) },
+    { title: "SINCE", optional: 2, cell: ({ status }) => ageOf(reportedValue(status)?.updatedAt, nowMs) },
+    { title: "PACKAGES", optional: 5, cell: ({ status }) => packageCounts(reportedValue(status)?.summary) },
     {
       title: "ERROR",
       cuttable: true,

@@ -14,6 +14,7 @@ import {
   type Count,
   type Field,
   numberColumn,
+  optional,
   toned,
 } from "../display/blocks.ts";
 import { age, counted, instantWithAge, someNames, withDetail } from "../display/format.ts";
@@ -63,8 +64,8 @@ spec:                                         # starts immediately, and cannot b
     { title: "PHASE", cell: phaseCell },
     { title: "REASON", cell: reasonOf },
     { title: "DONE", align: "right", cell: ({ status }) => status && `${status.succeeded}/${status.targets}` },
-    numberColumn("FAILED", ({ status }) => status?.failed, "bad"),
-    { title: "LEFT", cell: (task) => timeLeftCell(task, nowMs) },
+    optional(1, numberColumn("FAILED", ({ status }) => status?.failed, "bad")),
+    { title: "LEFT", optional: 2, cell: (task) => timeLeftCell(task, nowMs) },
     LAST_ERROR_COLUMN,
     ageColumn(nowMs),
   ],

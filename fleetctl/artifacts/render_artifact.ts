@@ -10,6 +10,7 @@ import { printable } from "../../lib/printable.ts";
 import { renderFields } from "../render/description.ts";
 import { yamlText } from "../render/output.ts";
 import { type Layout, renderTable } from "../render/table.ts";
+import { hanging } from "../render/wrap.ts";
 import type { InspectedAgent, Inspection } from "./inspect_artifact.ts";
 import type { PushResult } from "./push_artifact.ts";
 import type { PushPlan } from "./push_plan.ts";
@@ -53,13 +54,13 @@ export function renderInspection(reference: string, inspection: Inspection, layo
     ["Layer", agents.find((agent) => agent.mediaType !== undefined)?.mediaType],
   ];
   const problems = agents.flatMap(({ arch, problem }) =>
-    problem === undefined ? [] : [`  ${arch}: ${printable(problem)}\n`]
+    problem === undefined ? [] : [hanging(`  ${arch}: `, printable(problem), layout.width)]
   );
   const table = agents.length === 0 ? "" : `\n${renderTable(COLUMNS, agents, layout)}`;
   const why = problems.length === 0
     ? ""
     : `\n${layout.paint("Why a device rejects it:", "strong")}\n${problems.join("")}`;
-  return renderFields(fields, layout.paint) + table + why + entryText(releaseArtifacts(agents), layout);
+  return renderFields(fields, layout) + table + why + entryText(releaseArtifacts(agents), layout);
 }
 
 function entryText(artifacts: readonly ReleaseArtifact[], { paint }: Layout): string {
@@ -89,7 +90,5 @@ export function renderPushed({ reference, version, plan, result, artifacts }: Pu
     ["Media type", plan.top.mediaType],
     ["Version", version],
   ];
-  return `${renderFields(fields, layout.paint)}\n${renderTable(rows, plan.agents, layout)}${
-    entryText(artifacts, layout)
-  }`;
+  return `${renderFields(fields, layout)}\n${renderTable(rows, plan.agents, layout)}${entryText(artifacts, layout)}`;
 }

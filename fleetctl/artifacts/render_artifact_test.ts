@@ -1,6 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { OCI_INDEX_TYPE } from "../../contracts/oci_artifact.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
+import { assertFits } from "../../testing/assert/fits.ts";
 import { plainPaint } from "../render/terminal.ts";
 import type { Inspection } from "./inspect_artifact.ts";
 import { pushPlan } from "./push_plan.ts";
@@ -8,6 +9,9 @@ import { inspectionProblem, releaseArtifacts, renderInspection, renderPushed } f
 
 const LAYOUT = { width: null, paint: plainPaint };
 const TAGGED = "oci://registry.example/fleet/agent:1.5.0";
+
+/** Digests and the YAML are for pasting, and never wrap. */
+const withoutYaml = (text: string) => text.replace(/^(Digest|Layer):.*|^artifacts:[^]*/gm, "");
 
 const FILES = [
   {
@@ -34,6 +38,8 @@ Deno.test("a push is shown with the artifact's entry for a release", async () =>
   const result = { digest, sent: new Set([FILES[1].sha256]), unchanged: false };
   const text = renderPushed({ reference: TAGGED, version: "1.5.0", plan, result, artifacts }, LAYOUT);
   await assertGolden("fleetctl/artifact_push.txt", text);
+  const pushed = { reference: TAGGED, version: "1.5.0", plan, result, artifacts };
+  await assertFits(({ terminal }) => terminal.out(withoutYaml(renderPushed(pushed, terminal))));
   const again = renderPushed(
     { reference: TAGGED, version: "1.5.0", plan, result: { ...result, unchanged: true }, artifacts },
     LAYOUT,
@@ -69,6 +75,7 @@ const INSPECTION: Inspection = {
 Deno.test("an inspection shows why a device rejects an artifact, and release entries for the rest", async () => {
   const text = renderInspection(TAGGED, INSPECTION, LAYOUT);
   await assertGolden("fleetctl/artifact_inspect.txt", text);
+  await assertFits(({ terminal }) => terminal.out(withoutYaml(renderInspection(TAGGED, INSPECTION, terminal))));
   assertEquals(inspectionProblem(INSPECTION), "aarch64 devices would reject it");
   assertEquals(inspectionProblem({ ...INSPECTION, agents: [] }), "the index has no agent for any architecture");
   assertEquals(releaseArtifacts(INSPECTION.agents).map(({ arch }) => arch), ["x86_64"]);

@@ -13,7 +13,7 @@ import type { MalformedChange, ResourceOf, StagedResource } from "../../fleet/re
 import { inputError } from "../../lib/program.ts";
 import type { OutputOptions, Target } from "../arguments.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
-import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import { note, say, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { type FleetImpact, fleetImpact } from "./impact.ts";
 import { type FleetState, withChanged, withGeneration } from "./plan.ts";
@@ -132,7 +132,7 @@ export async function confirmTasks(
   terminal: Terminal,
 ): Promise<void> {
   for (const task of output === "table" ? tasks : []) {
-    await terminal.out(`${qualifiedName("TaskRun", task.task)}\n${renderTaskPreview(task, terminal.paint)}`);
+    await say(terminal, `${qualifiedName("TaskRun", task.task)}\n${renderTaskPreview(task, terminal.paint)}`);
   }
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const devices = new Set(viable.flatMap((task) => task.devices)).size;

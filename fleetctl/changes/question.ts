@@ -8,7 +8,7 @@ import type { Command } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
 import { inputError } from "../../lib/program.ts";
 import { indentedLines } from "../render/description.ts";
-import type { Terminal } from "../render/terminal.ts";
+import { say, sayAside, type Terminal } from "../render/terminal.ts";
 
 export interface ChangeOptions {
   readonly dryRun?: boolean;
@@ -59,7 +59,7 @@ export async function confirmChange(
   terminal: Terminal,
   declined = "Nothing was changed",
 ): Promise<void> {
-  if (details.length > 0) await terminal.err(indentedLines(details));
+  if (details.length > 0) await sayAside(terminal, indentedLines(details));
   if (await terminal.confirm(question) === false) throw new FleetError(declined, { code: "E_NOT_CONFIRMED" });
 }
 
@@ -81,6 +81,6 @@ export async function reviewConsequence(
   options: ChangeOptions,
   terminal: Terminal,
 ): Promise<void> {
-  if (options.dryRun) await terminal.out(`${action} (dry run): this would ${effect}\n${indentedLines(details)}`);
+  if (options.dryRun) await say(terminal, `${action} (dry run): this would ${effect}\n${indentedLines(details)}`);
   if (willAsk(options, terminal)) await confirmChange(`${action}? This would ${effect}.`, details, terminal);
 }

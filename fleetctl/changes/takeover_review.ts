@@ -14,7 +14,7 @@ import { runDeadlineMs } from "../../fleet/tasks/run_state.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { printable } from "../../lib/printable.ts";
 import { indentedLines } from "../render/description.ts";
-import { note, plainPaint, withProgress } from "../render/terminal.ts";
+import { note, plainPaint, sayAside, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { fleetImpact } from "./impact.ts";
 import { type FleetState, ofKind } from "./plan.ts";
@@ -43,7 +43,7 @@ export async function reviewTakeover(
   try {
     const { lines, total } = await withProgress(terminal, "reading what the devices run", preview);
     if (lines.length === 0 && !dryRun) return;
-    await terminal.err(`This would ${total} ${GROUPS_CAVEAT}\n${indentedLines(lines.map(printable))}`);
+    await sayAside(terminal, `This would ${total} ${GROUPS_CAVEAT}\n${indentedLines(lines.map(printable))}`);
     question = `${action}?`;
   } catch (error) {
     if (!isFleetError(error)) throw error;

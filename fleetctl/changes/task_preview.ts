@@ -164,7 +164,7 @@ export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: P
       ? "These are the targets today. Each run chooses its own when it starts."
       : "The task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.",
   ];
-  return renderFields(fields, paint, "  ") + indentedLines(outcome);
+  return renderFields(fields, { paint, width: null }, "  ") + indentedLines(outcome);
 }
 
 function missingCanariesText({ canariesOnHold = 0, incapableCanaries, reboot }: RunPreview): string | undefined {

@@ -41,7 +41,7 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { FLEETCTL_PROBLEMS_MAX, type PlacedProblem, readManifest, repeatedInputs } from "../manifest/read_manifest.ts";
 import { indented } from "../render/description.ts";
-import { note, type Terminal } from "../render/terminal.ts";
+import { note, say, type Terminal } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
@@ -152,7 +152,7 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
   const { impact, results, schedules, tasks } = await readPreview(inputs, context);
   if (output === "json") {
     await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
-  } else await terminal.out(renderPreview(results, impact, terminal.paint, tasks, schedules));
+  } else await say(terminal, renderPreview(results, impact, terminal.paint, tasks, schedules));
   for (const result of results) await printWarnings(result, terminal);
 }
 

@@ -18,7 +18,7 @@ import { JSONPATH, jsonPrinter, yamlStream } from "../render/output.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import { kindArgument, namedTargetOf, outputOption, type OutputOptions, type Target } from "../arguments.ts";
 import { idOfHost } from "./device_lookup.ts";
-import { notFound } from "./listing.ts";
+import { notFound, tableLayout } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
@@ -32,7 +32,7 @@ Examples:
 export function addDescribe(root: Command, runner: CommandRunner): void {
   root.command("describe").description("show a resource's details, and advice on its problems")
     .addArgument(kindArgument()).argument("[names...]", "resource names, or host names of devices")
-    .addOption(outputOption(["table", "json", "yaml", JSONPATH]))
+    .addOption(outputOption(["table", "json", "yaml", "wide", JSONPATH]))
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: OutputOptions) =>
       runner.connected(describeCommand, { ...options, ...namedTargetOf(root, kind, names, { orHostName: true }) })
@@ -61,8 +61,10 @@ export async function describeCommand(options: Target & OutputOptions, context: 
       continue;
     }
     for (const text of description.notes ?? []) await note(terminal, text);
-    if (output !== "table") documents.push({ ...description.data, advice: description.advice });
-    else await terminal.out((index === 0 ? "" : "\n\n") + renderDescription(description, terminal.paint));
+    if (output !== "table" && output !== "wide") documents.push({ ...description.data, advice: description.advice });
+    else {await terminal.out(
+        (index === 0 ? "" : "\n\n") + renderDescription(description, tableLayout(output, terminal)),
+      );}
   }
   const json = names.length === 1 ? documents[0] : documents;
   const printJson = jsonPrinter(output);

@@ -21,6 +21,7 @@ import { renderTable } from "../render/table.ts";
 import { note, type Terminal } from "../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../runner.ts";
 import { addPlacementOptions, loginsBucket } from "./token.ts";
+import { tableLayout } from "./listing.ts";
 
 const HELP = `
 Examples:
@@ -50,7 +51,7 @@ export function addApprove(device: Command, runner: CommandRunner): void {
     .argument("[names...]", "device names")
     .option("--all", "approve every device that waits")
     .option("--as <id>", "give a new device this id instead of the generated id", deviceName);
-  addPlacementOptions(command).addOption(outputOption(["table", "json"])).addHelpText("after", HELP)
+  addPlacementOptions(command).addOption(outputOption(["table", "json", "wide"])).addHelpText("after", HELP)
     .action((given: string[], options: Omit<ApproveOptions, "names">) => {
       const names = [...new Set(given.map(deviceName))];
       if (options.all && names.length > 0) command.error("give either names or --all");
@@ -118,10 +119,10 @@ async function printWaiting(
     { title: "STATE", cell: ({ isReturning }) => isReturning ? "Returning" : "New" },
     { title: "TOKEN", cell: ({ token }) => token },
     { title: "UNVERIFIED ADDRESS", cell: ({ address }) => address },
-    { title: "AGE", cell: ({ since }) => ageOf(since, nowMs) },
+    { title: "AGE", optional: 5, cell: ({ since }) => ageOf(since, nowMs) },
     hostColumn(({ inventory }: Item) => inventory),
     ...machineColumns(({ inventory }: Item) => inventory),
   ];
-  await terminal.out(renderTable(columns, items, terminal));
+  await terminal.out(renderTable(columns, items, tableLayout(output, terminal)));
   await note(terminal, HOW_TO_TELL);
 }

@@ -23,7 +23,7 @@ import { renderDescription } from "../render/description.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
-import { notFound } from "./listing.ts";
+import { notFound, tableLayout } from "./listing.ts";
 
 type HistoryOptions = OutputOptions & { readonly name: string };
 
@@ -38,7 +38,7 @@ Examples:
   fleetctl ${noun} history ${exampleName} -o json  include each spec and progress curve`;
   parent.command("history").description(`show who changed a ${noun}, and how each rollout went`)
     .argument("<name>", `${noun} name`, (name) => checkedName(parent, kind, name))
-    .addOption(outputOption(["table", "json"]))
+    .addOption(outputOption(["table", "json", "wide"]))
     .addHelpText("after", help)
     .action((name: string, options: OutputOptions) =>
       runner.connected(rolloutHistoryCommand, { ...options, kind, name })
@@ -79,7 +79,7 @@ async function rolloutHistoryCommand(
     restartsSection(restarts?.found ?? [], fleet.nowMs()),
   ];
   if (output === "json") await terminal.out(printableJson(data));
-  else await terminal.out(renderDescription({ data, blocks, advice: [] }, terminal.paint).trimStart());
+  else await terminal.out(renderDescription({ data, blocks, advice: [] }, tableLayout(output, terminal)).trimStart());
   await noteUnrecorded(kind, name, rollouts.found, context);
   return EXIT.ok;
 }

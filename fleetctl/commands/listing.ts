@@ -88,7 +88,7 @@ export function tableColumns<K extends ResourceKind>(
   return [...columns(nowMs), ...output === "wide" ? wideColumns : [], ...showLabels ? [LABELS_COLUMN] : []];
 }
 
-/** A wide table is never truncated. */
+/** A wide table is printed as for a pipe: with every column, and one line for each row. */
 export function tableLayout(output: OutputFormat, { paint, width }: Layout): Layout {
   return { paint, width: output === "wide" ? null : width };
 }

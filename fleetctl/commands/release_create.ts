@@ -25,7 +25,7 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { decodeManifest, type ManifestInput } from "../manifest/decode_manifest.ts";
 import { indentedLines } from "../render/description.ts";
 import { yamlText } from "../render/output.ts";
-import { note, withProgress } from "../render/terminal.ts";
+import { note, say, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 import { applyCommand, readPreview } from "./apply.ts";
 import { addPushOptions } from "./artifact.ts";
@@ -190,7 +190,7 @@ async function review(
   const { groups, impact, results: [result] } = await readPreview([input], context);
   if (result === undefined || result.action === "unchanged") return;
   const lines = releasePreviewLines(result, impact, terminal.paint);
-  await terminal.out(`${qualifiedName(input.kind, input.name)}\n${indentedLines(lines)}`);
+  await say(terminal, `${qualifiedName(input.kind, input.name)}\n${indentedLines(lines)}`);
   for (const text of misspelledGroups(group, groups)) await note(terminal, `warning: ${text}`);
   if (yes) return;
   // A downgrade needs confirmation, because one mistyped group hands every device to an older release.

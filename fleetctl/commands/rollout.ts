@@ -29,7 +29,7 @@ import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indentedLines, renderDescription } from "../render/description.ts";
 import { yamlStream } from "../render/output.ts";
-import { note } from "../render/terminal.ts";
+import { note, say } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { addRolloutHistory } from "./history.ts";
 import { notFound } from "./listing.ts";
@@ -211,7 +211,7 @@ async function statusCommand(
   if (resource === null) return await notFound(kind, name, context);
   const { description, progress } = await progressOf(resource, fleet);
   const document = { ...description.data, advice: description.advice };
-  if (output === "table") await terminal.out(renderDescription(description, terminal.paint));
+  if (output === "table") await terminal.out(renderDescription(description, terminal));
   else await terminal.out(output === "json" ? printableJson(document) : yamlStream([document]));
   return { done: EXIT.ok, blocked: EXIT.blocked, unfinished: EXIT.unfinished }[progress];
 }
@@ -223,7 +223,7 @@ async function proceedCommand(
   const { dryRun, kind, name } = options;
   const { fleet: { store }, terminal } = context;
   const report = (text: string, lines: readonly string[] = []) =>
-    terminal.out(`${qualifiedName(kind, name)} ${text}\n${indentedLines(lines)}`).then(() => EXIT.ok);
+    say(terminal, `${qualifiedName(kind, name)} ${text}\n${indentedLines(lines)}`).then(() => EXIT.ok);
   const seen = await store.get(kind, name);
   if (seen === null) return await notFound(kind, name, context);
   const resume = shell`fleetctl ${STAGED[kind].noun} resume ${name}`;

@@ -17,7 +17,7 @@ import { printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indented } from "../render/description.ts";
-import { note, withProgress } from "../render/terminal.ts";
+import { note, say, withProgress } from "../render/terminal.ts";
 import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../arguments.ts";
 import { confirmTasks, warnOfOldOperator } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
@@ -114,7 +114,7 @@ async function runNowCommand(
   const task = dryRun ? null : await requestRun(schedule, fleet);
   const resource = qualifiedName(KIND, name);
   if (output === "json") await terminal.out(printableJson({ dryRun, schedule: name, task, ...preview }));
-  else if (dryRun) await terminal.out(`${resource} (dry run)\n${renderTaskPreview(preview, terminal.paint)}`);
+  else if (dryRun) await say(terminal, `${resource} (dry run)\n${renderTaskPreview(preview, terminal.paint)}`);
   else await terminal.out(`${resource} run requested\n`);
   if (!dryRun) {
     await note(terminal, `the request expires unless an operator starts it within ${age(RUN_REQUEST_LATE_MAX_MS)}`);

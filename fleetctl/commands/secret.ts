@@ -10,7 +10,7 @@ import { deviceId, groupName } from "../../contracts/formats.ts";
 import { registryHost, registryOf, registryUser, secretName } from "../../contracts/secrets.ts";
 import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/stored_secret.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
-import { type Column, numberColumn } from "../../fleet/display/blocks.ts";
+import { type Column, numberColumn, optional } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
 import { holdRule } from "../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../fleet/secrets/catalog.ts";
@@ -21,12 +21,13 @@ import { addChangeOptions, type ChangeOptions, confirmChange, requireConfirmatio
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indentedLines } from "../render/description.ts";
 import { renderTable } from "../render/table.ts";
-import { note, withProgress } from "../render/terminal.ts";
+import { note, say, sayAside, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { newVersion, stampOf } from "../secrets/own_secrets.ts";
 import { readValue, type ValueOptions } from "../secrets/read_value.ts";
 import { delaysOf, type Preview, previewOf, readUses, usersOf } from "../secrets/usage.ts";
 import { takeTimeout, waitCommand } from "./wait.ts";
+import { tableLayout } from "./listing.ts";
 
 const HELP = `
 Examples:
@@ -113,7 +114,7 @@ export function addSecret(root: Command, runner: CommandRunner): void {
   secret.command("list").description(
     "list secrets and registry logins, and count the devices that still use an earlier value",
   )
-    .addOption(outputOption(["table", "json"])).addHelpText("after", LIST_HELP)
+    .addOption(outputOption(["table", "json", "wide"])).addHelpText("after", LIST_HELP)
     .action((options: OutputOptions) => runner.connected(listCommand, options));
   changing("undo", "roll back to the last stable value", UNDO_HELP).addOption(waitOption())
     .action((_name, flags: Flags, command: Command) => runner.connected(undoCommand, changeOf(command, flags)));
@@ -217,13 +218,14 @@ async function review(
   if (isShown && preview !== undefined) {
     const { lines, touchesDevices } = preview;
     if (dryRun) {
-      await terminal.out(
+      await say(
+        terminal,
         `${action} (dry run)\n${indentedLines(lines.length > 0 ? lines : ["no device would change"])}`,
       );
       return EXIT.ok;
     }
     if (touchesDevices) {
-      await terminal.err(indentedLines(lines));
+      await sayAside(terminal, indentedLines(lines));
       requireConfirmation(action, "it is in use", options, terminal);
       await confirmChange(`${action}?`, [], terminal);
     }
@@ -306,12 +308,12 @@ async function listCommand({ output }: OutputOptions, { fleet, terminal }: Comma
     { title: "TYPE", cell: ({ type }) => type },
     { title: "FOR", cell: ({ device, group }) => device === undefined ? `group ${group}` : `device ${device}` },
     numberColumn("DEVICES", ({ devices }) => devices),
-    numberColumn("EARLIER", ({ earlier }) => earlier.length),
-    { title: "AGE", cell: ({ setAt }) => ageOf(setAt, fleet.nowMs()) },
-    { title: "SET BY", cuttable: true, cell: ({ author }) => author?.name ?? author?.login },
+    optional(3, numberColumn("EARLIER", ({ earlier }) => earlier.length)),
+    { title: "AGE", optional: 1, cell: ({ setAt }) => ageOf(setAt, fleet.nowMs()) },
+    { title: "SET BY", optional: 2, cuttable: true, cell: ({ author }) => author?.name ?? author?.login },
   ];
   if (output === "json") await terminal.out(printableJson({ items }));
-  else if (items.length > 0) await terminal.out(renderTable(columns, items, terminal));
+  else if (items.length > 0) await terminal.out(renderTable(columns, items, tableLayout(output, terminal)));
   else await note(terminal, "no secret is set");
   return EXIT.ok;
 }

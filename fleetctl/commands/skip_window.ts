@@ -16,6 +16,8 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { notFound } from "./listing.ts";
+import { workloadTitle } from "../../fleet/display/images.ts";
+import { printable } from "../../lib/printable.ts";
 
 const KIND = "FleetDeployment";
 
@@ -61,5 +63,6 @@ async function skipWindowCommand(
   if (hasValues) {
     await note(terminal, "the secrets and labels that have been edited so far skip the window too; later edits wait");
   }
-  return await report(result.changed ? `skips its window for workload ${version}` : "unchanged (already skipped)");
+  const title = printable(workloadTitle(seen.spec.podmanV0));
+  return await report(result.changed ? `skips its window for ${title}` : "unchanged (already skipped)");
 }

@@ -13,7 +13,9 @@ import { headline, IF_IT_HAD_DEVICES, type StatusReport, statusReport } from "..
 import { printable, printableJson, redactedJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
-import { note, type Paint, withProgress } from "../render/terminal.ts";
+import { note, withProgress } from "../render/terminal.ts";
+import { hanging } from "../render/wrap.ts";
+import { type Layout } from "../render/table.ts";
 import { outputOption, type OutputOptions } from "../arguments.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 
@@ -52,12 +54,13 @@ async function statusCommand(
   await terminal.out(
     output === "json"
       ? printableJson(redactedJson({ urgent, ...report, unchecked }))
-      : render(report, hasGaps, terminal.paint),
+      : render(report, hasGaps, terminal),
   );
   return urgent ? EXIT.urgent : EXIT.ok;
 }
 
-function render(report: StatusReport, hasGaps: boolean, paint: Paint): string {
+function render(report: StatusReport, hasGaps: boolean, layout: Layout): string {
+  const { paint, width } = layout;
   const { at, devices, findings, liveness, offAsUsual, underWay, upcoming } = report;
   const nowMs = Date.parse(at);
   const { now = [], later = [] } = Object.groupBy(findings, ({ urgent }) => urgent ? "now" : "later");
@@ -66,7 +69,7 @@ function render(report: StatusReport, hasGaps: boolean, paint: Paint): string {
   const group = (title: string, listed: Finding[]) =>
     listed.length === 0
       ? ""
-      : `\n${paint(title, "strong")}\n${listed.map((one) => renderFinding(one, nowMs, paint)).join("\n")}`;
+      : `\n${paint(title, "strong")}\n${listed.map((one) => renderFinding(one, nowMs, layout)).join("\n")}`;
   const fromNow = (time: string) => `in ${age(Date.parse(time) - nowMs)}`;
   const blocks: Block[] = [
     section(
@@ -77,7 +80,7 @@ function render(report: StatusReport, hasGaps: boolean, paint: Paint): string {
         { title: "DONE", align: "right", cell: ({ succeeded, targets }) => `${succeeded}/${targets}` },
         numberColumn("FAILED", ({ failed }) => failed, "bad"),
         { title: "ENDS AT THIS PACE", cell: ({ estimatedEnd }) => estimatedEnd && fromNow(estimatedEnd) },
-        { title: "WAITING FOR", isSparse: true, cell: ({ waitingFor }) => waitingText(waitingFor) },
+        { title: "WAITING FOR", isSparse: true, cuttable: true, cell: ({ waitingFor }) => waitingText(waitingFor) },
       ]),
     ),
     section("Coming up", {
@@ -88,19 +91,21 @@ function render(report: StatusReport, hasGaps: boolean, paint: Paint): string {
     offAsUsual === 0 ? "" : `, ${offAsUsual} off at their usual hours`
   }`;
   const isEmpty = devices === 0 && now.length === 0 && !hasGaps;
-  return `${paint(`${text}.`, tone)}${isEmpty ? ` ${IF_IT_HAD_DEVICES}.${waiting}` : `${waiting} ${online}.`}\n` +
+  const summary = paint(`${text}.`, tone) + (isEmpty ? ` ${IF_IT_HAD_DEVICES}.${waiting}` : `${waiting} ${online}.`);
+  return hanging("", summary, width) +
     group("Now:", now) + group("Can wait until morning:", later) +
-    renderDescription({ data: {}, blocks, advice: [] }, paint);
+    renderDescription({ data: {}, blocks, advice: [] }, layout);
 }
 
 function renderFinding(
   { code, command, next, since, subject, urgent, what, why }: Finding,
   nowMs: number,
-  paint: Paint,
+  { paint, width }: Layout,
 ): string {
-  const line = (label: string, text: string) => `    ${label.padEnd(7)}${printable(text)}\n`;
+  const line = (label: string, text: string) => hanging(`    ${label.padEnd(7)}`, printable(text), width);
+  const title = `${paint(printable(subject), urgent ? "bad" : "busy")}: ${printable(what)}`;
   return [
-    `  ${paint(printable(subject), urgent ? "bad" : "busy")}: ${printable(what)} ${paint(`(${code})`, "faint")}\n`,
+    hanging("  ", `${title} ${paint(`(${code})`, "faint")}`, width),
     ...why.map((text, index) => line(index === 0 ? "Why:" : "", text)),
     since === undefined ? "" : line("Since:", instantWithAge(since, nowMs)),
     line("Next:", next),

@@ -9,7 +9,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { reason } from "../../contracts/formats.ts";
 import { TASK_DEADLINE_MAX_S, TASK_DEADLINE_MIN_S } from "../../contracts/limits.ts";
 import { type TaskHistoryRecord, type TaskRunSpec, taskRunSpec } from "../../contracts/task_run.ts";
-import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
+import { type Column, numberColumn, optional, toned } from "../../fleet/display/blocks.ts";
 import { ageOf, counted } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
@@ -48,10 +48,10 @@ import { offlineCanariesText, previewRun, renderTaskPreview } from "../changes/t
 import { writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderTable } from "../render/table.ts";
-import { note, withProgress } from "../render/terminal.ts";
+import { note, say, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { getCommand } from "./get.ts";
-import { isSelected, notFound, printTargets } from "./listing.ts";
+import { isSelected, notFound, printTargets, tableLayout } from "./listing.ts";
 import { WATCH_FORMATS, watchCommand } from "./watch.ts";
 
 const HELP = `
@@ -107,7 +107,7 @@ export function addTask(root: Command, runner: CommandRunner): void {
     .addHelpText("after", "\nExamples:\n  fleetctl task watch upgrade-lab")
     .action((names: string[], options: ListOptions) => runner.untilInterrupted(watchCommand, query(names, options)));
   addListing("history").description("list the past year's finished and deleted tasks")
-    .addOption(outputOption(["table", "json"]))
+    .addOption(outputOption(["table", "json", "wide"]))
     .addHelpText("after", HISTORY_HELP)
     .action((names: string[], options: OutputOptions) => runner.connected(taskHistoryCommand, query(names, options)));
   addTaskDevices(task, runner);
@@ -161,7 +161,7 @@ export async function taskRunCommand(
   }
   const resource = qualifiedName("TaskRun", name);
   if (output === "json") await terminal.out(printableJson({ dryRun, created: !dryRun, ...preview }));
-  else if (dryRun) await terminal.out(`${resource} (dry run)\n${renderTaskPreview(preview, terminal.paint)}`);
+  else if (dryRun) await say(terminal, `${resource} (dry run)\n${renderTaskPreview(preview, terminal.paint)}`);
   else await terminal.out(`${resource} created\n`);
   const canaries = dryRun ? undefined : offlineCanariesText(preview);
   if (canaries !== undefined) await note(terminal, `warning: the task waits for ${canaries}`);
@@ -200,8 +200,9 @@ export async function taskHistoryCommand(
   }
   const records = names.length === 0 ? found : found.filter(({ name }) => names.includes(name));
   if (output === "json") await terminal.out(printableJson({ items: records }));
-  else if (records.length > 0) await terminal.out(renderTable(historyColumns(fleet.nowMs()), records, terminal));
-  else if (names.length === 0) await note(terminal, "no task has finished yet");
+  else if (records.length > 0) {
+    await terminal.out(renderTable(historyColumns(fleet.nowMs()), records, tableLayout(output, terminal)));
+  } else if (names.length === 0) await note(terminal, "no task has finished yet");
   for (const key of unreadable) await note(terminal, `warning: skipping unreadable record ${key}`);
   const missing = names.filter((name) => !records.some((record) => record.name === name));
   for (const name of missing) {
@@ -215,8 +216,8 @@ function historyColumns(nowMs: number): Column<TaskHistoryRecord>[] {
     { title: "NAME", cell: ({ name }) => name },
     { title: "REASON", cell: ({ phase, reason }) => toned(reason, phase === "Complete" ? "good" : "bad") },
     { title: "DONE", align: "right", cell: ({ succeeded, targets }) => `${succeeded}/${targets}` },
-    numberColumn("FAILED", ({ failed }) => failed, "bad"),
-    numberColumn("LATE", ({ lateFailed, lateSucceeded }) => lateFailed + lateSucceeded),
+    optional(1, numberColumn("FAILED", ({ failed }) => failed, "bad")),
+    optional(2, numberColumn("LATE", ({ lateFailed, lateSucceeded }) => lateFailed + lateSucceeded)),
     { title: "ENDED", cell: ({ completedAt }) => ageOf(completedAt, nowMs) },
     { title: "FAILURES", cuttable: true, cell: ({ reasons }) => toned(reasonsText(reasons), "bad") },
     { title: "LAST ERROR", cuttable: true, cell: ({ lastError }) => toned(lastError, "bad") },

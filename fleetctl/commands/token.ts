@@ -50,6 +50,7 @@ import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandRunner } from "../runner.ts";
 import { folderOption } from "./nats_init.ts";
+import { tableLayout } from "./listing.ts";
 
 const HELP = `
 Examples:
@@ -145,7 +146,7 @@ export function addToken(root: Command, runner: CommandRunner): void {
       const isDirGiven = create.getOptionValueSource("dir") === "cli";
       return runner.onServer((core) => createCommand(core, { ...options, isDirGiven }, runner));
     });
-  add("list", "list the join tokens").addOption(outputOption(["table", "json"]))
+  add("list", "list the join tokens").addOption(outputOption(["table", "json", "wide"]))
     .action((options) => runner.onServer((core) => listCommand(core, options, runner)));
   const checkedIds = (ids: string[]) =>
     ids.map((given) => {
@@ -330,13 +331,13 @@ async function listCommand(
     { title: "STATE", cell: ({ state }) => state },
     { title: "USED", cell: ({ used, uses }) => `${used}/${uses}` },
     { title: "GROUPS", cell: ({ groups }) => groups.join() || undefined, cuttable: true },
-    { title: "LABELS", cell: ({ labels }) => labelPairs(labels).join() || undefined, cuttable: true },
-    { title: "APPROVAL", cell: ({ requiresApproval }) => requiresApproval ? "required" : undefined },
+    { title: "LABELS", optional: 3, cell: ({ labels }) => labelPairs(labels).join() || undefined, cuttable: true },
+    { title: "APPROVAL", optional: 2, cell: ({ requiresApproval }) => requiresApproval ? "required" : undefined },
     { title: "EXPIRES", cell: ({ expiresAt }) => expiresAt },
-    { title: "AGE", cell: ({ createdAt }) => ageOf(createdAt, nowMs) },
+    { title: "AGE", optional: 4, cell: ({ createdAt }) => ageOf(createdAt, nowMs) },
     { title: "REFUSED", cell: ({ refused }) => refused > 0 ? String(refused) : undefined },
   ];
-  await terminal.out(renderTable(columns, items, terminal));
+  await terminal.out(renderTable(columns, items, tableLayout(output, terminal)));
 }
 
 async function revokeCommand(

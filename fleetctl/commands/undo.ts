@@ -10,6 +10,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { fieldChanges } from "../../fleet/display/field_changes.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
+import { imagesOf } from "../../fleet/display/images.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { labelPairs } from "../../fleet/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
@@ -35,7 +36,7 @@ import { startLines } from "../changes/rollout_preview.ts";
 import { changeFields } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indentedLines } from "../render/description.ts";
-import { note } from "../render/terminal.ts";
+import { note, say } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { notFound } from "./listing.ts";
 
@@ -110,13 +111,13 @@ async function undoCommand(
   const preview = [...changes, ...losses, ...starts];
   const destinations = [
     placement && `the targets of generation ${placement.generation} (${targetsText(placement)})`,
-    record && `${printable(contentText(content))} of generation ${record.generation}`,
+    record && printable(destinationText(content, record.generation)),
   ];
   const effect = `back to ${joined(destinations, " and ")}`;
   if (dryRun) {
     // The user asked for a rollback, so there is no warning about downgrades.
     const total = `nothing was changed; this would ${impactText({ ...impact, downgrades: 0 })} ${GROUPS_CAVEAT}`;
-    await terminal.out(`${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
+    await say(terminal, `${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
   }
   const cautions = [
     ...record ? contentWarnings(seen, record, placement) : keptWorkloadWarnings(seen),
@@ -138,7 +139,7 @@ async function undoCommand(
   });
   if (result === null) return await notFound(kind, name, context);
   const resumed = isResumed ? ", and is no longer paused" : "";
-  await terminal.out(`${subject} goes ${effect}${resumed}\n${indentedLines(isAsking ? [] : starts)}`);
+  await say(terminal, `${subject} goes ${effect}${resumed}\n${indentedLines(isAsking ? [] : starts)}`);
   return EXIT.ok;
 }
 
@@ -332,4 +333,10 @@ function* managerWarnings(resource: StagedResource, contentNoun: string, namespa
   } else if (namespace !== undefined) {
     yield `if this ${noun} is applied from Git, revert it there as well, or the current ${contentNoun} comes back`;
   }
+}
+
+function destinationText(content: Content, generation: number): string {
+  return "podmanV0" in content
+    ? `the workload of generation ${generation} (${imagesOf(content.podmanV0).join(", ")})`
+    : `${contentText(content)} of generation ${generation}`;
 }

@@ -1,4 +1,4 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployment_rollout.ts";
@@ -68,7 +68,7 @@ for (const [noun, make] of [["release", agent], ["deployment", web]] as const) {
     await runLine(fleet, `${noun} pause x`);
     assertEquals((await runLine(fleet, `${noun} undo x --dry-run`)).code, EXIT.ok);
     assertEquals(await content(fleet), contentOf(make("3").spec));
-    assertStringIncludes((await runLine(fleet, `${noun} undo x`)).out, "of generation 1, and is no longer paused\n");
+    assertMatch((await runLine(fleet, `${noun} undo x`)).out, /of generation 1( \(\S+\))?, and is no longer paused\n/);
     assertEquals([await content(fleet), (await stored(fleet, kind)).spec.paused], [contentOf(make("1").spec), false]);
     const again = await runLine(fleet, `${noun} undo x`);
     assertEquals([again.code, again.out, again.err.trimEnd().split("\n").length], [EXIT.conflict, "", 1]);
@@ -120,7 +120,7 @@ for (const [noun, make] of [["release", agent], ["deployment", web]] as const) {
     await fleet.reportAt(BUCKETS.releaseRollout, `${STABLE_VERSIONS_PREFIX[kind]}x`, { schema: 99 }, 0);
     assertStringIncludes((await dryRun()).err, "list of stable versions is unreadable");
     await listStable(fleet, kind, { 7: make("7") }, crypto.randomUUID());
-    assertStringIncludes((await dryRun()).out, "of generation 1\n");
+    assertMatch((await dryRun()).out, /of generation 1( \(\S+\))?\n/);
   });
 
   Deno.test(`${noun} undo --to reaches back past a deletion, and prefers the present ${noun}`, async () => {

@@ -10,7 +10,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import { CONDITION_REASONS, conditionOf, CONDITIONS_OF_KIND } from "../../fleet/conditions.ts";
 import { targetsOfDeployment } from "../../fleet/deployments/device_list.ts";
-import { deploymentState } from "../../fleet/deployments/kind.ts";
+import { applicationField, deploymentState } from "../../fleet/deployments/kind.ts";
 import { withDetail } from "../../fleet/display/format.ts";
 import { awaitedBy, waitingText } from "../../fleet/display/waiting_text.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
@@ -260,7 +260,8 @@ async function printAdvice<K extends ResourceKind>(
   { fleet, terminal }: CommandContext,
 ) {
   const description = await KINDS[kind].describe(resource, fleet.nowMs(), fleet);
-  await terminal.out(renderDescription({ ...description, blocks: [] }, terminal.paint));
+  const fields = resource.kind === "FleetDeployment" ? [applicationField(resource)] : [];
+  await terminal.out(renderDescription({ ...description, blocks: [{ fields }] }, terminal));
 }
 
 // The values of `fleetctl wait --for`, which are those of `kubectl wait`.

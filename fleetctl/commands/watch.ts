@@ -12,8 +12,9 @@ import { watchResources } from "../../fleet/stores/store_source.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { JSONPATH, jsonPrinter, nameLines, yamlText } from "../render/output.ts";
-import { columnWidths, renderHeader, renderRows } from "../render/table.ts";
+import { gridOf, measure, renderHeader, renderRows } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
+import { type Measure, type Place, placeColumns } from "../render/table_layout.ts";
 import {
   kindArgument,
   type ListOptions,
@@ -137,7 +138,9 @@ class ChangeTable<K extends ResourceKind> {
   readonly #context: CommandContext;
   /** The first listing, which is held back to be sorted and measured. Null once it is printed. */
   #initial: Map<string, ResourceOf[K]> | null = new Map();
-  #widths: readonly number[] = [];
+  /** Of all rows so far, so that columns only grow. */
+  #measures: readonly Measure[] = [];
+  #places: readonly Place[] = [];
 
   constructor(kind: K, options: WatchOptions, context: CommandContext) {
     this.#kind = kind;
@@ -161,7 +164,7 @@ class ChangeTable<K extends ResourceKind> {
   async #printDeleted(name: string): Promise<void> {
     const { fleet, terminal } = this.#context;
     const cells = this.#options.asGet ? [name] : [utcTime(fleet.nowMs()), name];
-    const padded = cells.map((text, index) => text.padEnd(this.#widths[index] ?? 0));
+    const padded = cells.map((text, index) => text.padEnd(this.#measures[index]?.widestChars ?? 0));
     await terminal.out(`${padded.join("  ")}  ${terminal.paint("deleted", "bad")}\n`);
   }
 
@@ -176,12 +179,27 @@ class ChangeTable<K extends ResourceKind> {
       // The header is printed before anybody knows whether a later row will fill such a column.
       ...tableColumns(this.#kind, this.#options, nowMs).filter(({ isSparse }) => !isSparse),
     ];
-    this.#widths = columnWidths(columns, rows, tableLayout(output, terminal).width).map((width, index) =>
-      Math.max(width, this.#widths[index] ?? 0, WIDTHS_MIN[columns[index]?.title ?? ""] ?? 0)
+    const layout = tableLayout(output, terminal);
+    const grid = gridOf(columns, rows, layout.width);
+    this.#measures = measure(grid).map((now, index) =>
+      grown(now, this.#measures[index], WIDTHS_MIN[grid.columns[index]?.title ?? ""])
     );
-    const header = this.#initial === null || !headers ? "" : renderHeader(columns, this.#widths, terminal.paint);
-    await terminal.out(header + renderRows(columns, rows, this.#widths, terminal.paint));
+    const places = placeColumns(this.#measures, layout.width);
+    // On a terminal, a longer value can push a column out, which the old header would still name.
+    const hasOtherColumns = places.some((place, index) => typeof place !== typeof this.#places[index]);
+    this.#places = places;
+    const header = hasOtherColumns && headers ? renderHeader(grid, places, layout) : "";
+    await terminal.out(header + renderRows(grid, places, layout));
   }
+}
+
+function grown(now: Measure, before: Measure = now, minChars = 0): Measure {
+  return {
+    ...now,
+    widestChars: Math.max(now.widestChars, before.widestChars, minChars),
+    longestWordChars: Math.max(now.longestWordChars, before.longestWordChars),
+    isEmpty: now.isEmpty && before.isEmpty,
+  };
 }
 
 function utcTime(nowMs: number): string {

@@ -7,37 +7,39 @@ import type { Advice, Block, Count, Field } from "../../fleet/display/blocks.ts"
 import { joined } from "../../fleet/display/format.ts";
 import type { Description } from "../../fleet/kind.ts";
 import { printable } from "../../lib/printable.ts";
-import { printableCell, renderTable } from "./table.ts";
+import { type Layout, printableCell, renderTable } from "./table.ts";
 import type { Paint } from "./terminal.ts";
+import { hanging, wrapped } from "./wrap.ts";
 
 const INDENT = "  ";
 /** Includes the indent, so that the values of all sections line up. */
 const NAME_WIDTH_CHARS = 14;
 
-export function renderDescription({ blocks, advice }: Description, paint: Paint): string {
-  return blocks.map((block) => renderBlock(block, paint, "")).join("") + renderAdvice(advice, paint);
+export function renderDescription({ blocks, advice }: Description, layout: Layout): string {
+  return blocks.map((block) => renderBlock(block, layout, "")).join("") + renderAdvice(advice, layout);
 }
 
-function renderBlock(block: Block, paint: Paint, indent: string): string {
-  if ("fields" in block) return renderFields(block.fields, paint, indent);
-  if ("lines" in block) return indentedLines(block.lines.map(printable), indent);
+function renderBlock(block: Block, layout: Layout, indent: string): string {
+  const { paint, width } = layout;
+  if ("fields" in block) return renderFields(block.fields, layout, indent);
+  if ("lines" in block) return wrapped(indentedLines(block.lines.map(printable), indent), width);
   if ("counts" in block) return indentedLines(block.counts.map((count) => countLine(count, paint)), indent);
   if ("rows" in block) {
     if (block.rows.length === 0) return "";
-    return indented(renderTable(block.columns, block.rows, { width: null, paint }), indent);
+    return indented(renderTable(block.columns, block.rows, { paint, width: width && width - indent.length }), indent);
   }
-  const body = block.blocks.map((inner) => renderBlock(inner, paint, indent + INDENT)).join("");
+  const body = block.blocks.map((inner) => renderBlock(inner, layout, indent + INDENT)).join("");
   if (body === "") return "";
   const heading = joined([paint(`${block.title}:`, "strong"), block.hint], " ");
-  return `${indent === "" ? "\n" : indent}${heading}\n${body}`;
+  return `${indent === "" ? "\n" : ""}${wrapped(`${indent}${heading}\n`, width)}${body}`;
 }
 
-export function renderFields(fields: readonly Field[], paint: Paint, indent = ""): string {
+export function renderFields(fields: readonly Field[], { paint, width }: Layout, indent = ""): string {
   return fields.map(([name, value]) => {
     if (value === undefined) return "";
-    const { text, tone } = printableCell(value);
+    const { text, tone } = printableCell(value, width);
     const label = `${indent}${name}:`;
-    return `${label.padEnd(NAME_WIDTH_CHARS)} ${paint(text, tone)}`.trimEnd() + "\n";
+    return hanging(`${label.padEnd(NAME_WIDTH_CHARS)} `, paint(text, tone), width).trimEnd() + "\n";
   }).join("");
 }
 
@@ -45,13 +47,13 @@ function countLine([name, count, tone]: Count, paint: Paint): string {
   return name.padEnd(12) + paint(String(count).padStart(7), count === 0 ? undefined : tone);
 }
 
-function renderAdvice(advice: readonly Advice[], paint: Paint): string {
+function renderAdvice(advice: readonly Advice[], { paint, width }: Layout): string {
   if (advice.length === 0) return "";
   const lines = advice.flatMap(({ code, problem, steps }) => [
-    `${paint(code, "bad")}: ${printable(problem)}`,
-    ...steps.map((step) => `${INDENT}- ${printable(step)}`),
+    hanging(INDENT, `${paint(code, "bad")}: ${printable(problem)}`, width),
+    ...steps.map((step) => hanging(`${INDENT}${INDENT}- `, printable(step), width)),
   ]);
-  return `\n${paint("What to do next:", "strong")}\n${indentedLines(lines)}`;
+  return `\n${paint("What to do next:", "strong")}\n${lines.join("")}`;
 }
 
 export function indented(text: string, indent = INDENT): string {

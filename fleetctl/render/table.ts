@@ -3,105 +3,99 @@
  *
  * @module
  */
-import { type Cell, type CellValue, type Column, shownColumns } from "../../fleet/display/blocks.ts";
+import { type Cell, type CellValue, type Column, filledColumns, inScreenOrder } from "../../fleet/display/blocks.ts";
+import { shortImage } from "../../fleet/display/images.ts";
 import { printable } from "../../lib/printable.ts";
-import type { Paint, Terminal } from "./terminal.ts";
+import { GAP, type Measure, type Place, placeColumns } from "./table_layout.ts";
+import type { Terminal } from "./terminal.ts";
+import { charCount, hanging, longestWordChars, wrap } from "./wrap.ts";
 
 export type Layout = Pick<Terminal, "width" | "paint">;
 
-const GAP = "  ";
-/** A truncated column keeps enough to be recognisable. */
-const CUT_MIN_CHARS = 12;
+/** A table whose cells are ready to print. */
+export interface Grid {
+  readonly columns: readonly Omit<Column<never>, "cell">[];
+  readonly rows: readonly (readonly Cell[])[];
+}
 
-type ColumnWidths = readonly number[];
+const BLANK: Cell = { text: "-", tone: "faint" };
 
 export function renderTable<Row>(all: readonly Column<Row>[], rows: readonly Row[], layout: Layout): string {
-  const columns = shownColumns(all, rows);
-  const widths = columnWidths(columns, rows, layout.width);
-  return renderHeader(columns, widths, layout.paint) + renderRows(columns, rows, widths, layout.paint);
+  const grid = gridOf(filledColumns(all, rows), rows, layout.width);
+  const places = placeColumns(measure(grid), layout.width);
+  return renderHeader(grid, places, layout) + renderRows(grid, places, layout);
 }
 
-/** Each column is as wide as its widest cell, unless it must be truncated to fit `width`. */
-export function columnWidths<Row>(
-  columns: readonly Column<Row>[],
-  rows: readonly Row[],
-  width: number | null,
-): ColumnWidths {
-  const widths = columns.map(({ title }) => title.length);
-  for (const row of rows) {
-    columns.forEach((column, index) => {
-      widths[index] = Math.max(widths[index] ?? 0, charCount(printableCell(column.cell(row)).text));
-    });
-  }
-  if (width === null) return widths;
-  let excess = widths.reduce((sum, value) => sum + value + GAP.length, -GAP.length) - width;
-  while (excess > 0) {
-    const index = widestCuttable(columns, widths);
-    if (index === undefined) break;
-    widths[index] = (widths[index] ?? 0) - 1;
-    excess--;
-  }
-  return widths;
+export function gridOf<Row>(given: readonly Column<Row>[], rows: readonly Row[], width: number | null): Grid {
+  const columns = width === null ? given : inScreenOrder(given);
+  const values = rows.map((row) => columns.map(({ cell }) => cell(row)));
+  const imagesIn = (value: CellValue) => typeof value === "object" ? value.images?.names ?? [] : [];
+  const images = new Set(values.flat().flatMap(imagesIn));
+  const shortNames = new Map(width === null ? [] : images.values().map((one) => [one, shortImage(one, images)]));
+  const shortened = (value: CellValue): CellValue => {
+    if (width === null || typeof value !== "object" || value.images === undefined) return value;
+    return { ...value, text: value.images.names.map((name) => shortNames.get(name)).join(value.images.separator) };
+  };
+  return { columns, rows: values.map((row) => row.map((value) => printableCell(shortened(value), width))) };
 }
 
-function widestCuttable<Row>(columns: readonly Column<Row>[], widths: readonly number[]): number | undefined {
-  let found: number | undefined;
-  columns.forEach(({ cuttable, title }, index) => {
-    const width = widths[index] ?? 0;
-    if (cuttable !== true || width <= Math.max(CUT_MIN_CHARS, title.length)) return;
-    if (found === undefined || width > (widths[found] ?? 0)) found = index;
+export function measure({ columns, rows }: Grid): Measure[] {
+  return columns.map((column, index) => {
+    const texts = new Set(rows.map((row) => row[index]?.text ?? ""));
+    const most = (count: (text: string) => number) =>
+      texts.values().reduce((chars, text) => Math.max(chars, count(text)), column.title.length);
+    return {
+      ...column,
+      widestChars: most(charCount),
+      longestWordChars: column.cuttable ? most(longestWordChars) : 0,
+      isEmpty: texts.size > 0 && texts.values().every(isBlank),
+    };
   });
-  return found;
 }
 
-export function renderHeader<Row>(columns: readonly Column<Row>[], widths: ColumnWidths, paint: Paint): string {
-  return renderLine(columns, columns.map(({ title }) => ({ text: title, tone: "strong" as const })), widths, paint);
+export function renderHeader({ columns }: Grid, places: readonly Place[], layout: Layout): string {
+  return renderLines(columns, columns.map(({ title }) => ({ text: title, tone: "strong" })), places, layout);
 }
 
-/** A cell that is too wide for a column that cannot be truncated shifts the rest of its line. */
-export function renderRows<Row>(
-  columns: readonly Column<Row>[],
-  rows: readonly Row[],
-  widths: ColumnWidths,
-  paint: Paint,
-): string {
-  return rows.map((row) => {
-    const cells = columns.map((column) => column.cell(row));
-    return renderLine(columns, cells, widths, paint);
+export function renderRows({ columns, rows }: Grid, places: readonly Place[], layout: Layout): string {
+  return rows.map((cells) => {
+    const beneath = cells.map(({ text, tone }, index) => {
+      if (places[index] !== "beneath" || isBlank(text)) return "";
+      const label = layout.paint(`${columns[index]?.title}:`, "faint");
+      return hanging(`${GAP}${label} `, layout.paint(text, tone), layout.width);
+    });
+    return renderLines(columns, cells, places, layout) + beneath.join("");
   }).join("");
 }
 
-function renderLine<Row>(
-  columns: readonly Column<Row>[],
-  cells: readonly CellValue[],
-  widths: ColumnWidths,
-  paint: Paint,
+/** One row, which takes several lines if a cell wraps. */
+function renderLines(
+  columns: Grid["columns"],
+  cells: readonly Cell[],
+  places: readonly Place[],
+  { paint }: Layout,
 ): string {
-  const last = columns.length - 1;
-  const parts = columns.map((column, index) => {
-    const width = widths[index] ?? 0;
-    const { text: whole, tone } = printableCell(cells[index]);
-    const text = column.cuttable === true ? cut(whole, width) : whole;
-    const fill = " ".repeat(Math.max(0, width - charCount(text)));
-    const painted = paint(text, tone);
-    if (column.align === "right") return fill + painted;
-    return index === last ? painted : painted + fill;
+  const standing = cells.flatMap(({ text, tone }, index) => {
+    const width = places[index];
+    return typeof width === "number" ? [{ lines: wrap(text, width), tone, width, align: columns[index]?.align }] : [];
   });
-  return `${parts.join(GAP).trimEnd()}\n`;
+  const height = Math.max(...standing.map(({ lines }) => lines.length));
+  return Array.from({ length: height }, (_, index) => {
+    const parts = standing.map(({ align, lines, tone, width }) => {
+      const text = lines[index] ?? "";
+      const fill = " ".repeat(Math.max(0, width - charCount(text)));
+      return align === "right" ? fill + paint(text, tone) : paint(text, tone) + fill;
+    });
+    return `${parts.join(GAP).trimEnd()}\n`;
+  }).join("");
 }
 
-export function printableCell(value: CellValue): Cell {
-  if (value === undefined) return { text: "-", tone: "faint" };
-  return typeof value === "string" ? { text: printable(value) } : { text: printable(value.text), tone: value.tone };
+export function printableCell(value: CellValue, width: number | null): Cell {
+  if (value === undefined) return BLANK;
+  if (typeof value === "string") return { text: printable(value) };
+  return { text: printable(width === null ? value.inPipe ?? value.text : value.text), tone: value.tone };
 }
 
-function charCount(text: string): number {
-  let count = 0;
-  for (const _ of text) count++;
-  return count;
-}
-
-function cut(text: string, width: number): string {
-  const characters = Array.from(text);
-  return characters.length <= width ? text : `${characters.slice(0, Math.max(0, width - 1)).join("")}…`;
+function isBlank(text: string): boolean {
+  return text === BLANK.text || text === "";
 }

@@ -8,6 +8,7 @@ import type { Tone } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
+import { wrapped } from "./wrap.ts";
 
 /** How long `fleetctl` works before it shows progress, in ms. */
 const PROGRESS_AFTER_MS = 2_000;
@@ -28,7 +29,7 @@ export interface Terminal {
   out(text: string): Promise<void>;
   /** For errors, warnings and progress. */
   err(text: string): Promise<void>;
-  /** In characters. Null for a pipe or a file, where nothing is truncated. */
+  /** In characters. Null for a pipe or a file, where nothing is wrapped or left out. */
   readonly width: number | null;
   readonly paint: Paint;
   readonly errIsTerminal: boolean;
@@ -124,9 +125,19 @@ async function writeAll(sink: Sink, text: string): Promise<void> {
   }
 }
 
-/** Prints one line to standard error, escaping control characters. */
+/** Prints sentences, as opposed to data, so that a terminal breaks them between words. */
+export function say(terminal: Terminal, text: string): Promise<void> {
+  return terminal.out(wrapped(text, terminal.width));
+}
+
+/** Like {@link say}, on standard error. */
+export function sayAside(terminal: Terminal, text: string): Promise<void> {
+  return terminal.err(wrapped(text, terminal.errIsTerminal ? terminal.width : null));
+}
+
+/** Prints one message to standard error, escaping control characters. */
 export function note(terminal: Terminal, text: string): Promise<void> {
-  return terminal.err(`fleetctl: ${printable(text)}\n`);
+  return sayAside(terminal, `fleetctl: ${printable(text)}\n`);
 }
 
 interface ProgressPace {

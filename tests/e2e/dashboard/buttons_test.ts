@@ -141,7 +141,7 @@ browserTest("one's own dashboard", async (page, t) => {
     isBroken = false;
     await press("Retry", "canaries first: 1 device (kiosk)");
     await world.untilDeployment("app", { ready: 2 });
-    await press("Undo", "would go back to workload");
+    await press("Undo", "would go back to the workload of generation");
     await sees(page, "#changes", "fleetctl deployment undo");
   });
 

@@ -18,6 +18,7 @@ import { startControlPlane } from "../../../testing/servers/nats/control_plane.t
 import { eventually, eventuallyByCommand } from "../../../testing/servers/nats/nats_cluster.ts";
 import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { assertFits } from "../../../testing/assert/fits.ts";
 
 const assertRefused = (connect: () => Promise<unknown>) => assertRejects(connect, FleetError, "Cannot log in");
 
@@ -74,6 +75,7 @@ Deno.test("with join tokens and no issuer", async (t) => {
     await (await admin.bucket(BUCKETS.deviceInfo)).put("pi-dca632000001", new Uint8Array(1));
     assertEquals(await eventuallyByCommand("its Device", () => placement("pi-dca632000001")), [[], undefined]);
     assertMatch(await succeeds(`${ctl} token list`), new RegExp(`${early.tokenId} +Active +1/3 +edge +site=harbour`));
+    await assertFits((changes) => fleetctl(`${ctl} token list`, changes));
     assertStringIncludes(callout.scrape(), 'callout_joins_total{result="admitted"} 1\n');
   });
 
@@ -110,6 +112,7 @@ Deno.test("with join tokens and no issuer", async (t) => {
         await fails(`${ctl} describe device ${latest.id}`, 3, `fleetctl device approve ${latest.id}`);
         assertStringIncludes(await operator.get("/metrics"), 'waiting_devices{state="returning"} 2\n');
       }
+      await assertFits((changes) => fleetctl(`${ctl} device approve`, changes));
       await succeeds(`${ctl} device approve ${ofLostToken.id} --group lab`);
       await succeeds(`${ctl} device approve --all`);
       assertEquals([await late.join(), await ofLostToken.join(), await latest.join()], [...ids, latest.id]);

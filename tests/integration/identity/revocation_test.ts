@@ -33,6 +33,7 @@ import {
 import { openTestBus, STEADY_WATCH, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { assertFits } from "../../../testing/assert/fits.ts";
 
 const assertRefused = (connect: () => Promise<unknown>) => assertRejects(connect, FleetError, "Cannot log in");
 const disconnected = (...buses: TestBus[]) => waitUntil("the kicks", () => buses.every((bus) => !bus.connected));
@@ -67,6 +68,7 @@ Deno.test("device revoke", async (t) => {
     await using _callout = await readyCallout(plane);
     await disconnected(early);
     await waitUntil("the list", async () => /early +Disconnected/.test(await succeeds(`${ctl} device revoke`)));
+    await assertFits((changes) => fleetctl(`${ctl} device revoke`, changes));
   });
 
   await using _ = await readyCallout(plane);

@@ -212,7 +212,7 @@ containerTest("undo takes back a workload that came with the misspelt group, als
   assertEquals(await pastsSoon(world), KEPT);
   const { spec } = await world.deployment();
   await startWait(world, { ...TYPO, ...image("b") });
-  assertStringIncludes(await fleetctl(world, "deployment undo web"), "app:a) of generation 1");
+  assertStringIncludes(await fleetctl(world, "deployment undo web"), "of generation 1 (registry.example/app:a)");
   assertEquals([await pastsSoon(world), (await world.deployment()).spec], [KEPT, spec]);
 
   await startWait(world, { ...TYPO, ...image("b") });

@@ -1,0 +1,47 @@
+/**
+ * Short names for images, and for the workloads that consist of them.
+ *
+ * @module
+ */
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import { partialList } from "./format.ts";
+
+/** How much of a digest is shown: `sha256:` and 12 digits. */
+const DIGEST_SHOWN_CHARS = 19;
+/** How many images a sentence names. The rest are only counted. */
+const NAMED_IMAGES_MAX = 3;
+
+export function shortDigest(digest: string): string {
+  return digest.slice(0, DIGEST_SHOWN_CHARS);
+}
+
+/**
+ * `app:1.4` for `registry.example/shop/app:1.4`.
+ *
+ * @param others The images shown with it. It keeps as much of its path as tells it from their repositories.
+ */
+export function shortImage(image: string, others: Iterable<string> = []): string {
+  const [name = "", digest] = image.split("@");
+  const rivals = Array.from(others, repositoryOf).filter((other) => other !== repositoryOf(image));
+  const parts = name.split("/");
+  const endings = parts.map((_, index) => parts.slice(-1 - index).join("/"));
+  const short = endings.find((ending) => !rivals.some((rival) => `/${rival}`.endsWith(`/${repositoryOf(ending)}`)));
+  return (short ?? name) + (digest === undefined ? "" : `@${shortDigest(digest)}`);
+}
+
+function repositoryOf(image: string): string {
+  return image.replace(/@.*/, "").replace(/:[^/]*$/, "");
+}
+
+/** Each once, in the order of the containers. */
+export function imagesOf({ containers }: PodmanV0): string[] {
+  return [...new Set(containers.map(({ image }) => image))];
+}
+
+/** `app:1.4, redis:7 (workload 3fa9c2d1e07b)`. The digest tells apart two workloads that differ only in a setting. */
+export function workloadTitle(workload: PodmanV0): string {
+  const images = imagesOf(workload);
+  const named = images.slice(0, NAMED_IMAGES_MAX).map((image) => shortImage(image, images));
+  return `${partialList(named, images.length)} (workload ${workloadVersion(workload)})`;
+}

@@ -1,0 +1,60 @@
+/**
+ * Breaks text between words. A terminal would break it wherever the line ends.
+ *
+ * @module
+ */
+
+// deno-lint-ignore no-control-regex -- colours take no room
+const COLOR = /\u001b\[\d+m/g;
+/** A suggested command counts as one word, because a line break would spoil it for pasting. */
+const COMMAND = String.raw`(?<=^|: )fleetctl .*|'fleetctl [^']*'\S*`;
+/** Each with the spaces before it. A list such as `a,b,c` may break after its commas. */
+const WORD = new RegExp(String.raw` *(?:${COMMAND}|[^ ,]*,+(?=[a-z])|[^ ]+)`, "gi");
+
+export function charCount(text: string): number {
+  let count = 0;
+  for (const _ of text.replaceAll(COLOR, "")) count++;
+  return count;
+}
+
+export function longestWordChars(text: string): number {
+  return (text.match(WORD) ?? []).reduce((most, word) => Math.max(most, charCount(word.trimStart())), 0);
+}
+
+/** At least one line. A word that is longer than a line, such as a URL, stays whole. */
+export function wrap(text: string, width: number | null): string[] {
+  if (width === null || charCount(text) <= width) return [text];
+  const lines: string[] = [];
+  let line = "";
+  for (const word of text.match(WORD) ?? []) {
+    if (line === "" || charCount(line + word) <= width) line += word;
+    else {
+      lines.push(line);
+      line = word.trimStart();
+    }
+  }
+  return [...lines, line];
+}
+
+/** The text after the prefix, with its further lines indented as far as the prefix is long. Ends with a newline. */
+export function hanging(prefix: string, text: string, width: number | null): string {
+  const indent = " ".repeat(charCount(prefix));
+  const lines = wrap(text, width && width - indent.length);
+  return lines.map((line, index) => {
+    if (index === 0) return `${prefix}${line}\n`;
+    // A long command or URL may still fit if it gives up some of the indent.
+    const room = (width ?? Infinity) - charCount(line);
+    return `${room < 0 ? indent : indent.slice(0, room)}${line}\n`;
+  }).join("");
+}
+
+/** Wraps each line of a finished text. What no longer fits continues a little further in than its line began. */
+export function wrapped(text: string, width: number | null): string {
+  if (width === null) return text;
+  return text.split("\n").map((line) => {
+    const indent = " ".repeat(line.length - line.trimStart().length);
+    const [first = ""] = wrap(line, width);
+    const rest = line.slice(first.length).trimStart();
+    return rest === "" ? first : `${first}\n${hanging(`${indent}  `, rest, width).slice(0, -1)}`;
+  }).join("\n");
+}
