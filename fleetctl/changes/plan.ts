@@ -14,6 +14,7 @@ import { isCanary } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { lostLimits } from "./lost_limits.ts";
 
 /** What applying a document did, or would do. `apply -o json` prints it. */
 export interface ApplyResult {
@@ -55,8 +56,10 @@ export function planApply<K extends ResourceKind>(
     ...specChanges,
   ];
   const action = stored === null ? "created" : changes.length === 0 && !isMending ? "unchanged" : "configured";
+  const former = stored === null || isUnreadable(stored) ? undefined : stored.spec;
   const warnings = [
-    ...applyWarnings?.(spec, stored === null || isUnreadable(stored) ? undefined : stored.spec) ?? [],
+    ...applyWarnings?.(spec, former) ?? [],
+    ...former !== undefined && "podmanV0" in former && "podmanV0" in spec ? lostLimits(former, spec) : [],
     ...storable?.warnings ?? [],
   ];
   const wanted = { name, labels, ...(annotations && { annotations }), spec };

@@ -1,4 +1,4 @@
-import { assertMatch, assertNotMatch } from "@std/assert";
+import { assertEquals, assertMatch, assertNotMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
@@ -22,7 +22,30 @@ Deno.test("apply warns of a change window unless the operator says that it keeps
   assertMatch(await warnings({ window }), /version is unknown.*ignores spec.window/);
   await record();
   assertMatch(await warnings({ window }), /fleet-operator is too old for change windows.*upgrade fleet-operator/);
-  assertNotMatch(await warnings({}), /window/);
+  assertNotMatch(await warnings({}), /operator/);
   await record(["ChangeWindowV1"]);
   assertNotMatch(await warnings({ window }), /too old/);
+});
+
+Deno.test("apply says when it removes a window or adds targets, but not when it narrows them", async () => {
+  const limited = { targetSelector: { matchLabels: { site: "lab" } }, window: { start: "02:00", end: "04:00" } };
+  const warnings = async (changes: Partial<FleetDeploymentSpec>, dryRun = false) => {
+    const fleet = await MemoryFleet.open();
+    await fleet.deployment("web", limited);
+    const { spec } = deployment({ name: "web", ...changes });
+    const inputs = [{ kind: "FleetDeployment", name: "web", labels: {}, spec } as const];
+    const terminal = new MemoryTerminal();
+    await applyCommand({ inputs, output: "table", dryRun }, { fleet: fleet.access, terminal });
+    return terminal.stderr.match(/(?<=warning: fleetdeployment\/web: this ).*/g) ?? [];
+  };
+  for (const dryRun of [false, true]) {
+    assertEquals(await warnings({ targetSelector: {} }, dryRun), [
+      "removes its window (02:00 to 04:00), so devices change at any time",
+      "can add targets: its selector no longer requires site=lab",
+    ]);
+  }
+  assertEquals(await warnings({ ...limited, allowedGroups: ["edge", "lab"] }), [
+    "can add targets: its groups now include lab",
+  ]);
+  assertEquals(await warnings({ ...limited, targetSelector: { matchLabels: { site: "lab", rack: "7" } } }), []);
 });

@@ -10,6 +10,7 @@ import { printable } from "../../lib/printable.ts";
 import { checkedName, collect, collectGroups } from "../arguments.ts";
 import { convertCompose, type ConvertOptions } from "../compose/convert.ts";
 import { type Finding, pathText, waiversOf } from "../compose/findings.ts";
+import { ROLLOUT_KEY } from "../compose/rollout_settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { yamlText } from "../render/output.ts";
 import { note } from "../render/terminal.ts";
@@ -19,6 +20,14 @@ const HELP = `
 The command needs no server. It names each Compose key that it cannot convert on standard error. If dropping a key
 would change what the stack does, the command prints no manifest until you pass --waive for that key.
 Variables come from .env and --env, never from your shell.
+
+The Compose file can say which devices get it, and when. Each of these keys is optional:
+  ${ROLLOUT_KEY}:
+    groups: [edge]
+    selector: {site: lab}
+    window: {days: [Sat, Sun], start: "02:00", end: "04:00", timeZone: Europe/Berlin}
+    soak: 10m
+    maxInFlight: 20
 
 Examples:
   fleetctl deployment from-compose compose.yaml --name shop --group edge > shop.yaml
@@ -32,9 +41,9 @@ export function addFromCompose(deployment: Command, runner: CommandRunner): void
   command.description("print a deployment's manifest, converted from a Compose file")
     .argument("<file...>", "Compose files; a later file overrides earlier files")
     .requiredOption("--name <name>", "the deployment's name", (name) => checkedName(command, "FleetDeployment", name))
-    .requiredOption(
+    .option(
       "--group <group>",
-      "group whose devices run the deployment; repeatable",
+      `group whose devices run the deployment; repeatable (default: the file's ${ROLLOUT_KEY}.groups)`,
       collectGroups(command),
     )
     .option("--env <variable=value>", "set a variable, overriding .env; repeatable", collectPair)

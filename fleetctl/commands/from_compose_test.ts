@@ -394,9 +394,8 @@ Deno.test("from-compose starts a script through its interpreter if the root is r
   assertEquals(code, EXIT.badDocument);
 });
 
-Deno.test("from-compose says that clients lose their address, unless all are on the device", async () => {
-  assertStringIncludes((await converted(web(`ports: ["8080:80"]`))).err, "one internal address");
-  assertEquals((await converted(web(`ports: ["127.0.0.1:8080:80"]`))).err, "");
+Deno.test("from-compose says nothing about a port unless root may have to allow it", async () => {
+  assertEquals((await converted(web(`ports: ["8080:80"]`))).err, "");
   assertStringIncludes((await converted(web("network_mode: host"))).err, "install.sh --lowest-port PORT");
 });
 

@@ -21,10 +21,11 @@ import { notePing } from "./ping.ts";
 import { healthCheckOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { withRunnableScripts } from "./read_only_root.ts";
+import { reportAtRolloutKey, rolloutSettingsOf } from "./rollout_settings.ts";
 import { truth } from "./units.ts";
 import { reportUnread } from "./unsupported.ts";
 
-export interface ConvertOptions extends ProjectOptions, SecretOptions {
+export interface ConvertOptions extends ProjectOptions, Partial<SecretOptions> {
   readonly waive?: readonly string[];
 }
 
@@ -41,6 +42,8 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   const findings: Finding[] = [];
   const { root, services: selected } = await readProject(options, findings);
   const services = selected.filter((service) => isKept(service, options.waive ?? []));
+  const settings = rolloutSettingsOf(root, services, options.group);
+  const secretOptions = { ...options, group: settings.allowedGroups };
   const mounts = services.map(mountsOf);
   const context = { deployment: options.name, root, mounts: mounts.flat(), folders: new Map<string, string>() };
   const containers = [];
@@ -48,7 +51,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     const container = {
       name: containerNameOf(service.key),
       ...programOf(service),
-      ...await environmentOf(service, root, options),
+      ...await environmentOf(service, root, secretOptions),
       ...networkOf(service, services),
       dependsOn: dependenciesOf(service, services, root),
       ...lifecycleOf(service),
@@ -79,11 +82,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     apiVersion: API_VERSION,
     kind: "FleetDeployment",
     metadata: { name: options.name },
-    spec: {
-      allowedGroups: options.group,
-      targetSelector: {},
-      podmanV0: { containers: packed(containers.map(pruned)) },
-    },
+    spec: { ...settings, podmanV0: { containers: packed(containers.map(pruned)) } },
   };
   // After an error, the decoder would only repeat it in other words.
   if (!findings.some(({ kind }) => kind === "error")) validate(manifest, services, root);
@@ -168,6 +167,7 @@ function validate(manifest: unknown, services: readonly Field[], root: Field): v
   if (services.length === 0) return root.get("services").error("none is left to run");
   const decoded = decodeManifest(manifest);
   for (const { message } of decoded.ok ? [] : decoded.problems) {
+    if (reportAtRolloutKey(message, root)) continue;
     const [, index, problem] = /^spec\.podmanV0\.containers\[(\d+)\]\.(.*)/s.exec(message) ?? [];
     (services[Number(index)] ?? root.get("services")).error(`in the manifest, ${problem ?? message}`);
   }

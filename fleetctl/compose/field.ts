@@ -73,10 +73,15 @@ export class Field {
     return member;
   }
 
+  /** The keys of a mapping. Looking at them does not count as asking for them. */
+  keys(): string[] {
+    return [...new Set(this.layers.flatMap(keysOf))];
+  }
+
   /** All members of a mapping whose keys are names. */
   members(): Field[] {
     if (this.isSet && !this.isMapping) this.error("must be a mapping of keys to values");
-    return this.#keys().map((key) => this.get(key));
+    return this.keys().map((key) => this.get(key));
   }
 
   /** The items of all layers' lists. A single value counts as a list of one. */
@@ -191,7 +196,7 @@ export class Field {
 
   /** Declares that the members which nobody asked for need no findings, like declarations that no service uses. */
   settleUnused(): void {
-    for (const key of this.#keys()) if (!this.#members.has(key)) this.get(key).settle();
+    for (const key of this.keys()) if (!this.#members.has(key)) this.get(key).settle();
   }
 
   /** The keys that nobody asked for, each with those that were asked for beside it. `x-` keys are the author's own. */
@@ -199,7 +204,7 @@ export class Field {
     if (this.#isSettled) return [];
     const known = [...this.#members.keys()];
     const inner = [...this.#members.values(), ...this.#items ?? []].flatMap((field) => field.unread());
-    const keys = this.#items === undefined ? this.#keys() : [];
+    const keys = this.#items === undefined ? this.keys() : [];
     const own = keys.filter((key) => !this.#members.has(key) && !key.startsWith("x-"));
     return [...own.map((key) => ({ field: this.get(key), known })), ...inner];
   }
@@ -211,10 +216,6 @@ export class Field {
     // A key without a value leaves the earlier value in force.
     const set = layers.filter(({ value }) => value !== null);
     return set.length > 0 ? set : layers;
-  }
-
-  #keys(): string[] {
-    return [...new Set(this.layers.flatMap(keysOf))];
   }
 
   #child(step: string | number, layers: readonly Layer[]): Field {

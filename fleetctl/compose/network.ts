@@ -89,8 +89,6 @@ export function checkNetworks(declared: Field, services: readonly Field[]): void
   }
 }
 
-const LOOPBACK_REGEXP = /^(?:127\.|::1$)/;
-
 function portsOf(field: Field) {
   const ports = field.items().flatMap((item) => item.attempt(() => portRange(item)) ?? []);
   const lowest = ports.reduce((lowest, { hostPort }) => Math.min(lowest, hostPort), Infinity);
@@ -98,12 +96,6 @@ function portsOf(field: Field) {
     // The option replaces the earlier limit, so a higher value could take a low port away from another stack.
     const command = shell`install.sh --lowest-port ${lowest}`;
     field.note(`root must allow low ports on each device, unless it already allows a lower one: ${command}`);
-  }
-  if (ports.some(({ hostIp = "" }) => !LOOPBACK_REGEXP.test(hostIp))) {
-    field.note(
-      "all clients appear under one internal address; if the service needs theirs, " +
-        "as for logs, rate limits or access rules, use network_mode: host",
-    );
   }
   // An override file may repeat a port.
   return [

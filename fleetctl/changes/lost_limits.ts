@@ -1,0 +1,27 @@
+/**
+ * Warns when a manifest lets a deployment reach more devices, or at more hours, than the stored one does. A manifest
+ * replaces the whole spec, so one that was generated again silently lacks what somebody had added by hand.
+ *
+ * @module
+ */
+import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import { joined, someNames } from "../../fleet/display/format.ts";
+
+/** Compares only the specs, so it also works for a login that may not read devices. */
+export function lostLimits(stored: FleetDeploymentSpec, spec: FleetDeploymentSpec): string[] {
+  const warnings: string[] = [];
+  if (stored.window !== undefined && spec.window === undefined) {
+    const { end, start } = stored.window;
+    warnings.push(`this removes its window (${start} to ${end}), so devices change at any time`);
+  }
+  const groups = spec.allowedGroups.filter((group) => !stored.allowedGroups.includes(group));
+  const labels = Object.entries(stored.targetSelector.matchLabels ?? {})
+    .filter(([label, value]) => spec.targetSelector.matchLabels?.[label] !== value)
+    .map(([label, value]) => `${label}=${value}`);
+  const causes = joined([
+    groups.length > 0 ? `its groups now include ${someNames(groups)}` : undefined,
+    labels.length > 0 ? `its selector no longer requires ${someNames(labels)}` : undefined,
+  ], ", and ");
+  if (causes !== undefined) warnings.push(`this can add targets: ${causes}`);
+  return warnings;
+}
