@@ -73,8 +73,8 @@ USER_SECONDS=100
 
 usage() {
   cat <<'EOF'
-usage: install.sh [--from DIR|URL] --join FILE [OPTIONS]                          set up or repair a device
-       install.sh [--from DIR|URL] --device-id ID --nats-server URL [OPTIONS]     the same, for an enrolled device
+usage: install.sh [--from DIR|URL] --join FILE --podman [OPTIONS]                 set up or repair a device
+       install.sh [--from DIR|URL] --device-id ID --nats-server URL --podman ...  the same, for an enrolled device
        install.sh [--from DIR|URL] [OPTIONS]                                      change settings, or upgrade the updater
        install.sh --uninstall [--purge]                                           remove programs and units
        install.sh --control-plane --host NAME [OPTIONS]                           set up or upgrade the control plane
@@ -1184,6 +1184,15 @@ install() {
   if may_start; then wait_for_agent; else undo=:; fi
   # An image may be prepared for one device after another, and must not carry the last one's secret.
   [ "$live" = yes ] || [ "$dry" = yes ] || accept_settings
+  note_containers_off
+}
+
+# This is the last line, where it is seen. Whoever has chosen --no-podman, now or earlier, needs no reminder.
+note_containers_off() {
+  [ "$configured" = yes ] && is_complete || return 0
+  members=$agent_members
+  has_member podman.enabled ||
+    say 'Note: containers are OFF, so this device refuses every deployment; to run them, run install.sh again with --podman'
 }
 
 has_package() { [ -f "$root/usr/lib/$PACKAGE/VERSION" ]; }

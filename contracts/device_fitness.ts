@@ -24,6 +24,9 @@ export const FEATURE_MEMORY_LIMIT = "limits.memoryMiB";
 /** Named in `missingFeatures` if Podman cannot keep a deployment's network apart from the others. */
 export const FEATURE_SHARED_NETWORK = "sharedNetwork";
 
+/** The error of the reason `PodmanDisabled`. */
+export const CONTAINERS_OFF = "containers are off on the device; it needs install.sh --podman";
+
 const FEATURES: readonly { name: string; needs: string; isUsedBy: (container: WorkloadContainer) => boolean }[] = [
   { name: FEATURE_SHARED_NETWORK, needs: "Podman 4 or newer", isUsedBy: ({ sharedNetwork }) => sharedNetwork === true },
   {
@@ -37,7 +40,7 @@ const FEATURES: readonly { name: string; needs: string; isUsedBy: (container: Wo
 export function whyUnfit(support: WorkloadSupport | undefined, workload: PodmanV0): Unfitness | undefined {
   if (support === undefined) return undefined;
   if (!support.enabled) {
-    return { reason: "PodmanDisabled", error: "podman.enabled is not true in the agent's configuration" };
+    return { reason: "PodmanDisabled", error: CONTAINERS_OFF };
   }
   if (support.schema < entrySchemaOf(workload)) {
     return { reason: "UnknownWorkload", error: "the agent is too old for some fields of the workload" };

@@ -5,6 +5,7 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
+import { CONTAINERS_OFF } from "../../contracts/device_fitness.ts";
 import type {
   ContainerState,
   DeploymentPhase,
@@ -241,7 +242,7 @@ export function viewsWithoutEngine(held: HeldState): DeploymentView[] {
     ...identityOf(entry),
     phase: "failed",
     reason: "PodmanDisabled",
-    error: "podman.enabled is not true in the device's configuration",
+    error: CONTAINERS_OFF,
     containers: [],
   }));
 }

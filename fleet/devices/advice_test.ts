@@ -251,7 +251,7 @@ Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix"
   const cases: readonly [DeploymentReason, string, boolean][] = [
     [
       "PodmanDisabled",
-      'on the device: set "podman": {"enabled": true} in /etc/harmony-fleet/agent.json, then systemctl restart fleet-agent',
+      "on the device, as root: run install.sh --podman",
       false,
     ],
     ["UnknownWorkload", "upgrade its agent: fleetctl apply -f RELEASE.yaml", false],

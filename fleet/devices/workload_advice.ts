@@ -6,7 +6,6 @@
 import { accepts } from "../../contracts/codec.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
@@ -30,17 +29,11 @@ const INSPECT_CONTAINERS: WorkloadHelp = {
   retries: true,
 };
 
-const AGENT_CONFIG = managedPaths().agentConfig;
 const NOT_A_TARGET = "or change the deployment so that it does not target this device";
 
 /** Any other reason gets `INSPECT_CONTAINERS`. */
 const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
-  PodmanDisabled: {
-    steps: [
-      `on the device: set "podman": {"enabled": true} in ${AGENT_CONFIG}, then systemctl restart fleet-agent`,
-      NOT_A_TARGET,
-    ],
-  },
+  PodmanDisabled: { steps: ["on the device, as root: run install.sh --podman", NOT_A_TARGET] },
   NotGranted: { steps: ["on the device, as root: run install.sh with those options", NOT_A_TARGET] },
   PackageMissing: { steps: ["on the device, as root: install those packages", NOT_A_TARGET] },
   FeatureMissing: {

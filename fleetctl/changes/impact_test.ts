@@ -255,7 +255,7 @@ Deno.test("previewApply() counts no change where Podman is disabled or the agent
     renderPreview(results, impact, (text) => text),
     `  targets 3 devices: 0 would newly get it, 1 would change containers
   1 of them cannot run it (old): the agent is too old for some fields of the workload
-  1 of them cannot run it (disabled): podman.enabled is not true in the agent's configuration
+  1 of them cannot run it (disabled): containers are off on the device; it needs install.sh --podman
 `,
   );
 });

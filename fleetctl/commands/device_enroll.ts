@@ -101,7 +101,7 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Prom
     : await keyLogin({ ...options, issuer, projectId: tokens.audience }, out, world);
   await out.save();
   const servers = deviceUrls(plan).flatMap((url) => ["--nats-server", url]);
-  const words = ["--device-id", deviceId, ...servers, "--ca-file", CA_FILE, ...flags];
+  const words = ["--device-id", deviceId, ...servers, "--ca-file", CA_FILE, ...flags, "--podman"];
   const last = readmit === undefined
     ? `Copy ${out.path} to the device. In that folder, run install.sh as root with:`
     : "The device then reconnects by itself. Its install options are:";

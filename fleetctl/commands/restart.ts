@@ -126,7 +126,9 @@ async function requireRestarts(requests: DeviceRequests, target: RestartTarget):
   if (restart === undefined) {
     throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for that; upgrade it`);
   }
-  if (!restart) throw requests.error("E_NOT_FOUND", "it runs no containers, because Podman is not enabled");
+  if (!restart) {
+    throw requests.error("E_NOT_FOUND", "it runs no containers, because Podman is not enabled (install.sh --podman)");
+  }
   if (target.recreate && !recreate) {
     throw requests.error("E_RESTART", `its agent ${agentVersion} is too old for --recreate; upgrade it`);
   }

@@ -60,7 +60,7 @@ Examples:
   fleetctl token revoke 3fa85f64
   fleetctl token confirm --all
 
-Give the file to 'install.sh --join' on a device or an image. Whoever has the file can join, so keep it secret.
+Run 'install.sh --join FILE --podman' on a device or an image. Whoever has the file can join, so keep it secret.
 A device that was refused keeps asking, so it joins by itself once you extend its token. Revoking a token does not
 affect devices that have joined. After a restore, a new device needs approval until you confirm its token.`;
 
@@ -252,7 +252,9 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
     await note(terminal, `warning: only this machine reaches ${servers[0]}; --device-server names another address`);
   } else await note(terminal, `devices will connect to ${servers.join(", ")}; --device-server names other addresses`);
   if (out !== "-") {
-    await terminal.err(`Copy ${out} to a device, and run as root: ${shell`install.sh --join ${basename(out)}`}\n`);
+    await terminal.err(
+      `Copy ${out} to a device, and run as root: ${shell`install.sh --join ${basename(out)} --podman`}\n`,
+    );
   }
 }
 

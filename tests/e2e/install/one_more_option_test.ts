@@ -52,6 +52,17 @@ Deno.test("each option of install.sh changes only its own setting, and can be ta
     assertEquals(await change("--reset-config", ...join), { agent, updater });
   }));
 
+Deno.test("install.sh ends by saying that containers are off, unless somebody has chosen", () =>
+  InstallSandbox.use(async (world) => {
+    const { join, run } = await image(world);
+    const saysOff = async (...args: string[]) => /containers are OFF.* --podman\n$/.test((await run(...args)).out);
+    assertEquals([await saysOff(...join), await saysOff(...join, "--no-podman"), await saysOff(...join)], [
+      true,
+      false,
+      false,
+    ]);
+  }));
+
 Deno.test("a login replaces the previous one, and one of its options alone changes only that part", () =>
   InstallSandbox.use(async (world) => {
     const { change, file, join, run } = await image(world);

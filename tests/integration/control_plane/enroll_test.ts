@@ -24,7 +24,7 @@ Deno.test("without Zitadel, device enroll creates a password that works until it
   const reload = () => plane.server.reload("include nats-1/nats.conf");
   assertEquals(
     await succeeds(enroll(plane, "operator")),
-    `--device-id operator --nats-server ${plane.url} --ca-file ca.pem --nats-user operator --nats-password-file password\n`,
+    `--device-id operator --nats-server ${plane.url} --ca-file ca.pem --nats-user operator --nats-password-file password --podman\n`,
   );
   await reload();
   await succeeds(enroll(plane, "operator"));
