@@ -9,6 +9,7 @@ import { BusConnectError, type ConnectStep, ServerFullError, ServerStorageError 
 import type { BusAuth } from "../lib/bus/nats_settings.ts";
 import { ReadOnlyError } from "../lib/bus/read_only.ts";
 import { EXIT_CODES } from "../lib/program.ts";
+import { shell } from "../lib/shell_command.ts";
 import { type ConnectionSettings, secretFileOf } from "./connection/settings.ts";
 
 /** A code never changes its meaning. */
@@ -124,6 +125,15 @@ export function explainError(error: unknown, settings?: ConnectionSettings) {
   const message = errorText(error);
   if (!isFleetError(error)) return { message, hints: [], exitCode: EXIT.error };
   const [exitCode, ...hints] = BY_CODE[error.code] ?? [otherExitCode(error)];
+  if (settings?.unusedConfig !== undefined && (error instanceof BusConnectError || error.code === "E_BUS_AUTH")) {
+    const hint =
+      `this machine has a control plane; as root, run: ${shell`export FLEETCTL_CONFIG=${settings.unusedConfig}`}`;
+    return {
+      message: "Cannot connect: FLEETCTL_CONFIG is not set, and no server or login is given",
+      hints: [hint],
+      exitCode,
+    };
+  }
   return { message, hints: connectionHints(error, settings) ?? hints, exitCode };
 }
 

@@ -1,7 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
 import { FleetError } from "../contracts/errors.ts";
 import { BusConnectError, type ConnectStep } from "../lib/bus/bus_error.ts";
-import type { ConnectionSettings } from "./connection/settings.ts";
+import { inTempDir } from "../testing/temp_files.ts";
+import { type ConnectionSettings, resolveConnection } from "./connection/settings.ts";
 import { explainError } from "./errors.ts";
 
 const SETTINGS: ConnectionSettings = {
@@ -47,6 +48,21 @@ Deno.test("explainError() says where it looked and what to do when NATS cannot b
     "the connection was lost; use 'fleetctl get' to see what took effect before you retry",
   ]);
 });
+
+Deno.test("explainError() names the administrator's file on the control plane's machine, if nothing is set", () =>
+  inTempDir(async (dir) => {
+    const explained = async (servers: string[] = []) =>
+      explainError(
+        new BusConnectError("tls", "UnknownIssuer"),
+        await resolveConnection({ servers }, () => undefined, dir),
+      );
+    assert((await explained()).message.includes("UnknownIssuer"));
+    await Deno.mkdir(`${dir}/admins/ann`, { recursive: true });
+    const { exitCode, hints, message } = await explained();
+    assertEquals([exitCode, message.includes("UnknownIssuer")], [5, false]);
+    assert(hints[0]?.endsWith(`export FLEETCTL_CONFIG=${dir}/admins/ann/fleetctl.json`), hints[0]);
+    assert((await explained(["tls://other"])).message.includes("UnknownIssuer"));
+  }));
 
 Deno.test("explainError() names the login that was refused, and its file, but no secret", () => {
   assert(

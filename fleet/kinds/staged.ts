@@ -34,7 +34,7 @@ export const STAGED: Readonly<Record<StagedKind, StagedDefinition>> = {
     noun: "release",
     contentNoun: "version",
     attemptNoun: "upgrade",
-    exampleName: "agent-1-5",
+    exampleName: "agent",
     rollouts: (fleet, name) => fleet.rollouts(name),
     changes: (fleet, name) => fleet.releaseChanges(name),
   },

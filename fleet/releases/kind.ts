@@ -64,7 +64,7 @@ export const RELEASE_KIND: KindDefinition<AgentRelease> = {
   ...KIND_RULES.AgentRelease,
   status: agentReleaseStatus,
 
-  example: `metadata: {name: agent-1-5}
+  example: `metadata: {name: agent}
 spec:
   version: 1.5.0
   artifacts:                                  # 'fleetctl artifact inspect URL' prints these

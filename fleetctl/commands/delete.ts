@@ -23,8 +23,8 @@ import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:
-  fleetctl delete release agent-1-5 --dry-run  show how many devices would change
-  fleetctl delete release agent-1-5            its devices move to the next release by priority, if any
+  fleetctl delete release agent --dry-run      show how many devices would change
+  fleetctl delete release agent                its devices move to the next release by priority, if any
   fleetctl delete deployment web               devices remove its containers; volumes stay for 30 days or more
   fleetctl delete task upgrade-lab             devices that have not accepted the task no longer get it
   fleetctl delete device device-1              the device removes its containers, and reappears without groups

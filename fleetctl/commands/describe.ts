@@ -25,7 +25,7 @@ const HELP = `
 Examples:
   fleetctl describe device device-1    health, upgrade timeline and containers
   fleetctl describe device till-7      the same, if exactly one device has this host name
-  fleetctl describe release agent-1-5  artifacts and rollout progress
+  fleetctl describe release agent      artifacts and rollout progress
   fleetctl describe deployment web     containers, and how many devices run them
   fleetctl describe task upgrade-lab   progress, or why it ended`;
 

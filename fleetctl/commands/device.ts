@@ -23,8 +23,8 @@ import type { CommandContext, CommandRunner } from "../runner.ts";
 const EXAMPLES = `
 Examples:
   fleetctl device approve                                 list the devices that wait for approval
-  fleetctl device hold device-1 --reason "customer demo"  change nothing on a device for 24 hours
   fleetctl device reboot device-1
+  fleetctl device hold device-1 --reason "customer demo"  change nothing on a device for 24 hours
   fleetctl device replace device-1 device-9               move groups, labels and secrets to new hardware
   fleetctl device revoke device-1 --reason stolen         disconnect a device, and refuse its logins
 

@@ -39,7 +39,7 @@ Examples:
   fleetctl get devices --unpatched-for 30d
   fleetctl get devices -l site=lab --containers
   fleetctl get releases -w
-  fleetctl get release agent-1-5 -o yaml
+  fleetctl get release agent -o yaml
   fleetctl get devices -o jsonpath='{.items[?(@.status.liveness=="Stale")].metadata.name}'
   fleetctl get devices -l site=lab -o name | xargs fleetctl describe`;
 

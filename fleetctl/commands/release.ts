@@ -16,20 +16,22 @@ import { addRolloutCommands } from "./rollout.ts";
 
 const HELP = `
 Examples:
-  fleetctl release create agent-1-5 --from dist/release --to oci://registry.example/fleet/agent --group edge
-  fleetctl release status agent-1-5
-  fleetctl release pause agent-1-5
-  fleetctl release resume agent-1-5
-  fleetctl release retry agent-1-5 --dry-run  show how many devices would try again
-  fleetctl release undo agent-1-5             roll back to the last stable version
-  fleetctl release devices agent-1-5 --phase failed`;
+  fleetctl release create agent --from dist/release --to oci://registry.example/fleet/agent --group edge
+  fleetctl release status agent
+  fleetctl release pause agent
+  fleetctl release resume agent
+  fleetctl release retry agent --dry-run  show how many devices would try again
+  fleetctl release undo agent             roll back to the last stable version
+  fleetctl release devices agent --phase failed
+
+Keep one release for each set of devices: run 'release create' with the same name for every new version.`;
 
 const DEVICES_HELP = `
 Examples:
-  fleetctl release devices agent-1-5                      all devices that it targets
-  fleetctl release devices agent-1-5 --phase failed       devices that failed before the switch
-  fleetctl release devices agent-1-5 --phase rolled-back  devices that switched, then rolled back
-  fleetctl release devices agent-1-5 --phase lost -o name | xargs fleetctl describe`;
+  fleetctl release devices agent                      all devices that it targets
+  fleetctl release devices agent --phase failed       devices that failed before the switch
+  fleetctl release devices agent --phase rolled-back  devices that switched, then rolled back
+  fleetctl release devices agent --phase lost -o name | xargs fleetctl describe`;
 
 export function addRelease(root: Command, runner: CommandRunner): void {
   const release = root.command("release").description("create, follow, pause, retry or undo an agent release")

@@ -49,7 +49,7 @@ Exits with ${EXIT.blocked} as soon as a release or deployment is held, all of it
 back, or a task has failed. Exits with ${EXIT.unfinished} on a timeout.
 
 Examples:
-  fleetctl wait release/agent-1-5 --for condition=Ready --timeout 2h
+  fleetctl wait release/agent --for condition=Ready --timeout 2h
   fleetctl wait task/upgrade-lab --for condition=Complete
   fleetctl wait devices -l site=lab --for 'jsonpath={.status.agentVersion}=1.5.0'
   fleetctl wait device/device-7 --for create`;

@@ -19,6 +19,7 @@ import { type ClusterAccess, defaultKubeconfigs, readKubeconfig } from "../../fl
 import { type BusAuth, NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { readConfig } from "../../lib/config/read_config.ts";
 import { inputError } from "../../lib/program.ts";
+import { DEFAULT_FOLDER } from "../nats/plan.ts";
 
 export const DEFAULT_SERVER = "nats://127.0.0.1:4222";
 
@@ -68,6 +69,8 @@ export interface ConnectionSettings {
   readonly timeoutMs: number;
   /** Set if the resources are in Kubernetes. */
   readonly cluster?: ClusterAccess;
+  /** An administrator's file on this machine. Set only if the user has given no settings, to explain a failure. */
+  readonly unusedConfig?: string;
 }
 
 export type Environment = (name: string) => string | undefined;
@@ -82,7 +85,11 @@ const LOGIN_NAMES = {
 };
 
 /** @throws {FleetError} `E_CONFIG` for an invalid configuration file, `E_USAGE` for anything else */
-export async function resolveConnection(flags: ConnectionFlags, environment: Environment): Promise<ConnectionSettings> {
+export async function resolveConnection(
+  flags: ConnectionFlags,
+  environment: Environment,
+  controlFolder = DEFAULT_FOLDER,
+): Promise<ConnectionSettings> {
   const file = configFileOf(flags, environment);
   const config = file === undefined ? null : await loadConfig(file);
   const settings = connectionSettings(flags, environment, config);
@@ -94,7 +101,22 @@ export async function resolveConnection(flags: ConnectionFlags, environment: Env
       throw inputError(`Cannot read ${path}: ${errorText(error)}`, error);
     }
   }
-  return { ...settings, ...defined({ cluster: await clusterOf(flags, environment, config) }) };
+  const isBare = config === null && settings.serversFrom === "the default" && settings.auth.kind === "none";
+  const unusedConfig = isBare ? await adminConfigIn(controlFolder) : undefined;
+  return { ...settings, ...defined({ cluster: await clusterOf(flags, environment, config), unusedConfig }) };
+}
+
+/** Undefined unless this is the control plane's machine. The file is not used unasked, since it is somebody's login. */
+async function adminConfigIn(controlFolder: string): Promise<string | undefined> {
+  const fileOf = (name: string) => `${controlFolder}/admins/${name}/fleetctl.json`;
+  try {
+    const entries = await Array.fromAsync(Deno.readDir(`${controlFolder}/admins`));
+    const [first] = entries.filter(({ isDirectory }) => isDirectory).map(({ name }) => name).sort();
+    return first && fileOf(first);
+  } catch (error) {
+    // Only root may list the administrators.
+    return error instanceof Deno.errors.PermissionDenied ? fileOf("NAME") : undefined;
+  }
 }
 
 /** `KUBECONFIG` alone selects no cluster: it is set on many machines whose fleet uses the embedded store. */
