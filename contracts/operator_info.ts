@@ -13,6 +13,8 @@ export const operatorInfo = object({
   form: shortText,
   /** What it can do that an operator of the same version number may lack. Earlier operators list nothing. */
   capabilities: optional(list(shortText, 64)),
+  /** Its setting `groups.source`. Earlier operators do not say. */
+  groupSource: optional(shortText),
 });
 export type OperatorInfo = Decoded<typeof operatorInfo>;
 

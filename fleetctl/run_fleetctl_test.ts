@@ -159,7 +159,7 @@ Deno.test("apply reports what it did, and a dry run what it would do", async () 
       '  ~ spec.groups: [] -> ["edge"]',
       "  release: none (NoGroups) -> agent-1-1 (upgrade to 1.1.0)",
       "agentrelease/agent-1-1: no canaries, so the first wave soaks: 2 devices",
-      "nothing was changed; applying this would start an upgrade on 1 device (based on Device.spec.groups)",
+      "nothing was changed; applying this would start an upgrade on 1 device",
       "",
     ].join("\n"),
   );

@@ -170,7 +170,9 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   const { config: { bounds, fleetSize, groups, replicas }, log, monitor, observe } = options;
   const buckets = { specs: BUCKET_SPECS, fleetSize, replicas };
   if (observe === undefined) {
-    await recordVersion(bus).catch((error) => log.warn("cannot record the version", { error: errorText(error) }));
+    await recordVersion(bus, groups.source).catch((error) =>
+      log.warn("cannot record the version", { error: errorText(error) })
+    );
   }
   monitor.bus = bus;
   // A scheduled run's deadline counts from its creation time, which must not depend on this machine's clock.
@@ -224,10 +226,10 @@ async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSign
 }
 
 /** Tells `fleetctl` what is running. A mere restart writes nothing, so the entry's time is that of the upgrade. */
-async function recordVersion(bus: Bus): Promise<void> {
+async function recordVersion(bus: Bus, groupSource: string): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
   const capabilities = [REBOOT_V1, CHANGE_WINDOW_V1, EMPTY_GROUP_DELAY_V1];
-  const info: OperatorInfo = { version: BUILD_VERSION, form: BUILD_FORM, capabilities };
+  const info: OperatorInfo = { version: BUILD_VERSION, form: BUILD_FORM, capabilities, groupSource };
   const text = JSON.stringify(info);
   const stored = await bucket.get(OPERATOR_INFO_KEY);
   if (new TextDecoder().decode(stored?.value) === text) return;

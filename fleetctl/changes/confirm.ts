@@ -15,9 +15,9 @@ import type { OutputOptions, Target } from "../arguments.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, say, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
-import { type FleetImpact, fleetImpact } from "./impact.ts";
+import { type FleetImpact, fleetImpact, GROUPS_FROM } from "./impact.ts";
 import { type FleetState, withChanged, withGeneration } from "./plan.ts";
-import { GROUPS_CAVEAT, impactText } from "./preview.ts";
+import { impactText } from "./preview.ts";
 import { type ChangeOptions, confirmChange, reviewConsequence, willAsk } from "./question.ts";
 import { countRemovals, noteRemovals, readSkippedDeployments } from "./removals.ts";
 import { type RolloutStart, startLines } from "./rollout_preview.ts";
@@ -64,14 +64,14 @@ export async function reviewChange<K extends ResourceKind>(
     if (!neverRemoves) await noteRemovals(await countRemovals(options, change, context), terminal);
     return undefined;
   }
+  await warnOfGroupSource(context);
   const impact = await predictChange({ kind, names }, change, context);
   const named = new Set(names);
   const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
   const action = `${verb} ${partialList(shown, named.size)}`;
   const lines = startLines(effectiveStarts(impact), terminal.paint, named.size === 1 ? shown[0] : undefined);
   if (dryRun || alwaysAsks || hasEffect(impact)) {
-    const effects = directEffect === undefined ? impactText(impact) : `${directEffect}, and ${impactText(impact)}`;
-    const effect = dryRun ? `${effects} ${GROUPS_CAVEAT}` : effects;
+    const effect = directEffect === undefined ? impactText(impact) : `${directEffect}, and ${impactText(impact)}`;
     await reviewConsequence({ action, effect, details: lines }, options, terminal);
   }
   return impact;
@@ -106,6 +106,16 @@ export async function predictChange<K extends ResourceKind>(
 export function withSpec<R extends StagedResource>(resource: R, fields: Partial<StagedResource["spec"]>): R {
   const spec = { ...resource.spec, ...fields };
   return { ...resource, metadata: withGeneration(resource, spec), spec };
+}
+
+/** Predictions read each Device's `spec.groups`, so they may be wrong if the operator does not. */
+export async function warnOfGroupSource(
+  { fleet, terminal }: Pick<CommandContext, "fleet" | "terminal">,
+): Promise<void> {
+  const info = await fleet.operatorInfo();
+  if (info.kind !== "value" || info.value.groupSource === "device-spec") return;
+  const operator = info.value.groupSource === undefined ? "may read them from a bucket" : "reads them from a bucket";
+  await note(terminal, `warning: this preview takes groups from ${GROUPS_FROM}, but the operator ${operator}`);
 }
 
 /** Only warns: the record is that of the operator that started last, and a newer one may be running beside it. */

@@ -1,4 +1,6 @@
 import { assertEquals, assertRejects } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
@@ -58,17 +60,28 @@ Deno.test("nobody is asked without a terminal, with --yes, or where no device ch
 Deno.test("a dry run says what a deletion would do, and deletes nothing", async () => {
   const fleet = await openFleet();
   const said = async (kind: ResourceKind, name: string) => (await remove(fleet, kind, name, { dryRun: true })).stdout;
-  const groups = "(based on Device.spec.groups)";
   assertEquals(
     [await said("FleetDeployment", "web"), await said("Device", "d1"), await said("AgentRelease", "newest")],
     [
-      `Delete fleetdeployment/web (dry run): this would remove containers from 1 device ${groups}\n`,
-      `Delete device/d1 (dry run): this would remove containers from 1 device ${groups}\n`,
-      `Delete agentrelease/newest (dry run): this would downgrade the agent on 2 devices ${groups}\n` +
+      `Delete fleetdeployment/web (dry run): this would remove containers from 1 device\n`,
+      `Delete device/d1 (dry run): this would remove containers from 1 device\n`,
+      `Delete agentrelease/newest (dry run): this would downgrade the agent on 2 devices\n` +
       "  agentrelease/earlier: no canaries, so the first wave soaks: 2 devices\n",
     ],
   );
   assertEquals([(await fleet.store.list("Device")).length, (await fleet.store.list("AgentRelease")).length], [2, 2]);
+});
+
+Deno.test("a preview names its source of groups only if the operator may have another", async () => {
+  const fleet = await openFleet();
+  const warning = async (groupSource?: string) => {
+    await fleet.reportAt(BUCKETS.resources, OPERATOR_INFO_KEY, { version: "0.2.0", form: "script", groupSource }, 0);
+    const { stderr } = await remove(fleet, "Device", "d1", { dryRun: true });
+    return /from Device.spec.groups, but (.*)/.exec(stderr)?.[1];
+  };
+  assertEquals(await warning("device-spec"), undefined);
+  assertEquals(await warning("bucket"), "the operator reads them from a bucket");
+  assertEquals(await warning(), "the operator may read them from a bucket");
 });
 
 Deno.test("resume and retry say how many devices would upgrade", async () => {

@@ -20,7 +20,7 @@ import { byName, type FleetState, ofKind } from "./plan.ts";
 import { type Course, predictCourses, type RolloutStart } from "./rollout_preview.ts";
 import type { RolloutSources } from "./rollout_targets.ts";
 
-/** Every prediction names its source of groups, because the operator can be configured to use another one. */
+/** A prediction's JSON names its source of groups, because the operator can be configured to use another one. */
 export const GROUPS_FROM = "Device.spec.groups";
 
 export interface FleetImpact {

@@ -21,7 +21,6 @@ import {
   type DeviceImpact,
   type FleetImpact,
   fleetImpact,
-  GROUPS_FROM,
   type ReleaseImpact,
 } from "./impact.ts";
 import { type ApplyResult, byName, conflictError, type FleetState, ofKind, planApply, withGeneration } from "./plan.ts";
@@ -38,8 +37,6 @@ import {
 
 /** Maximum length of one changed field that a dry run shows, in characters: an artifact with its URL and digest. */
 export const FIELD_CHANGE_MAX_CHARS = 400;
-
-export const GROUPS_CAVEAT = `(based on ${GROUPS_FROM})`;
 
 /** The store would fill these in. A prediction uses only the name and labels. */
 export const PLACEHOLDER_METADATA = { uid: "", resourceVersion: "", generation: 1, creationTimestamp: "" };
@@ -111,9 +108,7 @@ export function renderPreview(
   parts.push(...startLines([...starts.values()], paint).map((line) => `${line}\n`));
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const total = impactText(impact, new Set(viable.flatMap(({ devices }) => devices)).size);
-  return `${parts.join("")}nothing was changed; applying this would ${total}${
-    schedules.length > 0 ? " now" : ""
-  } ${GROUPS_CAVEAT}\n`;
+  return `${parts.join("")}nothing was changed; applying this would ${total}${schedules.length > 0 ? " now" : ""}\n`;
 }
 
 /** The body of {@link renderPreview} for a single release. */

@@ -54,7 +54,7 @@ Deno.test("renderPreview() shows gained, lost, tied and unaffected devices", () 
       "  1 device would move to this release",
       "  2 devices would leave this release",
       "  3 devices would also match a release of the same priority, and install neither",
-      "nothing was changed; applying this would start no upgrades and change no containers (based on Device.spec.groups)",
+      "nothing was changed; applying this would start no upgrades and change no containers",
       "",
     ].join("\n"),
   );

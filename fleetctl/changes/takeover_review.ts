@@ -18,7 +18,7 @@ import { note, plainPaint, sayAside, withProgress } from "../render/terminal.ts"
 import type { CommandContext } from "../runner.ts";
 import { fleetImpact } from "./impact.ts";
 import { type FleetState, ofKind } from "./plan.ts";
-import { GROUPS_CAVEAT, impactText } from "./preview.ts";
+import { impactText } from "./preview.ts";
 import { type ChangeOptions, confirmChange } from "./question.ts";
 import { startLines } from "./rollout_preview.ts";
 import { readRolloutSources } from "./rollout_targets.ts";
@@ -43,7 +43,7 @@ export async function reviewTakeover(
   try {
     const { lines, total } = await withProgress(terminal, "reading what the devices run", preview);
     if (lines.length === 0 && !dryRun) return;
-    await sayAside(terminal, `This would ${total} ${GROUPS_CAVEAT}\n${indentedLines(lines.map(printable))}`);
+    await sayAside(terminal, `This would ${total}\n${indentedLines(lines.map(printable))}`);
     question = `${action}?`;
   } catch (error) {
     if (!isFleetError(error)) throw error;

@@ -150,7 +150,6 @@ export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: P
       }, ${unauthorized} not in an allowed group`,
     ],
     ["On hold", onHold === 0 ? undefined : toned(`${counted(onHold, "device")}, also left out`, "busy")],
-    ["Groups", "this preview reads each Device's spec.groups, as the operator does unless you set groups.source"],
     ["Deadline", `${age(preview.deadlineSeconds * 1_000)} after creation, for all targets`],
   ];
   const or = failure === "NoTargets" ? ", or with CanaryIncapable if an updater reports in time" : "";

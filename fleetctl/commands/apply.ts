@@ -19,7 +19,7 @@ import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
 import { delayedRemovals, reviewRemovals } from "../changes/apply_removals.ts";
 import { noteUnfinished, readNamed, runBatch } from "../changes/batch.ts";
-import { confirmTasks, readFleet, warnOfOldOperator } from "../changes/confirm.ts";
+import { confirmTasks, readFleet, warnOfGroupSource, warnOfOldOperator } from "../changes/confirm.ts";
 import { groupsOf, misspelledGroups, misspelledLabels } from "../changes/misspelled_groups.ts";
 import {
   type ApplyResult,
@@ -159,6 +159,7 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
 /** @throws {FleetError} `E_CONFLICT` wherever applying would */
 export async function readPreview(inputs: readonly ManifestInput[], context: CommandContext) {
   const { terminal } = context;
+  await warnOfGroupSource(context);
   const unreadable = new Map<string, UnreadableResource>();
   const notes: string[] = [];
   const readable = await readFleet(RESOURCE_KINDS, context, ({ name, problem, remains }) => {
@@ -247,6 +248,7 @@ async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext):
 
 async function confirmNewTasks(request: ApplyRequest, context: CommandContext): Promise<void> {
   if (!request.inputs.some(({ kind }) => kind === "TaskRun")) return;
+  await warnOfGroupSource(context);
   // Devices in the same manifests count with their new groups and labels.
   const inputs = request.inputs.filter(({ kind }) => kind === "Device" || kind === "TaskRun");
   const { tasks } = previewApply(inputs, await readFleet(["Device", "TaskRun"], context), context.fleet.nowMs());

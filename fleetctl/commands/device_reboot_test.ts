@@ -74,7 +74,12 @@ Deno.test("task run --reboot previews a reboot, and leaves out the devices that 
 Deno.test("fleetctl names an operator that is older than reboots, wherever a reboot is ordered or shown", async () => {
   const { fleet, run } = await open();
   const record = (more = {}) =>
-    fleet.reportAt(BUCKETS.resources, OPERATOR_INFO_KEY, { version: "0.2.0", form: "script", ...more }, 0);
+    fleet.reportAt(BUCKETS.resources, OPERATOR_INFO_KEY, {
+      version: "0.2.0",
+      form: "script",
+      groupSource: "device-spec",
+      ...more,
+    }, 0);
   const tooOld = /too old for reboots.*upgrade fleet-operator/s;
   assertMatch((await run("device reboot d1 --dry-run")).err, /version is unknown.*upgrade fleet-operator/);
   await record();

@@ -21,7 +21,7 @@ import { watchResources } from "../../fleet/stores/store_source.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
 import { noteUnfinished, runBatch } from "../changes/batch.ts";
-import { readFleet } from "../changes/confirm.ts";
+import { readFleet, warnOfGroupSource } from "../changes/confirm.ts";
 import { type FleetState, inWriteOrder, mustFollow } from "../changes/plan.ts";
 import { PLACEHOLDER_METADATA } from "../changes/preview.ts";
 import type { ChangeOptions } from "../changes/question.ts";
@@ -173,6 +173,7 @@ async function importCommand(
     const orKeep = runs.length === 0 ? ", or --keep to keep them" : "";
     throw new FleetError(`Cannot import: ${problem}; pass --prune to delete them${orKeep}`, { code: "E_CONFLICT" });
   }
+  await warnOfGroupSource({ fleet, terminal });
   await reviewTakeover("Import", defined({ dryRun, yes }), terminal, async () => {
     const pruned = extra.filter(({ kind }) => kind === "FleetDeployment").map(({ name }) => name);
     const deleted = new Set([...await deletedNames(store, "FleetDeployment", signal), ...pruned]);

@@ -20,7 +20,7 @@ import { endRestoreHold, restoreHoldSince } from "../../lib/bus/restore_hold.ts"
 import { certificateExpiryMs } from "../../lib/bus/server_certificate.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import { printable } from "../../lib/printable.ts";
-import { readFleet } from "../changes/confirm.ts";
+import { readFleet, warnOfGroupSource } from "../changes/confirm.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence, willAsk } from "../changes/question.ts";
 import { deletedNames, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
 import { parseServers } from "../connection/settings.ts";
@@ -48,8 +48,8 @@ import { addMove } from "./nats_move.ts";
 
 const BACKUP_HELP = `
 Examples:
-  fleetctl nats backup backups/monday
-  fleetctl nats restore backups/monday --replace
+  fleetctl nats backup backups/$(date +%F)
+  fleetctl nats restore backups/2027-01-31 --replace
   fleetctl nats resume
 
 Stop the operators before a restore, and start them again afterwards. They are then in observe mode: they only
@@ -203,6 +203,7 @@ async function preview(core: BusCore, restoredAt: string, runner: CommandRunner)
   const { signal, terminal } = runner.world;
   using fleet = await runner.fleetOn(core);
   requireActiveStore(fleet, "read the resources");
+  await warnOfGroupSource({ fleet, terminal });
   // This skips unreadable resources, whose devices the operator leaves alone.
   const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
   const deleted = await deletedNames(fleet.store, "FleetDeployment", signal);

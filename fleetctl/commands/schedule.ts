@@ -19,7 +19,7 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { indented } from "../render/description.ts";
 import { note, say, withProgress } from "../render/terminal.ts";
 import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../arguments.ts";
-import { confirmTasks, warnOfOldOperator } from "../changes/confirm.ts";
+import { confirmTasks, warnOfGroupSource, warnOfOldOperator } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
 import { previewRun, renderTaskPreview } from "../changes/task_preview.ts";
@@ -109,6 +109,7 @@ async function runNowCommand(
   if (obstacle !== undefined) throw conflictError("run", KIND, name, obstacle);
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
   const preview = previewRun(schedule.spec.template, devices, fleet.nowMs());
+  await warnOfGroupSource(context);
   await warnOfOldOperator({ runs: [schedule.spec.template] }, context);
   if (!dryRun) await confirmTasks([{ task: `${name}-*`, ...preview }], options, terminal);
   const task = dryRun ? null : await requestRun(schedule, fleet);

@@ -40,7 +40,7 @@ import {
   type Target,
   targetOf,
 } from "../arguments.ts";
-import { confirmTasks, warnOfOldOperator } from "../changes/confirm.ts";
+import { confirmTasks, warnOfGroupSource, warnOfOldOperator } from "../changes/confirm.ts";
 import { groupsOf, misspelledGroups } from "../changes/misspelled_groups.ts";
 import { byName, conflictError } from "../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../changes/question.ts";
@@ -75,7 +75,7 @@ Examples:
   fleetctl task run upgrade-lab --group production -l site=lab --dry-run  preview targets and canaries
   fleetctl task run upgrade-lab --group production -l site=lab            preview, ask, then start
   fleetctl task run upgrade-1 --group production -l device-id=device-1    one device: starts without asking
-  fleetctl task run nightly --group production --deadline 12h --yes       for scripts
+  fleetctl task run os-$(date +%F) --group production --yes               for scripts: each task needs a new name
   fleetctl task run reboot-lab --group production -l site=lab --reboot    reboot, and upgrade nothing
 
 A task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.`;
@@ -154,6 +154,7 @@ export async function taskRunCommand(
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
   const preview = { task: name, ...previewRun(spec, devices, fleet.nowMs()) };
   for (const text of misspelledGroups(spec.allowedGroups, groupsOf(devices))) await note(terminal, `warning: ${text}`);
+  await warnOfGroupSource({ fleet, terminal });
   await warnOfOldOperator({ runs: [spec] }, { fleet, terminal });
   if (!dryRun) {
     await confirmTasks([preview], options, terminal);

@@ -26,9 +26,9 @@ import { sameJson } from "../../fleet/same_json.ts";
 import { secretText } from "../../fleet/secrets/catalog.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { predictChange, readFleet, withSpec } from "../changes/confirm.ts";
+import { predictChange, readFleet, warnOfGroupSource, withSpec } from "../changes/confirm.ts";
 import { conflictError, ofKind } from "../changes/plan.ts";
-import { changeLine, GROUPS_CAVEAT, impactText, removalText } from "../changes/preview.ts";
+import { changeLine, impactText, removalText } from "../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange } from "../changes/question.ts";
 import { noteRemovals } from "../changes/removals.ts";
 import { hasNewerWorkload, predictRemoval } from "../changes/retention.ts";
@@ -104,6 +104,7 @@ async function undoCommand(
     await terminal.out(`${subject} unchanged (it has ${printable(contentText(content))} already)\n`);
     return EXIT.ok;
   }
+  await warnOfGroupSource(context);
   const impact = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
   const starts = startLines(impact.rollouts, paint, subject);
   const losses = impact.removals ? [`it would ${removalText(impact.removals)}`] : [];
@@ -116,7 +117,7 @@ async function undoCommand(
   const effect = `back to ${joined(destinations, " and ")}`;
   if (dryRun) {
     // The user asked for a rollback, so there is no warning about downgrades.
-    const total = `nothing was changed; this would ${impactText({ ...impact, downgrades: 0 })} ${GROUPS_CAVEAT}`;
+    const total = `nothing was changed; this would ${impactText({ ...impact, downgrades: 0 })}`;
     await say(terminal, `${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
   }
   const cautions = [

@@ -133,8 +133,7 @@ fleetctlTest("applies a deployment, and says where containers would change", asy
     '  ~ metadata.labels.site: "hall" -> "lab"',
     "  release: none (NoRelease)",
     "  deployments: ~web",
-    "nothing was changed; applying this would remove containers from 1 device and change containers on 2 devices " +
-    "(based on Device.spec.groups)",
+    "nothing was changed; applying this would remove containers from 1 device and change containers on 2 devices",
     "",
   ]]);
   const wrong = await world.command(["apply", "-f", "-"], { stdin: DEPLOYMENT.replace("image:", "imgae:") });

@@ -34,7 +34,8 @@ Deno.test("fleet-operator waits for NATS, creates the buckets, works, and exits 
       const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
       await waitUntil("the device", () => store.get("Device", "d1"));
       const info = await (await bus.bucket(BUCKETS.resources)).get(OPERATOR_INFO_KEY);
-      assertEquals(operatorInfo(JSON.parse(new TextDecoder().decode(info?.value)), "").version, BUILD_VERSION);
+      const { groupSource, version } = operatorInfo(JSON.parse(new TextDecoder().decode(info?.value)), "");
+      assertEquals([version, groupSource], [BUILD_VERSION, "device-spec"]);
       await bus.close();
       assertEquals(await operator.end("SIGTERM"), 0);
       assertStringIncludes(operator.stderr, "operator stopped");
