@@ -54,6 +54,7 @@ const LONG_TESTS: readonly string[] = [
   "tests/integration/cluster/cluster_test.ts",
   "tests/e2e/demo/endings_test.ts",
   "tests/e2e/install/killed_test.ts",
+  "tests/integration/fleetctl/help_examples_test.ts",
   "tests/e2e/build/compiled_programs_test.ts",
   "tests/e2e/upgrade/outage_test.ts",
   "tests/e2e/upgrade/kill_test.ts",
