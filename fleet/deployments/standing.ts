@@ -82,7 +82,7 @@ interface Progress {
 }
 
 /** A time before any rollout, so that the analysis counts the device neither as changed nor as unchanged. */
-const LONG_AGO_MS = 0;
+const LONG_AGO_MS = 1;
 const OTHER_PART = { version: "values", values: "version" } as const;
 const SLOTS: Partial<Record<Target["stage"], Target["slot"]>> = { due: "wants", underWay: "uses" };
 

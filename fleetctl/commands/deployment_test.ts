@@ -211,7 +211,11 @@ Deno.test("describe device shows its deployments, and what to do about one that 
 
 Deno.test("status gives the devices' reasons for a failing deployment", async () => {
   const { findings: [finding] } = JSON.parse((await runLine(await sampleFleet(), "status -o json")).out);
-  assertEquals([finding.subject, finding.why], ["deployment/web", [`ImageUnavailable on device-2: ${ERROR}`]]);
+  const why = [
+    `ImageUnavailable on device-2: ${ERROR}`,
+    "Their previous containers are failing too, or they have none",
+  ];
+  assertEquals([finding.subject, finding.why], ["deployment/web", why]);
 });
 
 Deno.test("status does not read a deployment's reports if it waits only for offline devices", async () => {
