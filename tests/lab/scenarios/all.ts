@@ -11,7 +11,7 @@ import { CANDIDATES } from "./candidates.ts";
 import { CLOCKS } from "./clock.ts";
 import { COMPOSE_STACK } from "./compose_stack.ts";
 import { DISK_USE } from "./disk_use.ts";
-import { EVERYDAY_JOBS } from "./everyday_jobs.ts";
+import { BROWSER_ALONE, EVERYDAY_JOBS } from "./everyday_jobs.ts";
 import { FAULTS } from "./faults.ts";
 import { FIGURES } from "./figures.ts";
 import { FLEET_UPGRADES } from "./fleet_upgrade.ts";
@@ -55,6 +55,7 @@ export const SCENARIOS: readonly Scenario[] = [
   BAD_LINK,
   ONE_IMAGE,
   EVERYDAY_JOBS,
+  BROWSER_ALONE,
   ...INTERRUPTIONS,
   ...FAULTS,
   ...CLOCKS,

@@ -1,10 +1,11 @@
 /**
- * What a person on call does about a frozen till, with `fleetctl` alone. The control plane and the device are installed as
+ * What a person on call does about a frozen till, with `fleetctl` or a browser alone. The control plane and the device are installed as
  * the manual says, and keep their default settings.
  *
  * @module
  */
 import { assert, assertEquals, assertMatch, assertNotEquals, assertStringIncludes } from "@std/assert";
+import { fileURLToPath } from "node:url";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
@@ -72,12 +73,13 @@ async function find({ server }: Site): Promise<string> {
   return id;
 }
 
-async function apply({ server }: Site, image: string, more: object = {}): Promise<void> {
+async function apply({ server }: Site, image: string, more: object = {}, program: object = {}): Promise<void> {
   const app = {
     name: "app",
     image: `${DOWNLOADS.name}/${image}`,
     command: ["/bin/sleep", "3600"],
     stopTimeoutSeconds: 2,
+    ...program,
   };
   const spec = {
     allowedGroups: ["edge"],
@@ -135,15 +137,60 @@ async function changeInWindow(site: Site, id: string): Promise<void> {
   assert((await container(site)).startedAtMs >= opensAtMs, "the container changed before its window");
 }
 
+/** Only a running program brings back the file that its health check removes. */
+const TILL_PROGRAM = {
+  command: ["/bin/sh", "-c", "echo '<b>till</b> opened'; while :; do : >/alive; sleep 1; done"],
+  healthCheck: { command: ["/bin/busybox", "rm", "/alive"], intervalSeconds: 3, retries: 3 },
+};
+const ON_CALL = fileURLToPath(new URL("../fixtures/on_call.ts", import.meta.url));
+
+async function restartInBrowser(site: Site): Promise<void> {
+  const { server, till } = site;
+  await type(server, "systemd-run --unit own-dashboard --setenv FLEETCTL_CONFIG --setenv USER=ada fleetctl dashboard");
+  const address = "journalctl --unit own-dashboard --output cat | grep ^http || true";
+  await shows(server, address, /key=/);
+  const before = await container(site);
+  await askPodman(till, "POST /libpod/containers/web.app/kill?signal=SIGSTOP");
+  // The dashboard listens on the server's loopback, so the browser runs in the server's network.
+  const [program = "", ...args] = [...server.inNetwork, Deno.execPath(), "run", "--allow-all", "--no-check", ON_CALL];
+  const { stderr, success } = await new Deno.Command(program, { args: [...args, await type(server, address)] })
+    .output();
+  assert(success, new TextDecoder().decode(stderr));
+  assert((await container(site)).startedAtMs > before.startedAtMs, "the container has not started again");
+}
+
+/** Installs a site for a story, and adds the journals to its failure. */
+async function onSite(lab: LabFleet, story: (site: Site, id: string) => Promise<void>): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const site = await install(lab, stack);
+  try {
+    await story(site, await find(site));
+  } catch (cause) {
+    const journal = ["journalctl", "--no-pager", "--unit=fleet-*", "--lines=40"];
+    const machines = [site.server, site.till].filter(({ isOn }) => isOn);
+    const logs = await Promise.all(machines.map((one) => one.exec(journal)));
+    throw new Error(`On the server and the device:\n${logs.map(({ stdout }) => stdout).join("\n")}`, { cause });
+  }
+}
+
+export const BROWSER_ALONE: Scenario = {
+  name: "browser-alone",
+  title: "a browser finds a frozen container, reads its log and restarts it",
+  tools: ["chromium"],
+  run: (lab) =>
+    onSite(lab, async (site) => {
+      await apply(site, "app:1", {}, TILL_PROGRAM);
+      await type(site.server, "fleetctl wait deployment/web --for condition=Ready --timeout 3m");
+      await restartInBrowser(site);
+    }),
+};
+
 export const EVERYDAY_JOBS: Scenario = {
   name: "everyday-jobs",
   title: "fleetctl finds a device, restarts its container, reads its logs, reboots it, and changes it in its window",
-  async run(lab) {
-    await using stack = new AsyncDisposableStack();
-    const site = await install(lab, stack);
-    const { server, till } = site;
-    try {
-      const id = await find(site);
+  run: (lab) =>
+    onSite(lab, async (site, id) => {
+      const { server } = site;
       await apply(site, "app:1");
       await runs(site, id, "app:1");
       await restartFrozen(site, id);
@@ -153,10 +200,5 @@ export const EVERYDAY_JOBS: Scenario = {
       await runs(site, id, "app:1");
       await changeInWindow(site, id);
       await type(server, "fleetctl status");
-    } catch (cause) {
-      const journal = ["journalctl", "--no-pager", "--unit=fleet-*", "--lines=40"];
-      const logs = await Promise.all([server, till].filter(({ isOn }) => isOn).map((one) => one.exec(journal)));
-      throw new Error(`On the server and the device:\n${logs.map(({ stdout }) => stdout).join("\n")}`, { cause });
-    }
-  },
+    }),
 };
