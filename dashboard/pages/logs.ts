@@ -16,8 +16,11 @@ import { type Content, h, link, logsPath, remark, resourcePath, verbatim } from 
 /** Each is an option of `fleetctl logs`, which checks its value. */
 const LIMITS: readonly ActionField[] = [
   { name: "since", label: "Since", hint: "15m, 2h or 1d" },
-  { name: "tail", label: "Last lines", hint: "100" },
+  { name: "until", label: "Until", hint: "2027-01-31T12:00Z" },
+  { name: "tail", label: "Last lines" },
 ];
+/** Also with `--since`, where the command would fetch every line, which may be megabytes. */
+const TAIL_DEFAULT = "200";
 const LOGS = {
   command: "logs",
   options: ["--timestamps"],
@@ -30,6 +33,7 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
   const [container, host, previous] = ["container", "host", "previous"].map((key) => visit.query(key));
   const form = new URLSearchParams(visit.url.searchParams);
   form.set("operand", container ?? "");
+  form.set("tail", visit.query("tail") ?? TAIL_DEFAULT);
   const command = commandLine(LOGS, name, form, previous ? ["--previous"] : []);
   const [{ notes, ok, output }, rows] = await Promise.all([run(command), visit.rowsWithContainers([device])]);
 
@@ -48,7 +52,7 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
     container && h`<input type="hidden" name="container" value="${container}">`,
     host && h`<input type="hidden" name="host" value="${host}">`,
     LIMITS.map(({ hint, label, name }) =>
-      h`<label>${label} <input name="${name}" value="${visit.query(name)}" placeholder="${hint}" size="12"
+      h`<label>${label} <input name="${name}" value="${form.get(name) ?? ""}" placeholder="${hint}" size="12"
         autocapitalize="none"></label>`
     ),
     (container || host) && h`<label class="check"><input type="checkbox" name="previous" ${previous && "checked"}>
@@ -61,7 +65,7 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
       <nav class="counts tabs" aria-label="Logs">${tabs}</nav>
       <form class="filter">${inputs}<button class="button primary">Read again</button></form>
       ${notes.split("\n").map((note) => note && h`<p class="banner">${note.replace(/^fleetctl: /, "")}</p>`)}
-      ${ok && logLines(output)}
+      ${(ok || output !== "") && logLines(output)}
       <p>${copyable(shellText(command.argv))}</p>
     </div>`;
   return { title, body, isStill: true, status: ok ? 200 : 422 };

@@ -240,7 +240,7 @@ function devicesPath({ code, command, subject }: Finding): string | undefined {
   if (code === "DevicesSilent") return withQuery(path, { liveness: "Silent" });
   const isOfDevices = subject === "fleet" && code !== "Unreadable" && DEVICE_PROBLEMS.some((one) => one === code);
   if (isOfDevices) return withQuery(path, { finding: code });
-  const [, phase] = / --phase (\S+)$/.exec(command) ?? [];
+  const [isList, phase] = /^fleetctl \w+ devices \S+(?: --phase (\S+))?$/.exec(command) ?? [];
   const [, device] = /^fleetctl describe device (\S+)$/.exec(command) ?? [];
-  return phase ? `${withQuery(path, { phase })}#devices` : device && resourcePath("Device", device);
+  return isList ? `${withQuery(path, { phase })}#devices` : device && resourcePath("Device", device);
 }

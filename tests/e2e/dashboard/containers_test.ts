@@ -111,6 +111,10 @@ browserTest("a device's page", async (page, t) => {
     await page.getByLabel("Last lines").fill("1");
     await click("Read again");
     await sees(page, ".log", /^\S+ fleetctl: the last line\s*$/);
+    await page.getByLabel("Since").fill("2d");
+    await page.getByLabel("Until").fill("1d");
+    await click("Read again");
+    await sees(page, "#logs", "No lines.", "--since=2d --until=1d --tail=1");
     await page.getByLabel("Last lines").fill("--follow");
     await click("Read again");
     await sees(page, "#logs .banner", "Expected a number");
