@@ -72,7 +72,7 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
   };
   // With every column, the table would be wider than the page.
   const fitting = KINDS.Device.columns(nowMs).filter(({ title }) => title !== "AGE");
-  const columns = fitting.map((column): Column<ResourceRow<Device>> => {
+  return fitting.map((column): Column<ResourceRow<Device>> => {
     if (column.title === "SEEN") return { ...column, cell: seen };
     if (column.title === "REASON") return { ...column, cell: withProblems(column) };
     // The space lets a line break between two images.
@@ -84,9 +84,6 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
     }
     return column.title === "GROUPS" || column.title === "HOST" ? { ...column, cuttable: false } : column;
   });
-  // People know a device by its host name, so that stands beside its id.
-  const host = columns.splice(columns.findIndex(({ title }) => title === "HOST"), 1);
-  return columns.toSpliced(1, 0, ...host);
 }
 
 /** Retired devices are in none of the fleet's liveness counts. */

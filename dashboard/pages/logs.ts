@@ -11,7 +11,7 @@ import { type ActionField, commandLine, type RunCommand, shellText } from "../mo
 import type { Visit } from "../model/visit.ts";
 import { copyable } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
-import { type Content, h, link, logsPath, remark, resourcePath, verbatim } from "../parts/markup.ts";
+import { type Content, h, link, logsPath, remark, resourcePath, verbatim, withTimes } from "../parts/markup.ts";
 
 /** Each is an option of `fleetctl logs`, which checks its value. */
 const LIMITS: readonly ActionField[] = [
@@ -64,7 +64,7 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
     <div class="panel" id="logs">
       <nav class="counts tabs" aria-label="Logs">${tabs}</nav>
       <form class="filter">${inputs}<button class="button primary">Read again</button></form>
-      ${notes.split("\n").map((note) => note && h`<p class="banner">${note.replace(/^fleetctl: /, "")}</p>`)}
+      ${notes.split("\n").map((note) => note && h`<p class="banner">${withTimes(note.replace(/^fleetctl: /, ""))}</p>`)}
       ${(ok || output !== "") && logLines(output)}
       <p>${copyable(shellText(command.argv))}</p>
     </div>`;

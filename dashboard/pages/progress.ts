@@ -179,7 +179,7 @@ async function outcome<T extends { readonly deviceId: string }>(
   const failures = items.length > 0 &&
     (findings.length > 0 ? foldedPanel : panel)("Failures by reason", trait, h`<ul class="rows reasons">${items}</ul>`);
   const list = devices && await deviceList(visit, devices, findings.flatMap(({ why }) => why));
-  return findings.length > 0 || !isCurveShown ? [list, progress, failures] : [progress, failures, list];
+  return findings.length > 0 || !isCurveShown ? [list, progress, failures] : [failures, progress, list];
 }
 
 interface Targets<T> {

@@ -6,9 +6,11 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { type Block, type Field, section } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
+import { imagesOf, shortImage } from "../../fleet/display/images.ts";
 import { awaitedBy, shortWaitingText } from "../../fleet/display/waiting_text.ts";
 import { windowFields } from "../../fleet/display/window_text.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
@@ -80,10 +82,10 @@ const EXTRAS: { readonly [K in ResourceKind]: Extras<ResourceOf[K]> } = {
 /** The fields of a description that stand under the heading, and so not among the details. */
 const LEAD_FIELDS: Readonly<Record<ResourceKind, readonly string[]>> = {
   AgentRelease: ["Version", "State"],
-  FleetDeployment: ["Application", "Images", "State"],
+  FleetDeployment: ["State"],
   TaskRun: ["Phase", "Reason"],
   TaskSchedule: ["Schedule"],
-  Device: ["Liveness", "State"],
+  Device: ["Application", "Liveness", "State"],
 };
 
 export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K, name: string): Promise<Page> {
@@ -125,8 +127,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const awaited = isStaged(resource) && shortWaitingText(awaitedBy(resource));
   const lead = [
     capitalized(word),
-    // People know a device by its host name, and have probably searched for that.
-    resource.kind === "Device" && [" ", otherHostName(resource)],
+    [" ", familiarName(resource)],
     leadFields.map((field) => fields.get(field) && [" · ", cell(fields.get(field))]),
     awaited && ` · waits for ${awaited}`,
   ];
@@ -155,19 +156,27 @@ function isSection(block: Block, title: string): boolean {
   return "title" in block && block.title === title;
 }
 
-/** A device's containers matter more than its advice, and that matters more than its details. */
+/** A device's containers, its advice and its health matter more than its details. */
 function devicePanels({ canAct }: Visit, device: string, blocks: readonly Block[], advice: Content): Content {
   const containers = blocks.filter((block) => isSection(block, "Containers"));
+  const health = blocks.filter((block) => isSection(block, "Health"));
   return [
     description(containers, panel, canAct ? ([name]) => containerButtons(device, cellText(name) ?? "") : undefined),
     advice,
-    description(blocks.filter((block) => !containers.includes(block))),
+    description([...health, ...blocks.filter((block) => !containers.includes(block) && !health.includes(block))]),
   ];
 }
 
-function otherHostName({ metadata, status }: Device): string | undefined {
-  const hostName = status?.inventory?.hostName;
-  return hostName === metadata.name ? undefined : hostName;
+/** People know a device by its host name, and a deployment by its images. */
+function familiarName(resource: ResourceOf[ResourceKind]): string | undefined {
+  if (resource.kind === "FleetDeployment") return `of ${shortImages(resource)}`;
+  const hostName = resource.kind === "Device" ? resource.status?.inventory?.hostName : undefined;
+  return hostName === resource.metadata.name ? undefined : hostName;
+}
+
+function shortImages({ spec }: FleetDeployment): string {
+  const images = imagesOf(spec.podmanV0);
+  return images.map((image) => shortImage(image, images)).join(", ");
 }
 
 /** Without it, a change that waits for its window would look stuck until the reader reaches the details. */
@@ -214,8 +223,11 @@ export async function resourceTable<K extends ResourceKind>(
   const { columns, loadRows, plural, wideColumns } = KINDS[kind];
   const rows = (await loadRows?.(resources, withCachedRollouts(visit)))?.rows ?? resources;
   // A page has room for what runs where, which a terminal shows only with `-o wide`.
-  const whatAndWhere = wideColumns.filter(({ title }) => title === "IMAGES" || title === "GROUPS")
-    .map((column) => ({ ...column, cuttable: true }));
+  const images = (row: ResourceOf[ResourceKind]) => row.kind === "FleetDeployment" ? shortImages(row) : undefined;
+  const whatAndWhere = [
+    ...kind === "FleetDeployment" ? [{ title: "IMAGES", cuttable: true, cell: images }] : [],
+    ...wideColumns.filter(({ title }) => title === "GROUPS"),
+  ];
   return table(
     plural,
     columns(visit.nowMs).toSpliced(1, 0, ...whatAndWhere),

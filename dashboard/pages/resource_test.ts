@@ -39,6 +39,17 @@ Deno.test("a device's page has its host name under the heading", async () => {
   assertMatch(await pageText(live, "Device", "edge-77"), /edge-77 Device till-7 /);
 });
 
+Deno.test("a deployment's page names its image and its state once under the heading", async () => {
+  const fleet = await MemoryFleet.open();
+  const podmanV0 = { containers: [{ name: "app", image: "registry.example/shop/app:1.5" }] };
+  await fleet.deployment("web", { podmanV0 }, { targets: 2, ready: 0, pending: 2, failed: 0, observedGeneration: 1 });
+  const live = new LiveFleet(fleet.access, silentLogger);
+  for (const one of await fleet.store.list("FleetDeployment")) live.view.deployments.set("web", one);
+  const text = await pageText(live, "FleetDeployment", "web");
+  assertMatch(text, /web Deployment of app:1\.5 · Pending Commands/);
+  assertNotMatch(text, /State Pending/);
+});
+
 Deno.test("a deployment's page begins with its window only while devices wait for it", async () => {
   const fleet = await MemoryFleet.open();
   const spec = { window: { start: "02:00", end: "05:00" } };

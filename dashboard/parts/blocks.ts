@@ -20,6 +20,7 @@ import {
   number,
   panel,
   parseSubject,
+  remark,
   resourcePath,
   time,
   withQuery,
@@ -97,7 +98,8 @@ export function description(
   return blocks.map((block) => {
     const title = "title" in block ? block.title : "Details";
     const content = contents("title" in block ? block.blocks : [block], title, controlsOf);
-    return content.length > 0 && frame(title, content);
+    const hint = "hint" in block && block.hint && remark(block.hint);
+    return content.length > 0 && frame(title, hint, content);
   });
 }
 
