@@ -72,7 +72,6 @@ const devicePast = object({
   retried: optional(integer(1)),
   round: optional(integer(1)),
   suspect: optional(suspect),
-  wasFailing: optional(flag),
   changedAtMs: optional(integer(0)),
   priorSuspect: optional(suspect),
   priorChangedAtMs: optional(integer(0)),
@@ -99,8 +98,6 @@ export type StagedEntry = DesiredDeployment & {
   readonly round?: number;
   /** Default `values` if it belongs to the latest rounds, and else `version`. */
   readonly suspect?: Suspect;
-  /** Whether the device was failing when it got this content. */
-  readonly wasFailing?: boolean;
   /**
    * When the device applied this content, if that was before this entry was written: the entry was rebuilt, or a retry
    * changed nothing.
@@ -133,8 +130,7 @@ export function workloadIdentity(
 }
 
 /** What all entries with the same bytes have in common. */
-export interface EntryContent
-  extends Pick<StagedEntry, "changedAtMs" | "retried" | "round" | "suspect" | "wasFailing"> {
+export interface EntryContent extends Pick<StagedEntry, "changedAtMs" | "retried" | "round" | "suspect"> {
   readonly stored: StagedEntry;
   /** The entry without the device's history. */
   readonly document: DesiredDeployment;

@@ -16,13 +16,13 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { type EntryContent, RAN_WELL_MAX, type StagedEntry } from "../../contracts/deployment_rollout.ts";
+import { type EntryContent, RAN_WELL_MAX, type StagedEntry, type Suspect } from "../../contracts/deployment_rollout.ts";
 import { type DesiredDeployment, entrySchemaOf } from "../../contracts/fleet_deployment.ts";
 import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
-import { type Blame, blameOf, isSuspectUnstable, nextBlame, suspectOf } from "./blame.ts";
+import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
@@ -91,9 +91,9 @@ function takeBack(deployment: StagedDeployment, view: Assignee): Move {
   if (!(isBeingRolledOut || isUnstableWorkload) || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  if (running) {
-    return { put: withPast(deployment, view, running, entry.wasFailing ? blameOf(deployment, entry) : {}), reliesOn };
-  }
+  // A failing device has passed its suspect on to the entry that it never got.
+  const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
+  if (running) return { put: withPast(deployment, view, running, suspect), reliesOn };
   const stable = stableEntry(deployment);
   return stable ? { put: withWorkload(deployment, view, stable), reliesOn } : { withdraw: true, reliesOn };
 }
@@ -138,10 +138,13 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
     const suspect = suspectOf(deployment, entry);
     // The device joins the round only if values broke it. A workload's failure must not count against the round.
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
-    return { put: withPast(deployment, view, fixed, { suspect, wasFailing: true }) };
+    return { put: withPast(deployment, view, fixed, suspect) };
   }
   if (turns.values !== "open") return undefined;
-  return { put: withPast(deployment, view, next, nextBlame(deployment, view, "values")), reliesOn: ["values", "open"] };
+  return {
+    put: withPast(deployment, view, next, nextSuspect(deployment, view, "values")),
+    reliesOn: ["values", "open"],
+  };
 }
 
 function stableValues(deployment: StagedDeployment, view: Assignee): Move {
@@ -151,9 +154,9 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   if (sameJson(values, entry.document.values)) return undefined;
   // A device that is away keeps an unstable change in its entry, so that its silence still counts against that.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
-  const blame = nextBlame(deployment, view, suspectOf(deployment, entry));
+  const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
   // This needs no turn. `reliesOn` only makes the operator check that the record which calls the values stable is current.
-  return { put: withPast(deployment, view, withValues(entry, values), blame), reliesOn: ["values", "open"] };
+  return { put: withPast(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
 }
 
 /** `rollBack` and registry logins restart nothing, so they do not wait for a wave. */
@@ -191,23 +194,18 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
   if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
     const atMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
-    return withPast(deployment, view, defined({ ...next, changedAtMs: atMs }), blameOf(deployment, entry));
+    return withPast(deployment, view, defined({ ...next, changedAtMs: atMs }), suspectOf(deployment, entry));
   }
-  const blame = nextBlame(deployment, view, "version");
+  const suspect = nextSuspect(deployment, view, "version");
   // If a failing device gets a stable version and still fails, the fault is the device's.
-  const isCleared = blame.suspect === "version" && blame.wasFailing && isStableVersion(deployment, document.version);
-  return withPast(deployment, view, next, isCleared ? { ...blame, suspect: "device" } : blame);
+  const isCleared = suspect === "version" && isFailing(deployment, view) &&
+    isStableVersion(deployment, document.version);
+  return withPast(deployment, view, next, isCleared ? "device" : suspect);
 }
 
 /** Leaves out what is the default, so that the devices of a fleet without secrets get the same bytes. */
-function withPast(deployment: StagedDeployment, view: WorkloadView, entry: StagedEntry, blame: Blame): StagedEntry {
-  const { suspect = "version", wasFailing } = blame;
+function withPast(deployment: StagedDeployment, view: WorkloadView, entry: StagedEntry, suspect: Suspect): StagedEntry {
   const past = ranWell(deployment, view).slice(0, RAN_WELL_MAX);
   const isDefault = suspect === "version" && entry.round === undefined;
-  return defined({
-    ...entry,
-    ranWell: past.length > 0 ? past : undefined,
-    suspect: isDefault ? undefined : suspect,
-    wasFailing,
-  });
+  return defined({ ...entry, ranWell: past.length > 0 ? past : undefined, suspect: isDefault ? undefined : suspect });
 }

@@ -92,11 +92,11 @@ Deno.test("an offline device without a report gets no unproven workload if it ma
 Deno.test("a new workload is the suspect on a device that is well, and a failing device keeps an unstable suspect", () => {
   const blame = (tag: Tag, changes: Partial<Report>) => {
     const { put } = assigned(ADMITTED, { entry: entry(tag), report: report(tag, changes) });
-    return [put?.suspect ?? "version", put?.wasFailing];
+    return put?.suspect ?? "version";
   };
   const crashing = { phase: "failed", reason: "ContainerRestarts" } as const;
-  assertEquals(blame("stable", {}), ["version", undefined]);
-  assertEquals([blame("stable", crashing), blame("gone", crashing)], [["device", true], ["version", true]]);
+  assertEquals(blame("stable", {}), "version");
+  assertEquals([blame("stable", crashing), blame("gone", crashing)], ["device", "version"]);
 });
 
 Deno.test("an offline device gets an unstable workload only if the new entry still names the values that it runs", () => {

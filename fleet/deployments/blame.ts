@@ -41,29 +41,17 @@ export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadVie
   return isFailing(deployment, view) && isSuspectUnstable(deployment, view);
 }
 
-/** What an entry says about whose fault a failure would be. */
-export interface Blame {
-  readonly suspect?: Suspect;
-  readonly wasFailing?: boolean | undefined;
-}
-
-export function blameOf(deployment: StagedDeployment, entry: DeviceEntry): Blame {
-  return { suspect: suspectOf(deployment, entry), wasFailing: entry.wasFailing };
-}
-
 /** A device that is well gets the changed part as its suspect. A failing device keeps a suspect that is not stable. */
-export function nextBlame(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Blame {
-  if (view.entry === undefined || !isFailing(deployment, view)) return { suspect: changed };
-  return {
-    suspect: isSuspectUnstable(deployment, view) ? suspectOf(deployment, view.entry) : "device",
-    wasFailing: true,
-  };
+export function nextSuspect(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Suspect {
+  if (view.entry === undefined || !isFailing(deployment, view)) return changed;
+  return isSuspectUnstable(deployment, view) ? suspectOf(deployment, view.entry) : "device";
 }
 
 /** A failure to start belongs to the suspect. A crash can come long after its cause, so it counts against both parts. */
 export function faultOf(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part): Target["fault"] {
   if (entry === undefined || !isBroken(report)) return "device";
   const suspect = suspectOf(deployment, entry);
-  if (!hasCrashed(report)) return suspect === part ? "change" : "device";
-  return suspect === part || (suspect !== "device" && !entry.wasFailing) ? "crash" : "device";
+  if (suspect === "device") return "device";
+  if (hasCrashed(report)) return "crash";
+  return suspect === part ? "change" : "device";
 }

@@ -46,7 +46,9 @@ export function valuesWith(
   const held = unknown ? undefined : entry?.document;
   if (labels.length + secrets.length === 0) return undefined;
   if (source === undefined) return held?.values;
-  return interimValues(workload, source, setOf(stableSecrets(records.values)), held, isSecretInUse);
+  // A restore loses the entries, and with them the knowledge of which values are in use.
+  const isInUse = unknown ? undefined : isSecretInUse;
+  return interimValues(workload, source, setOf(stableSecrets(records.values)), held, isInUse);
 }
 
 /** Whether a device got its values in the present round, or in one that it continues. */

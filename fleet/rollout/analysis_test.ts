@@ -56,6 +56,7 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "most of one model die": ["DevicesSilent", [3, DEAD, OLD_MODEL], [2, DONE, OLD_MODEL], [100, DONE]],
   "half of one model die": [undefined, [3, DEAD, OLD_MODEL], [3, DONE, OLD_MODEL], [100, DONE]],
   "one site goes dark": [undefined, [5, DEAD, SHOP], [5, DONE]],
+  "the site of all canaries goes dark": [undefined, [3, DEAD, { labels: { site: "shop", canary: "true" } }], [5, DONE]],
   "the only site goes dark": ["DevicesSilent", [5, DEAD, SHOP]],
   "two sites go dark": ["DevicesSilent", [5, DEAD, SHOP], [5, DEAD, { labels: { site: "other" } }], [10, DONE]],
   "a site loses only the devices with the change": ["DevicesSilent", [5, DEAD, SHOP], [1, SHOP], [5, DONE]],

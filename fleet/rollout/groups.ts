@@ -44,7 +44,9 @@ export interface Group {
   readonly hit: readonly Member[];
 }
 
-export function countOf({ hit, members }: Pick<Group, "hit" | "members">): Share {
+type Judged = Pick<Group, "hit" | "members">;
+
+export function countOf({ hit, members }: Judged): Share {
   return { hit: hit.length, size: members.length };
 }
 
@@ -60,12 +62,14 @@ export function* blamedGroups(
   areTooMany = areMany,
 ): Generator<Group> {
   if (troubled.length < BRAKE_FAILURES_MIN) return;
+  const { hit, members } = withoutDarkSite({ members: changed, hit: troubled }, facts);
   const groupOf = (includes: Group["includes"]): Group => ({
     includes,
-    members: changed.filter(([, target]) => includes(target)),
-    hit: troubled.filter(([, target]) => includes(target)),
+    members: members.filter(([, target]) => includes(target)),
+    hit: hit.filter(([, target]) => includes(target)),
   });
-  const isBlamed = (group: Group, limit: typeof areMany) => limit(countOf(group)) && !hasOtherCause(group, facts);
+  const isBlamed = (group: Group, limit: typeof areMany) =>
+    limit(countOf(group)) && !otherChanges(group, facts).some((cause) => clears(cause, group, facts));
 
   const all = groupOf(() => true);
   if (isBlamed(all, areTooMany)) yield all;
@@ -85,27 +89,25 @@ export function* blamedGroups(
 /** Something besides the change that may have caused the trouble. It says whether a device was exposed to it. */
 type Cause = (member: Member) => boolean;
 
-/** Whether the change runs well on the devices that lack some other possible cause. */
-function hasOtherCause(group: Group, facts: RolloutFacts): boolean {
-  return [...darkSite(group, facts), ...otherChanges(group, facts)].some((cause) => clears(cause, group, facts));
-}
-
 /**
- * The site with the most silent devices of the group, if it is *dark*: most of its targets are silent, and so are
- * at least half of those without the change.
+ * Leaves out the site with the most silent devices, if it is *dark* and the change runs well elsewhere. A site is dark if
+ * most of its targets are silent, and so are at least half of those without the change.
  */
-function darkSite({ hit }: Group, { targets }: RolloutFacts): Cause[] {
+function withoutDarkSite(devices: Judged, facts: RolloutFacts): Judged {
+  const [{ hit, members }, { targets }] = [devices, facts];
   const silent = new Map<string, number>();
   for (const [, { isOnline, labels: { [SITE_LABEL]: site } }] of hit) {
     if (!isOnline && site !== undefined) addCount(silent, site, 1);
   }
   const [site] = [...silent].sort(([, a], [, b]) => b - a)[0] ?? [];
-  if (site === undefined) return [];
+  if (site === undefined) return devices;
   const there = targets.values().filter(({ labels }) => labels[SITE_LABEL] === site).toArray();
   const silenceOf = (some: Target[]) => ({ hit: some.filter(({ isOnline }) => !isOnline).length, size: some.length });
   const unchanged = silenceOf(there.filter(({ tookAtMs }) => tookAtMs === undefined));
   const isDark = areMost(silenceOf(there)) && 2 * unchanged.hit >= unchanged.size;
-  return isDark ? [([, { labels }]) => labels[SITE_LABEL] === site] : [];
+  const isThere: Cause = ([, { labels }]) => labels[SITE_LABEL] === site;
+  if (!isDark || !clears(isThere, devices, facts)) return devices;
+  return { members: members.filter((member) => !isThere(member)), hit: hit.filter((member) => !isThere(member)) };
 }
 
 /** The changes that most of the devices in trouble took after this one, or in the hour before it. */
@@ -151,7 +153,7 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
  * Another cause clears the change if at most a tenth of the devices without that cause are in trouble. Enough of them must
  * run the change well that, at the rate of the exposed devices, at least one would be in trouble.
  */
-function clears(isExposed: Cause, { hit, members }: Group, { nowMs }: RolloutFacts): boolean {
+function clears(isExposed: Cause, { hit, members }: Judged, { nowMs }: RolloutFacts): boolean {
   const troubled = new Set(hit.map(([id]) => id));
   const others = members.filter((member) => !isExposed(member));
   const othersHit = others.filter(([id]) => troubled.has(id)).length;

@@ -76,10 +76,15 @@ function causeHint(resource: StagedResource, view: FleetView): string | undefine
 /**
  * The end of a finding's `next`: what helps, if anything is known to.
  *
- * @param cause `unknown` if the finding counts failures that may have nothing to do with the change
+ * @param cause `unknown` if the finding counts failures that may have nothing to do with the change, and `earlier` if
+ * they began before it
  */
-export function remedyHint(resource: StagedResource, view: FleetView, cause: "change" | "unknown" = "change"): string {
-  const [hint, undo] = [causeHint(resource, view), undoHint(resource, view)];
+export function remedyHint(
+  resource: StagedResource,
+  view: FleetView,
+  cause: "change" | "unknown" | "earlier" = "change",
+): string {
+  const [hint, undo] = [causeHint(resource, view), cause === "earlier" ? "" : undoHint(resource, view)];
   const undoIfAtFault = undo.replace("; ", "; if the change is at fault, ");
   // A mistyped address or name fails in the same way as an outage, so the undo is offered too.
   if (hint !== undefined) return `; ${hint}${undoIfAtFault}`;

@@ -159,6 +159,7 @@ function unhealthyFinding(
   const since = status.outageSince ?? (status.failed > 0 ? failingSince : instantOf(tally?.unhealthy.failed.firstMs));
   // The change may have failed on the same devices, and then that tally knows what they have in common.
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
+  const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   return {
     code: "DeploymentFailing",
     urgent: isOutage(unhealthy, status.targets) && nowMs - Date.parse(since ?? "") >= DEPLOYMENT_FAILING_AFTER_MS,
@@ -167,7 +168,7 @@ function unhealthyFinding(
     why: [...causeLines(name, causes, status.lastError), ...areDownloadsFailing(causes) ? [NONE_SERVE] : []],
     since,
     // The count includes devices that were failing before the change, and devices that the change has not reached.
-    next: RETRIES + remedyHint(deployment, view, "unknown"),
+    next: RETRIES + remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown"),
     command: shell`fleetctl deployment devices ${name} --phase unhealthy`,
   };
 }

@@ -182,7 +182,16 @@ export class Admin {
       const subjects = kind === "deployment" ? [kind, "secret"] as const : [kind];
       const crashed = this.#stage.machines.filter(({ crashes }) => crashes.some((crash) => crash.kind === kind));
       if (crashed.length >= HARMED_MIN && subjects.some((subject) => blame.mayBlame(subject))) return true;
-      const looksNew = (one: Machine) => truth.isNewlyUnhealthy(one) || one.isUnhealthy && blame.forgotten.has(one);
+      // Devices that fall ill within an hour of one version, and stay ill on the next, look like a fault that was not fixed.
+      const fellIllAfterChange = (one: Machine) =>
+        truth.troubles.some(({ fromMs, machine, symptom }) =>
+          machine === one && symptom === "deployment" &&
+          truth.starts.some((start) =>
+            start.machine === one && start.kind === "deployment" && !start.wasFailing &&
+            start.atMs <= fromMs && fromMs - start.atMs <= 3_600_000
+          )
+        );
+      const looksNew = (one: Machine) => one.isUnhealthy && (fellIllAfterChange(one) || blame.forgotten.has(one));
       return kind === "deployment" && truth.failing(kind).filter(looksNew).length >= HARMED_MIN;
     }
     if (reason === "NoCanaryOnline") {
