@@ -229,10 +229,10 @@ function logsPathIn({ canAct }: Visit, text: string): string | undefined {
   return canAct && device ? logsPath(device, { container, host, previous: previous && "on" }) : undefined;
 }
 
-/** Adds thousands separators to counts. What follows a colon may quote a device, and stays as it is. */
+/** Adds thousands separators to counts. What follows ": " may quote a device, and stays as it is. */
 function grouped(text: string): Content {
   const counts = /(?<=^| )[1-9]\d{3,6}(?= (?:of|more|such|that|have|devices)\b)/g;
-  return withTimes(text.replace(/^[^:]*/, (own) => own.replace(counts, (digits) => number(Number(digits)))));
+  return withTimes(text.replace(/^.*?(?=: |$)/s, (own) => own.replace(counts, (digits) => number(Number(digits)))));
 }
 
 /** The page that shows what the finding's command would list. */

@@ -1,10 +1,11 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertStringIncludes } from "@std/assert";
 import { hostLogCommand, logsCommand } from "../../fleet/logs_command.ts";
 import { silentLogger } from "../../lib/log.ts";
+import { shell } from "../../lib/shell_command.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { LiveFleet } from "../model/live_fleet.ts";
 import { Visit } from "../model/visit.ts";
-import { advicePanel } from "./blocks.ts";
+import { advicePanel, findingCard } from "./blocks.ts";
 
 Deno.test("advice to read a log links to that log, except on a read-only dashboard", async () => {
   const live = new LiveFleet((await MemoryFleet.open()).access, silentLogger);
@@ -18,4 +19,14 @@ Deno.test("advice to read a log links to that log, except on a read-only dashboa
     "/devices/till-7/logs?host=updater",
   ]);
   assertEquals(links(false), null);
+});
+
+Deno.test("a finding has separators in its counts, also after an image's tag, but not in what a device said", async () => {
+  const live = new LiveFleet((await MemoryFleet.open()).access, silentLogger);
+  const card = findingCard(new Visit(live, new URL("http://localhost/"), false), {
+    ...{ code: "DeploymentHeld", urgent: false, subject: "deployment/web", why: [], since: undefined, next: "" },
+    what: "app:1.5 is held at 1200 of 50000 devices: read 1024 of 2048",
+    command: shell`fleetctl status`,
+  });
+  assertStringIncludes(String(card), "app:1.5 is held at 1,200 of 50,000 devices: read 1024 of 2048");
 });
