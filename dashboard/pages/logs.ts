@@ -21,6 +21,8 @@ const LIMITS: readonly ActionField[] = [
 ];
 /** Also with `--since`, where the command would fetch every line, which may be megabytes. */
 const TAIL_DEFAULT = "200";
+/** The whole page waits in memory, here and in the browser. */
+const TAIL_MAX = 10_000;
 const LOGS = {
   command: "logs",
   options: ["--timestamps"],
@@ -33,7 +35,8 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
   const [container, host, previous] = ["container", "host", "previous"].map((key) => visit.query(key));
   const form = new URLSearchParams(visit.url.searchParams);
   form.set("operand", container ?? "");
-  form.set("tail", visit.query("tail") ?? TAIL_DEFAULT);
+  const tail = visit.query("tail") ?? TAIL_DEFAULT;
+  form.set("tail", tail === "all" || Number(tail) > TAIL_MAX ? `${TAIL_MAX}` : tail);
   const command = commandLine(LOGS, name, form, previous ? ["--previous"] : []);
   const [{ notes, ok, output }, rows] = await Promise.all([run(command), visit.rowsWithContainers([device])]);
 
