@@ -9,6 +9,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { deploymentChange } from "../deployments/rollout.ts";
 import type { Advice } from "../display/blocks.ts";
+import { isAwaited } from "../display/waiting_text.ts";
 import type { DeploymentOnDevice } from "../fleet_access.ts";
 import { isWithCanaries } from "../rollout/conditions.ts";
 import { cohortName } from "../rollout/target.ts";
@@ -17,6 +18,7 @@ import type { DeviceDetails } from "./sections.ts";
 const AWAITED = {
   Paused: "is paused",
   DeploymentHeld: "is held",
+  WaitingForWindow: "waits for its change window",
   WaitingForCanaries: "waits for its canaries",
   WaitingForWave: "waits for an earlier wave",
   Queued: "waits for a free slot",
@@ -52,6 +54,7 @@ function awaitedTurn(deployment: FleetDeployment, device: Device, found: readonl
   if (spec.paused) return "Paused";
   if (rollout?.identity !== identity) return undefined;
   if (rollout.hold !== undefined) return "DeploymentHeld";
+  if (isAwaited(deployment, "Window", "CanariesOffInWindow")) return "WaitingForWindow";
   if (isWithCanaries(rollout)) return "WaitingForCanaries";
   const wave = rollout.waves?.find(({ cohort }) => cohort === cohortName(device.status?.arch));
   const hasRoom = wave?.size === undefined || (wave.started ?? 0) < wave.size;

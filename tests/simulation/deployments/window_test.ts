@@ -55,6 +55,18 @@ containerTest("containers that fail on a stable version wait for the window, unt
   assertEquals(world.pasts, { "a+one b+one": 4 });
 });
 
+containerTest("describe device says that a deployment waits for its window, also on the canary", async (world) => {
+  await running(world);
+  await world.deploy(workload("b"));
+  await world.run(5);
+  for (const id of ["c0", "d0"]) {
+    assertMatch(
+      await fleetctl(world, `describe device ${id}`),
+      /WaitingForWindow: Deployment web waits for its change/,
+    );
+  }
+});
+
 containerTest("a device that an unstable change has broken gets its fix outside the window", async (world) => {
   await running(world);
   await world.deploy(workload("typo"));
