@@ -64,7 +64,7 @@ export function holdInForce(
 }
 
 export function dyingText(devices: number): string {
-  return `${counted(devices, "device")} fell silent or began to restart soon after the change`;
+  return `${counted(devices, "device")} fell silent or began to fail soon after the change`;
 }
 
 /**

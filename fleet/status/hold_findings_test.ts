@@ -103,6 +103,8 @@ Deno.test("status calls a device that is back on its previous container rolled b
   assertMatch(finding?.what ?? "", /^\S+:\S+ \(workload \w+\) was rolled back on 1 of 1 device$/);
   assertStringIncludes(finding?.next ?? "", "They run the previous workload, and try this one again after an hour");
   assertEquals((await findingOn(status, "ContainerRestarts", "app: restarted 4 times"))?.code, "DeploymentDying");
+  const unhealthy = await findingOn(status, "ContainerUnhealthy", "app: its health check fails");
+  assertEquals(unhealthy?.why[0], "1 device fell silent or began to fail soon after the change");
   const withSilent = { ...status, targets: 2, ready: 1, rollout: { ...unheld, dying: 2 } };
   assertEquals((await findingOn(withSilent, "ContainerFailed", error))?.code, "DeploymentDying");
 });
