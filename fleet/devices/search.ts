@@ -11,22 +11,35 @@ type Matcher = (device: Device) => boolean;
 
 /** Every word must match. The words are prepared once, because a fleet may have 100,000 devices. */
 export function deviceSearch(text = ""): Matcher {
-  const matchers = text.split(/[\s,]+/).filter(Boolean).map(wordMatcher);
+  const words = text.split(/[\s,]+/).filter(Boolean);
+  const matchers = [...words.map(wordMatcher), ...words.flatMap((word, index) => pairMatcher(word, words[index + 1]))];
   return (device) => matchers.every((matches) => matches(device));
+}
+
+function hasText({ metadata: { annotations = {}, labels = {}, name }, status }: Device, pattern: RegExp): boolean {
+  const has = (text: string | undefined) => text !== undefined && pattern.test(text);
+  const { hostName, model, serialNumber, timeZone } = status?.inventory ?? {};
+  return has(name) || has(hostName) || has(serialNumber) || has(model) || has(timeZone) ||
+    Object.values(labels).some(has) || Object.values(annotations).some(has);
+}
+
+/** "till 7" does not find till-12, even if that stands in shop 7. */
+function pairMatcher(word: string, number = ""): Matcher[] {
+  if (!/^[a-z]+$/i.test(word) || !/^\d{1,3}$/.test(number)) return [];
+  const followedBy = (digits: string) => new RegExp(`${word}[-_ ]?0*${digits}(?![\\da-z])`, "i");
+  const [wanted, any] = [followedBy(number), followedBy("\\d{1,3}")];
+  return [(device) => hasText(device, wanted) || !hasText(device, any)];
 }
 
 function wordMatcher(word: string): Matcher {
   const [label = "", value] = word.split("=");
   if (value !== undefined) return ({ metadata }) => metadata.labels?.[label] === value;
   const pattern = wordPattern(word);
-  const has = (text: string | undefined) => text !== undefined && pattern.test(text);
   const hasAddress = addressMatcher(word);
   return (device) => {
-    const { metadata: { annotations = {}, labels = {}, name }, spec, status } = device;
-    const { hostName, model, serialNumber, timeZone } = status?.inventory ?? {};
-    return has(name) || has(hostName) || has(serialNumber) || has(model) || has(timeZone) || hasAddress(device) ||
-      spec.groups.includes(word) || status?.agentVersion === word || status?.joined?.tokenId === word ||
-      Object.values(labels).some(has) || Object.values(annotations).some(has);
+    const { spec, status } = device;
+    return hasText(device, pattern) || hasAddress(device) || spec.groups.includes(word) ||
+      status?.agentVersion === word || status?.joined?.tokenId === word;
   };
 }
 

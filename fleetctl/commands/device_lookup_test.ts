@@ -61,6 +61,9 @@ Deno.test("a search for a shop and a till finds that one till", async () => {
   }
   const found = async (words: string) => (await runLine(fleet, `device list --search ${words} -o name`)).out;
   assertEquals(await found("shop-2,till-1"), "device/shop-2k2x01\n");
+  await fleet.device("mirrored", [], sampleDeviceStatus({ inventory: { hostName: "till-12" } }), { site: "shop-10" });
+  assertEquals(await found("shop,12,till,10"), "device/shop-2k12x10\n");
+  assertEquals(await found("mirrored,12"), "device/mirrored\n");
   assertEquals(await found("shop-2k2x0"), "device/shop-2k2x01\n");
 });
 
