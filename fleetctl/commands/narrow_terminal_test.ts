@@ -111,6 +111,16 @@ Deno.test("every table fits 80 columns", async () => {
   await assertGolden("fleetctl/narrow_terminal.txt", screens.trimEnd() + "\n");
 });
 
+Deno.test("what takes the space of a disk wraps at 80 columns", async () => {
+  const fleet = await troubledFleet();
+  const parts = { images: 14_100, volumes: 190_000, containers: 12_000, logs: 900, agents: 250, other: 30_000 };
+  await fleet.device("a", ["edge"], sampleDeviceStatus({ diskNearlyFull: true, diskUse: { mount: "/var", ...parts } }));
+  assertMatch(await assertFits((changes) => runLine(fleet, "status", changes)), /volumes\s+185/);
+  const terminal = Object.assign(new MemoryTerminal(), { width: 80 });
+  await runLine(fleet, "describe device a", { terminal });
+  assertMatch(terminal.stdout, /^ {2}Taken by: .{1,68}\n {15}\S.{1,64}$/m);
+});
+
 Deno.test("a watch fits 80 columns, and repeats its header if a change pushes a column out", async () => {
   const [fleet, stop] = [await MemoryFleet.open(), new AbortController()];
   await fleet.device("a", ["edge"], sampleDeviceStatus());

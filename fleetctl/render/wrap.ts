@@ -6,10 +6,15 @@
 
 // deno-lint-ignore no-control-regex -- colours take no room
 const COLOR = /\u001b\[\d+m/g;
-/** A suggested command counts as one word, because a line break would spoil it for pasting. */
-const COMMAND = String.raw`(?<=^|: )fleetctl .*|'fleetctl [^']*'\S*`;
+/** The programs that advice tells people to run. */
+const PROGRAM = "(?:fleetctl|fleet-updater|install\\.sh|journalctl|systemctl|podman|kubectl|apt-get|du|export)";
+/**
+ * A suggested command counts as one word, because a line break would spoil it for pasting. With a further colon, the
+ * text is a program's error.
+ */
+const COMMAND = String.raw`(?<=^|: )${PROGRAM} (?!.*: ).*|'${PROGRAM} [^']*'\S*`;
 /** Each with the spaces before it. A list such as `a,b,c` may break after its commas. */
-const WORD = new RegExp(String.raw` *(?:${COMMAND}|[^ ,]*,+(?=[a-z])|[^ ]+)`, "gi");
+const WORD = new RegExp(String.raw` *(?:${COMMAND}|[^ ,]*,+(?=[a-zA-Z])|[^ ]+)`, "g");
 
 export function charCount(text: string): number {
   let count = 0;

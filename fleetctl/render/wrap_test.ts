@@ -12,6 +12,10 @@ Deno.test("wrap() breaks between words and in lists, once a text is wider than t
 Deno.test("wrap() never breaks a long word or a command, which somebody may paste", () => {
   assertEquals(wrap("see https://files.example/agent now", 10), ["see", "https://files.example/agent", "now"]);
   assertEquals(wrap("go back: fleetctl deployment undo web", 20), ["go back:", "fleetctl deployment undo web"]);
+  for (const command of ["export FLEETCTL_CONFIG=/etc/fleetctl.json", "du -xh /var | sort -h | tail"]) {
+    assertEquals(wrap(`as root, run: ${command}`, 25), ["as root, run:", command]);
+  }
+  assertEquals(wrap("failed: Podman is not enabled", 20), ["failed: Podman is", "not enabled"]);
   assertEquals(wrap("or run 'fleetctl status'; then wait", 20), ["or run", "'fleetctl status';", "then wait"]);
 });
 
