@@ -1,6 +1,7 @@
 /**
- * A request for a device's logs, and its answer. Neither is stored. A request holds only names, numbers and positions, so it cannot
- * make a device read anything but its agent's lines, the output of that agent's containers, and four logs of the host.
+ * A request for a device's logs, and its answer. Neither is stored. A request holds only names, numbers and positions,
+ * so it cannot make a device read anything but its agent's lines, the output of that agent's containers, and four logs
+ * of the host.
  *
  * @module
  */
