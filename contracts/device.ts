@@ -242,10 +242,10 @@ export type Heartbeat = {
     readonly memMiB?: number;
     /** The processor's temperature in °C; absent without a sensor. */
     readonly tempC?: number;
-    /** Whether the machine stays short of memory. */
-    readonly lowMem?: boolean;
-    /** Whether the machine stays too hot. */
-    readonly hot?: boolean;
+    /** Takes the place of `memMiB` while the machine stays short of memory. */
+    readonly lowMiB?: number;
+    /** Takes the place of `tempC` while the machine stays too hot. */
+    readonly hotC?: number;
   };
   /** The deferred intent, if any. */
   readonly deferred?: DeferredIntent;

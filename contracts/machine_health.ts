@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Decoder, flag, integer, object, oneOf, optional } from "./codec.ts";
+import { type Decoder, integer, object, oneOf, optional } from "./codec.ts";
 import { described } from "./schema.ts";
 
 /** A disk that is fuller than this is a finding, and its device measures what takes the space. */
@@ -11,12 +11,15 @@ export const DISK_NEARLY_FULL_PERCENT = 90;
 /** The finding ends at this share, so that a disk near the limit does not rewrite a status again and again. */
 export const DISK_RECOVERED_PERCENT = 88;
 
-/** The members of a heartbeat's `vitals` that only the updater can read. Every heartbeat pays for their names. */
+/**
+ * The members of a heartbeat's `vitals` that only the updater can read.
+ * Every heartbeat pays for their names, so a bad level changes the name of its figure instead of adding a flag.
+ */
 export const MACHINE_READINGS = {
   memMiB: optional(integer(0)),
   tempC: optional(integer(-273)),
-  lowMem: optional(flag),
-  hot: optional(flag),
+  lowMiB: optional(integer(0)),
+  hotC: optional(integer(0)),
 };
 /** The agent may read neither `/proc/meminfo` nor `/sys`, so the updater adds these to its responses. */
 export type MachineReadings = {
@@ -24,10 +27,10 @@ export type MachineReadings = {
   readonly memMiB?: number;
   /** The processor's temperature in °C; absent without a sensor. */
   readonly tempC?: number;
-  /** Whether the machine stays short of memory. */
-  readonly lowMem?: boolean;
-  /** Whether the machine stays too hot. */
-  readonly hot?: boolean;
+  /** Takes the place of `memMiB` while the machine stays short of memory. */
+  readonly lowMiB?: number;
+  /** Takes the place of `tempC` while the machine stays too hot. */
+  readonly hotC?: number;
 };
 
 /** Decodes the readings in a response of the updater. */

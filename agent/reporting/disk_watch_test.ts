@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
-import type { DiskUse } from "../../contracts/machine_health.ts";
+import type { DiskUse, MachineReadings } from "../../contracts/machine_health.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { DISK_USE_ONE_IN, DiskWatch, MEASURE_GAP_MS } from "./disk_watch.ts";
@@ -62,18 +62,25 @@ Deno.test("DiskWatch does not measure in an agent's first minute, and never hold
   }
 });
 
-Deno.test("machine health adds at most 60 bytes to an idle heartbeat on average, also with a nearly full disk", async () => {
+Deno.test("machine health adds at most 60 bytes to an idle heartbeat on average, also on a strained machine", async () => {
   const root = "/nonexistent";
   const unknown = { clockSkewMs: null, restarts: undefined, credentialsExpireAt: undefined, loginInClear: false };
   const sizeOf = (more: object) =>
     canonicalJson({ ...gatherVitals({ root, paths: managedPaths(root), ...unknown, ...more }), rssBytes: 0 }).length;
-  async function addedBytes(percent: number, intervalMs: number, memMiB: number, days: number): Promise<number> {
+  async function addedBytes(
+    percent: number,
+    intervalMs: number,
+    readings: MachineReadings,
+    days: number,
+  ): Promise<number> {
     const sent = await watched().beats(DAY_MS / intervalMs, percent, intervalMs);
-    const sizes = sent.map((disk) => sizeOf({ machine: { memMiB, tempC: 55, ...disk }, uptimeMs: days * DAY_MS }));
+    const sizes = sent.map((disk) => sizeOf({ machine: { ...readings, ...disk }, uptimeMs: days * DAY_MS }));
     return Math.round(sizes.reduce((sum, size) => sum + size) / sizes.length) - sizeOf({});
   }
-  assertEquals(await addedBytes(45, HEARTBEAT_INTERVAL_MS, 1_400, 30), 52);
+  assertEquals(await addedBytes(45, HEARTBEAT_INTERVAL_MS, { memMiB: 1_400, tempC: 55 }, 30), 52);
   // A large machine that has run for three years is the worst case.
-  assertEquals(await addedBytes(100, HEARTBEAT_INTERVAL_MS, 64_000, 1_100), 58);
-  assertEquals(await addedBytes(100, METERED_MS, 64_000, 1_100), 59);
+  const large = { memMiB: 64_000, tempC: 55 };
+  assertEquals(await addedBytes(100, HEARTBEAT_INTERVAL_MS, large, 1_100), 58);
+  assertEquals(await addedBytes(100, METERED_MS, large, 1_100), 59);
+  assertEquals(await addedBytes(100, METERED_MS, { lowMiB: 500, hotC: 100 }, 1_100), 57);
 });

@@ -40,8 +40,10 @@ function machineOf({ device: { status }, heartbeat }: MachineDetails) {
     ...vitals,
     diskUse: status?.diskUse ?? vitals.diskUse,
     isNearlyFull: status?.diskNearlyFull || diskLevel(vitals) === "over",
-    lowMem: status?.memoryLow || vitals.lowMem,
-    hot: status?.tooHot || vitals.hot,
+    memMiB: vitals.memMiB ?? vitals.lowMiB,
+    tempC: vitals.tempC ?? vitals.hotC,
+    isShort: status?.memoryLow || vitals.lowMiB !== undefined,
+    isHot: status?.tooHot || vitals.hotC !== undefined,
   };
 }
 
@@ -52,7 +54,7 @@ function bootedAt(heardAtMs: number, upS: number): string {
 
 export function healthSection(details: MachineDetails): Block {
   const { device: { status }, heartbeat, nowMs } = details;
-  const { diskPct, diskUse, hot, isNearlyFull, lowMem, memMiB, tempC, upS } = machineOf(details);
+  const { diskPct, diskUse, isHot, isNearlyFull, isShort, memMiB, tempC, upS } = machineOf(details);
   const figure = (value: number | undefined, text: (value: number) => string, isBad?: boolean) =>
     toned(value === undefined ? undefined : text(value), isBad ? "bad" : undefined);
   const hasFigures = heartbeat.kind === "value" && (diskPct ?? memMiB ?? upS) !== undefined;
@@ -65,8 +67,8 @@ export function healthSection(details: MachineDetails): Block {
       ],
       ["Disk", figure(diskPct, (percent) => `${percent}% in use`, isNearlyFull)],
       ["Taken by", diskUse && diskUseText(diskUse)],
-      ["Memory", figure(memMiB, (sizeMiB) => `${byteSize(MIB * sizeMiB)} available`, lowMem)],
-      ["Temperature", figure(tempC, (degrees) => `${degrees} °C`, hot)],
+      ["Memory", figure(memMiB, (sizeMiB) => `${byteSize(MIB * sizeMiB)} available`, isShort)],
+      ["Temperature", figure(tempC, (degrees) => `${degrees} °C`, isHot)],
       ["Last boot", figure(upS, (seconds) => instantWithAge(bootedAt(heardAtMs, seconds), nowMs))],
     ],
   });
@@ -93,7 +95,7 @@ const REMEDIES: Readonly<Record<Exclude<DiskPart, "other">, (device: string) => 
 
 export function* machineAdvice(details: MachineDetails): Iterable<Advice> {
   const { name } = details.device.metadata;
-  const { diskUse, freeBytes, hot, isNearlyFull, lowMem } = machineOf(details);
+  const { diskUse, freeBytes, isHot, isNearlyFull, isShort } = machineOf(details);
   const diskSteps = (mount: string) => {
     const [largest = "other"] = diskUse ? largestFirst(diskUse) : [];
     if (largest !== "other") return [REMEDIES[largest](name)];
@@ -113,14 +115,14 @@ export function* machineAdvice(details: MachineDetails): Iterable<Advice> {
     }`;
     yield { code: "DiskNearlyFull", problem, steps: diskSteps(diskUse?.mount ?? "/var") };
   }
-  if (lowMem) {
+  if (isShort) {
     const steps = [
       `see whether the kernel has killed a program: ${hostLogCommand(name, "kernel")}`,
       "give each container a limits.memoryMiB",
     ];
     yield { code: "MemoryLow", problem: "The device stays short of memory", steps };
   }
-  if (hot) {
+  if (isHot) {
     yield {
       code: "TooHot",
       problem: "The processor stays too hot",

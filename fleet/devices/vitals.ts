@@ -85,8 +85,8 @@ export function heartbeatFacts({ blocked, deferred, intervalMs, uptimeMs, vitals
     fullDisks: full.length === 0 ? undefined : full,
     diskLevel: diskLevel(vitals),
     diskUse: vitals.diskUse,
-    memoryLow: vitals.lowMem || undefined,
-    tooHot: vitals.hot || undefined,
+    memoryLow: vitals.lowMiB !== undefined || undefined,
+    tooHot: vitals.hotC !== undefined || undefined,
     clockWrong: isClockWrong(vitals) || undefined,
   });
   const routine = uptimeMs >= AGENT_STEADY_AFTER_MS ? STEADY_AGENT : NEW_AGENT;

@@ -42,7 +42,7 @@ Deno.test("a status follows a disk that fills up and changes only when a verdict
   assertEquals(after({ diskPct: 99, diskUse: shifted(51) }), { ...measured, diskUse: shifted(51) });
   assertEquals(after({ diskPct: 88 }), {});
   const strained = { memoryLow: true, tooHot: true };
-  assertEquals([after({ lowMem: true, hot: true }), after(null), after({ memMiB: 1, tempC: 99 })], [
+  assertEquals([after({ lowMiB: 0, hotC: 81 }), after(null), after({ memMiB: 1, tempC: 99 })], [
     strained,
     strained,
     {},

@@ -205,15 +205,7 @@ Deno.test("describe shows a machine's health by the server's clock, what fills i
   const absences = [{ from: ago(90_000_000), until: ago(50_400_000) }, { from: ago(9_900_000), until: ago(7_200_000) }];
   const status = sampleDeviceStatus({ diskNearlyFull: true, diskUse, memoryLow: true, tooHot: true, absences });
   await fleet.device("device-2", ["edge"], status);
-  const vitals = {
-    freeBytes: { "/var": 2 ** 31 },
-    diskPct: 93,
-    memMiB: 61,
-    tempC: 84,
-    upS: 7_200,
-    lowMem: true,
-    hot: true,
-  };
+  const vitals = { freeBytes: { "/var": 2 ** 31 }, diskPct: 93, lowMiB: 61, hotC: 84, upS: 7_200 };
   const beat = sampleHeartbeat("device-2", { at: "1970-01-01T02:00:00.000Z", vitals });
   await fleet.report(BUCKETS.deviceHeartbeat, "device-2", beat, 12_000);
   await assertGolden("fleetctl/describe_device_strained.txt", (await describe(fleet, "Device", ["device-2"])).out);

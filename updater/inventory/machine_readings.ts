@@ -61,7 +61,10 @@ export function machineReadings(clock: Pick<Clock, "monotonicMs">, root = ""): (
     const [memMiB, tempC] = [mebibytesOf(meminfo, "MemAvailable"), readTemperatureC(root)];
     shortage = nextSpell(shortage, memoryLevel(memMiB, mebibytesOf(meminfo, "MemTotal")), clock.monotonicMs());
     heat = nextSpell(heat, heatLevel(tempC), clock.monotonicMs());
-    return defined({ memMiB, tempC, lowMem: shortage?.hasLasted || undefined, hot: heat?.hasLasted || undefined });
+    return defined({
+      ...shortage?.hasLasted ? { lowMiB: memMiB } : { memMiB },
+      ...heat?.hasLasted ? { hotC: tempC } : { tempC },
+    });
   };
 }
 

@@ -47,9 +47,10 @@ Deno.test("machineReadings() reports a bad level only once it has lasted, and un
       nowMs += ms;
       const meminfo = `MemTotal:  ${1_024 * totalMiB} kB\nMemFree:  1 kB\nMemAvailable:  ${1_024 * availableMiB} kB`;
       write(root, { ...zone(0, "cpu-thermal", 1_000 * tempC), "proc/meminfo": meminfo });
-      const { hot = false, lowMem = false } = read();
-      assertEquals(hot, lowMem, `${tempC} °C, ${availableMiB} MiB`);
-      return hot;
+      const readings = read();
+      const isBad = readings.hotC !== undefined;
+      assertEquals(readings, isBad ? { hotC: tempC, lowMiB: availableMiB } : { tempC, memMiB: availableMiB });
+      return isBad;
     };
     assertEquals([after(0, 80, 99), after(STAYS_MS, 79, 100), after(1, 80, 99)], [false, false, false]);
     assertEquals([after(STAYS_MS - 1, 81, 0), after(1, 80, 99)], [false, true]);

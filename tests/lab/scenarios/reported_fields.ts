@@ -129,8 +129,8 @@ async function checkVitals({ device, kind, paths }: LabFleet, vitals: Heartbeat[
     },
     // Few of the lab's machines have a sensor.
     tempC: (degrees = 20) => assert(degrees > 0 && degrees < 110),
-    lowMem: is(undefined),
-    hot: is(undefined),
+    lowMiB: is(undefined),
+    hotC: is(undefined),
     // The lab's NATS has no TLS.
     loginInClear: is(kind.hostAddress === "127.0.0.1" ? undefined : true),
   });
