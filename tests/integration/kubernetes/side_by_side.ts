@@ -3,7 +3,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
-import { BRAKE_FAILURES_MIN } from "../../../fleet/rollout/analysis.ts";
+import { BRAKE_FAILURES_MIN } from "../../../fleet/rollout/groups.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
