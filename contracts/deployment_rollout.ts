@@ -72,6 +72,7 @@ const devicePast = object({
   retried: optional(integer(1)),
   round: optional(integer(1)),
   suspect: optional(suspect),
+  wasUnhealthy: optional(flag),
   changedAtMs: optional(integer(0)),
   priorSuspect: optional(suspect),
   priorChangedAtMs: optional(integer(0)),
@@ -98,6 +99,8 @@ export type StagedEntry = DesiredDeployment & {
   readonly round?: number;
   /** Default `values` if it belongs to the latest rounds, and else `version`. */
   readonly suspect?: Suspect;
+  /** Whether the device was unhealthy when it got this content. */
+  readonly wasUnhealthy?: boolean;
   /**
    * When the device applied this content, if that was before this entry was written: the entry was rebuilt, or a retry
    * changed nothing.
@@ -130,7 +133,8 @@ export function workloadIdentity(
 }
 
 /** What all entries with the same bytes have in common. */
-export interface EntryContent extends Pick<StagedEntry, "changedAtMs" | "retried" | "round" | "suspect"> {
+export interface EntryContent
+  extends Pick<StagedEntry, "changedAtMs" | "retried" | "round" | "suspect" | "wasUnhealthy"> {
   readonly stored: StagedEntry;
   /** The entry without the device's history. */
   readonly document: DesiredDeployment;

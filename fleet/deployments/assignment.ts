@@ -24,6 +24,7 @@ import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
 import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
+import { isUnhealthy } from "./health.ts";
 import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import { canTakeBack, type DeploymentStanding, isUntaken, ranWell, standingOf } from "./standing.ts";
@@ -207,5 +208,10 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
 function withPast(deployment: StagedDeployment, view: WorkloadView, entry: StagedEntry, suspect: Suspect): StagedEntry {
   const past = ranWell(deployment, view).slice(0, RAN_WELL_MAX);
   const isDefault = suspect === "version" && entry.round === undefined;
-  return defined({ ...entry, ranWell: past.length > 0 ? past : undefined, suspect: isDefault ? undefined : suspect });
+  return defined({
+    ...entry,
+    ranWell: past.length > 0 ? past : undefined,
+    suspect: isDefault ? undefined : suspect,
+    wasUnhealthy: isUnhealthy(view.entry, view.report) || undefined,
+  });
 }

@@ -42,8 +42,8 @@ export function workloadEntry(
 
 export function entryContent(stored: StagedEntry): EntryContent {
   const { priorChangedAtMs: _time, priorSuspect: _suspect, ...current } = stored;
-  const { ranWell = [], changedAtMs, retried, round, suspect, ...document } = current;
-  const past = { ranWell, retried, round, suspect, changedAtMs };
+  const { ranWell = [], changedAtMs, retried, round, suspect, wasUnhealthy, ...document } = current;
+  const past = { ranWell, retried, round, suspect, wasUnhealthy, changedAtMs };
   const [version, identity] = [workloadVersion(document.podmanV0), workloadIdentity(document)];
   const values = valuesDigest(document.values);
   return defined({ stored, document, generation: document.generation, version, identity, values, ...past });

@@ -14,10 +14,14 @@ import { isBroken, type Report } from "./reports.ts";
 /** Percentage of a deployment's targets above which unhealthy devices are an outage. */
 export const DEPLOYMENT_FAILING_PERCENT = 10;
 
-/** By the device's last report. Containers that are still starting are not unhealthy. */
-export function isUnhealthy(entry: Pick<EntryContent, "ranWell"> | undefined, report: Report | undefined): boolean {
+/** By the device's last report. A device that is installing a change stays as it was before, so that a fix hides no outage. */
+export function isUnhealthy(
+  entry: Pick<EntryContent, "ranWell" | "wasUnhealthy"> | undefined,
+  report: Report | undefined,
+): boolean {
   if (report?.healthy !== undefined) return !report.healthy;
-  if (report?.phase !== "failed") return false;
+  if (report === undefined || report.phase === "ready") return false;
+  if (report.phase !== "failed") return entry?.wasUnhealthy === true;
   // The agent is older than `healthy`, or has refused the entry without looking at its containers.
   if (report.reason === "RolledBack") return report.error?.includes("previous workload, where") ?? false;
   if (isBroken(report)) return !isRolledBack(report.error);
@@ -33,14 +37,11 @@ export function isOutage(unhealthy: number, targets: number): boolean {
 interface HealthFacts {
   readonly unhealthy: number;
   readonly targets: number;
-  readonly isUnderWay: boolean;
   readonly nowMs: number;
 }
 
 /** The status's `outageSince`. */
 export function nextOutageSince(previous: FleetDeploymentStatus | undefined, facts: HealthFacts): string | undefined {
-  const { isUnderWay, nowMs, targets, unhealthy } = facts;
-  if (isOutage(unhealthy, targets)) return previous?.outageSince ?? new Date(nowMs).toISOString();
-  // Devices are not unhealthy while they try a fix. If the fix fails, the same outage goes on, and is urgent at once.
-  return isUnderWay ? previous?.outageSince : undefined;
+  const { nowMs, targets, unhealthy } = facts;
+  return isOutage(unhealthy, targets) ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined;
 }

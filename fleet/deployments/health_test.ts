@@ -29,17 +29,21 @@ Deno.test("the health of a device with an older agent follows from its failure",
   for (const [entry, report, expected] of cases) assertEquals(isUnhealthy(entry, report), expected, report?.error);
 });
 
+Deno.test("an unhealthy device stays so while it tries a fix, until it is ready", () => {
+  const during = (phase: Report["phase"]) => isUnhealthy({ ...LATER, wasUnhealthy: true }, { phase, receivedAtMs: 0 });
+  assertEquals([during("pending"), during("progressing"), during("ready")], [true, true, false]);
+});
+
 Deno.test("an outage needs three devices and over a tenth of the targets", () => {
   assertEquals([isOutage(2, 2), isOutage(3, 29), isOutage(3, 30), isOutage(3, 31)], [false, true, false, false]);
 });
 
-Deno.test("an outage keeps its start while devices try a fix, and ends when they recover", () => {
+Deno.test("an outage keeps its start until the devices recover", () => {
   const outageSince = "2026-06-01T12:00:00.000Z";
-  const facts = { unhealthy: 3, targets: 3, isUnderWay: false, nowMs: Date.parse(outageSince) };
+  const facts = { unhealthy: 3, targets: 3, nowMs: Date.parse(outageSince) };
   assertEquals(nextOutageSince(undefined, facts), outageSince);
   const previous = { targets: 3, ready: 0, failed: 3, pending: 0, outageSince };
   const later = { ...facts, nowMs: facts.nowMs + 60_000 };
   assertEquals(nextOutageSince(previous, later), outageSince);
-  assertEquals(nextOutageSince(previous, { ...later, unhealthy: 0, isUnderWay: true }), outageSince);
   assertEquals(nextOutageSince(previous, { ...later, unhealthy: 0 }), undefined);
 });

@@ -30,7 +30,7 @@ export function nextDeploymentStatus(
   facts: DeploymentStatusFacts,
 ): FleetDeploymentStatus {
   const { counts: { targets, ready, failed, pending, waiting }, generation, nowMs } = facts;
-  const { isUnderWay = false, unhealthy = 0 } = facts;
+  const { unhealthy = 0 } = facts;
   return defined({
     targets,
     ready,
@@ -39,7 +39,7 @@ export function nextDeploymentStatus(
     waiting: waiting || undefined,
     // Zero tells a reader that the failed devices still serve. Without the field, it must assume an older operator.
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
-    outageSince: nextOutageSince(previous, { unhealthy, targets, isUnderWay, nowMs }),
+    outageSince: nextOutageSince(previous, { unhealthy, targets, nowMs }),
     lastError: facts.tally?.lastError,
     secretProblems: facts.secretProblems,
     window: facts.window,
