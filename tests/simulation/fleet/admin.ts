@@ -177,6 +177,8 @@ export class Admin {
     if (reason === "DevicesSilent") {
       return this.#stage.machines.filter(staysAway).length >= HARMED_MIN && blame.mayBlame(kind);
     }
+    // Devices that are switched off and on four times after a release look like agents that crash.
+    if (reason === "DevicesRestarting" && kind === "release" && blame.mayBlame(kind)) return true;
     if (reason === "DevicesRestarting" || reason === "BrakeApplied") {
       // A crash counts against every change that the device had taken, until somebody acts.
       const subjects = kind === "deployment" ? [kind, "secret"] as const : [kind];
