@@ -36,6 +36,7 @@ interface DeploymentChangesOptions {
   readonly clock: Clock;
   readonly log: Logger;
   readonly backoff: SlotHistoryOptions;
+  readonly restarts: Pick<Restarts, "excuse">;
   /** Saves {@link DeploymentChanges.kept}. @returns whether it is on the disk */
   readonly save: () => Promise<boolean>;
   /** Called when a trial in the background has ended. Rejects if it met a defect. */
@@ -147,7 +148,7 @@ export class DeploymentChanges {
     change: ChangePlan,
     options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted" | "cancelled">,
   ): Promise<Applied | null> {
-    const { clock, onEnd } = this.#options;
+    const { clock, onEnd, restarts } = this.#options;
     const { deploymentId, outgoing, workload } = change;
     const cancelling = new AbortController();
     const started = Promise.withResolvers<null>();
@@ -156,7 +157,11 @@ export class DeploymentChanges {
     let isRemembered = false;
     const applying = applyChange(change, {
       ...options,
-      begin: () => this.#update(deploymentId, (record) => begun(record, workload, running)),
+      begin: () => {
+        // A rollback may start these very containers again before any pass has seen them down.
+        for (const { id } of running) restarts.excuse(id);
+        return this.#update(deploymentId, (record) => begun(record, workload, running));
+      },
       commit: async () =>
         void await this.#update(deploymentId, (record) => committed(record, workload, clock.monotonicMs())),
       abandon: async (outcome) => {

@@ -4,6 +4,7 @@ import {
   app,
   deploy,
   desire,
+  idOf,
   publish,
   reboot,
   runs,
@@ -145,3 +146,26 @@ storyTest("the agent starts a container whose hardware appears after the boot, w
   world.begin();
   await assertRuns(world, ["modem 1"]);
 }, [app("modem", "1", undefined, { devices: [{ source: "/dev/ttyUSB0" }] })]);
+
+// A boot starts none of these, so a change keeps them and its rollback starts the same container again.
+for (
+  const kept of [{ dependsOn: [{ name: "b" }] }, { restartPolicy: "on-failure" }, { restartPolicy: "no" }] as const
+) {
+  const services = (tag: string) => [app("a", tag, undefined, kept as Partial<WorkloadContainer>), app("b", "2")];
+  storyTest(`a rollback's start of a container with ${JSON.stringify(kept)} is no crash`, async (world) => {
+    const { engine } = world;
+    engine.after = (_, what) => {
+      if (what === "start web-1.a_next") engine.exit(idOf(world, "a_next"), 1);
+    };
+    await world.clock.advance(60_000);
+    desire(world, services("3"));
+    await until(world, "failed");
+    await assertRuns(world, ["a 1", "b 2"]);
+    assertEquals(view(world)?.healthy, true);
+    desire(world, services("1"));
+    await until(world, "ready", 1_000);
+    assertEquals(view(world)?.containers.map(({ restarts }) => restarts), [undefined, undefined]);
+    engine.restart(idOf(world, "a"));
+    await until(world, "ContainerRestarts");
+  }, services("1"));
+}

@@ -126,6 +126,7 @@ export class WorkloadLoop {
     this.#survey = new ContainerSurvey(engine, options.deviceId, this.#volumes);
     this.#changes = new DeploymentChanges({
       ...options,
+      restarts: this.#restarts,
       save: () => this.#save(),
       onEnd: (ended) => void this.#afterTrial(ended),
     });
