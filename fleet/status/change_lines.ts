@@ -17,8 +17,9 @@ import type { FleetView } from "./fleet_view.ts";
 export function changeLines(
   view: FleetView,
   isMeant: (device: Device, changes: readonly DeviceChange[]) => boolean,
+  recentChanges = view.recentChanges,
 ): string[] {
-  const sample = view.recentChanges.entries().filter(([name, changes]) => {
+  const sample = recentChanges.entries().filter(([name, changes]) => {
     const device = view.devices.get(name);
     return device !== undefined && isMeant(device, changes);
   }).map(([, changes]) => changes).toArray();
@@ -46,16 +47,20 @@ export function otherChangeLines(view: FleetView, subject: string, example?: str
     const isMeant = metadata.name === example || changes.some((change) => change.subject === subject);
     for (const change of isMeant ? changes : []) titles.set(change.title, change);
     return isMeant;
-  });
+  }, changesFor(view, subject));
   const isOwn = (change: DeviceChange) => change.subject === subject && !isReplaced(change, view);
   return titles.size === 1 && titles.values().every(isOwn) ? [] : lines;
 }
 
 /** How long before their trouble the sampled devices typically installed something of a release or deployment, in ms. */
-export function installedBeforeMs({ recentChanges }: FleetView, subject: string): number {
-  const times = [...recentChanges.values()]
+export function installedBeforeMs(view: FleetView, subject: string): number {
+  const times = [...changesFor(view, subject).values()]
     .flatMap((changes) => changes.find((change) => change.subject === subject)?.beforeMs ?? []);
   return times.sort((a, b) => a - b)[Math.floor(times.length / 2)] ?? Number.MAX_SAFE_INTEGER;
+}
+
+function changesFor({ changesBeforeHolds, recentChanges }: FleetView, subject: string): FleetView["recentChanges"] {
+  return changesBeforeHolds.get(subject) ?? recentChanges;
 }
 
 function isReplaced({ subject, version }: DeviceChange, { deployments, releases }: FleetView): boolean {

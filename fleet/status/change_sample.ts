@@ -7,8 +7,10 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { conditionOf } from "../conditions.ts";
+import { foundReport, hasCrashed } from "../deployments/reports.ts";
+import { isSilent } from "../devices/health.ts";
 import { DeploymentPasts, type DeviceChange, readRecentChanges } from "../devices/recent_changes.ts";
-import type { FleetAccess } from "../fleet_access.ts";
+import type { DeploymentOnDevice, FleetAccess } from "../fleet_access.ts";
 import type { StagedResource } from "../resource_store.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { isSilentAt, urgentSilence } from "./fleet_findings.ts";
@@ -22,39 +24,70 @@ export const SAMPLED_DEVICES_MAX = 50;
 /** How many silent devices are searched for those of one site or rollout. */
 const SEARCHED_MAX = 2_000;
 
-/** A device, and when its containers or its agent crashed if it is online. */
-type Sampled = readonly [name: string, crashedAtMs?: number | undefined];
-
 /** @returns the problem that kept it from reading, if there was one */
 export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): Promise<string | undefined> {
   const nowMs = fleet.nowMs();
   const pasts = new DeploymentPasts(fleet);
-  const changes = new Map<string, readonly DeviceChange[]>();
-  for (const [deviceId, crashedAtMs] of sample(view, nowMs)) {
+  const sampled = new Map<Device, readonly DeploymentOnDevice[]>();
+  for (const deviceId of sample(view, nowMs)) {
     const device = view.devices.get(deviceId);
-    if (device === undefined || changes.has(deviceId)) continue;
+    if (device === undefined || sampled.keys().some(({ metadata }) => metadata.name === deviceId)) continue;
     const { found, problem } = await fleet.deployments({ deviceId });
     // An older operator without deployments has no bucket for their reports.
     if (problem !== undefined && view.deployments.size > 0) return problem;
-    changes.set(deviceId, await readRecentChanges(device, found, pasts, nowMs, crashedAtMs));
-    if (changes.size === SAMPLED_DEVICES_MAX) break;
+    sampled.set(device, found);
+    if (sampled.size === SAMPLED_DEVICES_MAX) break;
   }
-  view.recentChanges = changes;
+  const changesBefore = async (resource?: StagedResource) => {
+    const changes = new Map<string, readonly DeviceChange[]>();
+    for (const [device, found] of sampled) {
+      const suspects = suspectsOf(resource, device, found);
+      const crashedAtMs = resource && heldAtMs(resource);
+      changes.set(device.metadata.name, await readRecentChanges(device, suspects, pasts, nowMs, crashedAtMs));
+    }
+    return changes;
+  };
+  // One device can hold several rollouts, and each of them at a time of its own.
+  const bySubject = new Map<string, ReadonlyMap<string, readonly DeviceChange[]>>();
+  for (const resource of troubled(view)) {
+    const noun = resource.kind === "FleetDeployment" ? "deployment" : "release";
+    bySubject.set(`${noun}/${resource.metadata.name}`, await changesBefore(resource));
+  }
+  view.recentChanges = await changesBefore();
+  view.changesBeforeHolds = bySubject;
   return undefined;
 }
 
+function troubled({ deployments, releases }: FleetView): StagedResource[] {
+  return [...releases.values(), ...deployments.values()].filter(({ status }) =>
+    (status?.rollout?.hold || status?.rollout?.dying) && !hasSucceeded(status.rollout)
+  );
+}
+
+function heldAtMs(resource: StagedResource): number | undefined {
+  const since = resource.status?.rollout?.hold && conditionOf(resource, "Held")?.lastTransitionTime;
+  return Date.parse(since ?? "") || undefined;
+}
+
+/** Another deployment may make a container crash or a device fall silent. A failure to start names its own cause. */
+function suspectsOf(resource: StagedResource | undefined, { status }: Device, found: readonly DeploymentOnDevice[]) {
+  if (resource?.kind !== "FleetDeployment" || status === undefined || isSilent(status)) return found;
+  const own = found.find(({ deploymentId }) => deploymentId === resourceIdentity(resource.metadata).uid);
+  const report = own && foundReport(own);
+  const hasFailedToStart = report?.phase === "failed" && !hasCrashed(report) && report.reason !== "RolledBack";
+  return own && hasFailedToStart ? [own] : found;
+}
+
 /** The devices of the gravest findings come first. */
-function* sample(view: FleetView, nowMs: number): Generator<Sampled> {
+function* sample(view: FleetView, nowMs: number): Generator<string> {
   const silent = (fromMs: number, toMs: number, isMeant: (device: Device) => boolean = () => true) =>
     view.silentBetween(fromMs, toMs).take(SEARCHED_MAX).filter(isMeant).take(PER_FINDING_MAX)
-      .map(({ metadata }): Sampled => [metadata.name]);
-  for (const resource of [...view.releases.values(), ...view.deployments.values()]) {
-    const { rollout } = resource.status ?? {};
-    if (!(rollout?.hold || rollout?.dying) || hasSucceeded(rollout)) continue;
-    const heldAtMs = rollout.hold && Date.parse(conditionOf(resource, "Held")?.lastTransitionTime ?? "") || undefined;
-    if (rollout.hold?.device !== undefined) yield [rollout.hold.device, heldAtMs];
-    yield* crashing(resource, view).take(PER_FINDING_MAX).map((name): Sampled => [name, heldAtMs]);
-    yield* silent(Date.parse(rollout.startedAt), heldAtMs ?? nowMs, (device) => isTarget(resource, device));
+      .map(({ metadata }) => metadata.name);
+  for (const resource of troubled(view)) {
+    const { hold, startedAt = "" } = resource.status?.rollout ?? {};
+    if (hold?.device !== undefined) yield hold.device;
+    yield* crashing(resource, view).take(PER_FINDING_MAX);
+    yield* silent(Date.parse(startedAt), heldAtMs(resource) ?? nowMs, (device) => isTarget(resource, device));
   }
   const { burst, sites } = urgentSilence(view.counts, nowMs);
   if (burst !== undefined) yield* silent(burst.firstMs, burst.lastMs);

@@ -68,6 +68,8 @@ export class FleetView {
 
   /** What a sample of the silent and crashing devices installed shortly before, by device. */
   recentChanges: ReadonlyMap<string, readonly DeviceChange[]> = new Map();
+  /** The same for each rollout that is held or may not work, by its subject. An online device's changes count from that hold. */
+  changesBeforeHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
 
   /** Findings about images and registries. They are cached, because finding them needs every status. */
   imageFindings: readonly Finding[] = [];

@@ -41,20 +41,25 @@ interface Installation {
   readonly version?: string;
   readonly values?: string;
   readonly ranWell?: string[];
+  /** Default: `web`. */
+  readonly name?: string;
+  readonly failure?: { readonly reason: string; readonly error: string };
 }
 
 /** Lets the devices `<prefix>-1` and up report that they installed a workload of `web` some minutes ago. */
 async function install(fleet: MemoryFleet, prefix: string, count: number, minutes: number, what: Installation = {}) {
-  const stored = await fleet.store.get("FleetDeployment", "web");
+  const { failure, name = "web" } = what;
+  const stored = await fleet.store.get("FleetDeployment", name);
   assert(stored !== null);
   const { metadata: { uid }, spec: { podmanV0 } } = stored;
   const { ranWell, values, version = workloadVersion(podmanV0) } = what;
-  const [common, at] = [{ schema: 1, deploymentId: uid, name: "web", generation: 1 }, ago(minutes * MINUTE_MS)];
+  const [common, at] = [{ schema: 1, deploymentId: uid, name, generation: 1 }, ago(minutes * MINUTE_MS)];
   for (let index = 1; index <= count; index++) {
     const deviceId = `${prefix}-${index}`;
     const entry = { ...common, podmanV0, ranWell };
     await fleet.reportAt(BUCKETS.desiredState, desiredEntryKey(deviceId, uid), entry, minutes * MINUTE_MS);
-    const status = { ...common, deviceId, version, values, phase: "ready", containers: [], since: at, updatedAt: at };
+    const outcome = { phase: failure ? "failed" : "ready", ...failure };
+    const status = { ...common, deviceId, version, values, ...outcome, containers: [], since: at, updatedAt: at };
     await fleet.reportAt(BUCKETS.deploymentStatus, deploymentStatusKey(deviceId, uid), status, minutes * MINUTE_MS);
   }
   return version;
@@ -161,6 +166,37 @@ Deno.test("two changes that are held for the same devices are both named, and th
       );
     }
   }
+});
+
+/** What the finding about `web` says about changes, on a device that has held `pos` two minutes before it held `web`. */
+async function changesUnderSecondHold(failure: NonNullable<Installation["failure"]>): Promise<string> {
+  const fleet = await MemoryFleet.open();
+  await addDevices(fleet, "d", 1, {});
+  for (const [name, minutes] of [["pos", 5], ["web", 3]] as const) {
+    const hold = { id: "1", reason: "CanaryFailed", device: "d-1", message: "the cause" } as const;
+    const lastTransitionTime = ago(minutes * MINUTE_MS);
+    const conditions = [
+      { type: "Held", status: "True", reason: hold.reason, message: "", lastTransitionTime } as const,
+    ];
+    const counts = { ...READY, ready: 0, failed: 1, pending: 2, waiting: 2 };
+    await fleet.deployment(name, {}, { ...counts, conditions, rollout: { ...heldRollout(hold.reason), hold } });
+    await install(fleet, "d", 1, minutes, { name, failure });
+  }
+  const finding = (await reportOn(fleet)).findings.find(({ subject }) => subject === "deployment/web");
+  assert(finding !== undefined);
+  return changesIn(finding).join("\n");
+}
+
+Deno.test("each hold counts the age of a device's changes from its own time", async () => {
+  assertMatch(
+    await changesUnderSecondHold({ reason: "ContainerRestarts", error: "app: exited with code 1" }),
+    /^Last change: .* of deployment\/web, 0s before.*\nEarlier change: .* of deployment\/pos, 2m before.*$/,
+  );
+});
+
+Deno.test("a failure to start names no change of another deployment", async () => {
+  const error = "app: rolled back to the previous container: exited with code 1 right after starting";
+  assertEquals(await changesUnderSecondHold({ reason: "ContainerFailed", error }), "");
 });
 
 Deno.test("a hold offers an undo only if its device has started the change", async () => {
