@@ -5,13 +5,24 @@
  * @module
  */
 import { type Decoder, oneOf, refined } from "./codec.ts";
+import { schemaOf, withSchema } from "./schema.ts";
 
 /** Days of the week, indexed by their number in a cron expression. */
 export const WEEKDAYS = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"] as const;
 /** In the same order, which is that of `Date.getUTCDay()`. */
 export const SHORT_WEEKDAYS = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"] as const;
 
-const anyForm = oneOf([...SHORT_WEEKDAYS, ...WEEKDAYS]);
+const FORMS = [...SHORT_WEEKDAYS, ...WEEKDAYS];
+const capitalized = oneOf(FORMS);
+/** Takes any case, as cron does. The schemas offer only the usual spelling. */
+const anyForm = withSchema(
+  schemaOf(capitalized),
+  (value: unknown, path: string) =>
+    capitalized(
+      FORMS.find((day) => typeof value === "string" && day.toLowerCase() === value.toLowerCase()) ?? value,
+      path,
+    ),
+);
 
 /** Decodes a day in either form to its name among `names`. */
 export function weekdayAs<Name extends string>(names: readonly Name[]): Decoder<Name> {

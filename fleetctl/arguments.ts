@@ -131,7 +131,7 @@ export function targetOf(
   rest: readonly string[],
   { orHostName = false } = {},
 ): Target {
-  const kind = kindOf(command, first);
+  const kind = kindOf(command, first, { mayBeDevice: orHostName && rest.length === 0 });
   const names = !first.includes("/") ? rest : [first, ...rest].map((text) => {
     if (!text.includes("/")) command.error(`${JSON.stringify(text)} must be KIND/NAME, like the first argument`);
     if (kindOf(command, text) !== kind) command.error("all names must be of one kind");
@@ -185,13 +185,17 @@ const OTHER_LISTS: readonly (readonly [words: RegExp, command: string])[] = [
   [/^(?:nodes?|pods?)$/i, "fleetctl get devices"],
 ];
 
-export function kindOf(command: Command, text: string): ResourceKind {
+/** @param mayBeDevice Whether the person may have given a device's name without its kind */
+export function kindOf(command: Command, text: string, { mayBeDevice = false } = {}): ResourceKind {
   const [word = ""] = text.split("/");
   const kind = findKind(word);
   if (kind !== undefined) return kind;
   const [, other] = OTHER_LISTS.find(([words]) => words.test(word)) ?? [];
   if (other !== undefined) command.error(`unknown kind ${JSON.stringify(word)}: use '${other}'`);
-  const hint = suggestion(word, RESOURCE_KINDS.flatMap(namesOfKind));
+  const asDevice = mayBeDevice && HOST_NAME_REGEXP.test(text)
+    ? `; for a device: ${shell`fleetctl describe device ${text}`}`
+    : "";
+  const hint = suggestion(word, RESOURCE_KINDS.flatMap(namesOfKind)) || asDevice;
   command.error(`unknown kind ${JSON.stringify(word)}: use ${kindsText("plural")}${hint}`);
 }
 

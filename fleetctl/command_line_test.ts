@@ -109,6 +109,7 @@ Deno.test("fleetctl explains an invalid command line, and suggests a correction"
     "get devices -o xml": "Allowed choices are table, json, yaml, name",
     "watch devices -o yaml": "Allowed choices are table, json, name",
     "describe device": "missing device name",
+    "describe till-2": "; for a device: fleetctl describe device till-2",
     "describe device/": '"": must be a device id',
     "get device Bad_Name": '"Bad_Name": is not a device id (lower-case letters',
     "get release a..b": '"a..b": is not a resource name',

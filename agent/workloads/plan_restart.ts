@@ -54,7 +54,10 @@ export function planRestart(
   const { container, deployment, recreate = false } = target;
   const own = slots.filter(({ owner, wanted }) => owner.deployment === deployment && wanted !== undefined);
   const [first] = own;
-  if (first === undefined) return refusal("NotFound", `it runs no deployment ${deployment}`);
+  if (first === undefined) {
+    const paths = slots.flatMap(({ owner, wanted }) => wanted ? [`${owner.deployment}/${owner.container}`] : []);
+    return refusal("NotFound", `it runs no deployment ${deployment}; it has ${paths.join(", ") || "no containers"}`);
+  }
   const named = own.filter(({ owner }) => container === undefined || owner.container === container);
   if (named.length === 0) {
     const names = own.map(({ owner }) => owner.container).join(", ");

@@ -108,7 +108,10 @@ pure(
   () =>
     WorkloadWorld.use(async (world) => {
       await run(world, [containerOf("app", CHECKED)]);
-      assertEquals((await restart(world, undefined, { deployment: "shop" })).problem?.reason, "NotFound");
+      assertEquals((await restart(world, undefined, { deployment: "app" })).problem, {
+        reason: "NotFound",
+        message: "it runs no deployment app; it has web-1/app",
+      });
       assertMatch((await restart(world, "db")).problem?.message ?? "", /no container db there, only app/);
       const changes = world.changes();
       world.engine.away = true;
