@@ -121,7 +121,7 @@ function fleetPanel(
 ): Content {
   return view.devices.size > 0 && panel(
     "The fleet",
-    shares(AGENT_STATES.map(([state, text, style]) => [text, style, states.get(state) ?? 0, { state }])),
+    shares(AGENT_STATES.map(([state, text, style]) => [`agent ${text}`, style, states.get(state) ?? 0, { state }])),
     shares([
       ["online", "good", liveness.Online, { liveness: "Online" }],
       ["off as usual", "idle", offAsUsual, { liveness: "Off as usual" }],
@@ -161,11 +161,11 @@ function sitesPanel({ sites }: Report): Content {
   const trouble = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
     Math.max(failed, silent - offAsUsual) / devices;
   const text = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
-    `${number(silent - offAsUsual)} silent, ${number(failed)} failed of ${number(devices)}`;
+    `${amount(devices, "device")}: ${number(silent - offAsUsual)} silent, ${amount(failed, "failed agent upgrade")}`;
   const worstFirst = sites.toSorted((a, b) => trouble(b) - trouble(a));
   const tiles = worstFirst.slice(0, SHOWN_MAX.siteTiles).map((site) => {
     const [style, sign] = tileMark(trouble(site));
-    const label = `${site.site}: ${text(site)}`;
+    const label = `${site.site}, ${text(site)}`;
     return h`<a class="tile ${style}" href="${
       sitePath(site.site)
     }" title="${label}" aria-label="${label}" tabindex="-1">${sign}</a>`;
@@ -177,7 +177,7 @@ function sitesPanel({ sites }: Report): Content {
     panel(
       "Sites",
       h`<p class="tiles">${tiles}</p><ul class="rows">${named}</ul>`,
-      link("/devices?by=site", `All ${amount(sites.length, "site")}`),
+      link("/devices?by=site", "Devices by site"),
     );
 }
 

@@ -1,0 +1,20 @@
+import { assertStringIncludes } from "@std/assert";
+import { silentLogger } from "../../lib/log.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { addDevices, target } from "../../testing/fleetctl/troubled_fleet.ts";
+import { LiveFleet } from "../model/live_fleet.ts";
+import { Visit } from "../model/visit.ts";
+import { h } from "../parts/markup.ts";
+import { nowPage } from "./now.ts";
+
+Deno.test("the front page says which of its counts are about agents", async () => {
+  const fleet = await MemoryFleet.open();
+  await addDevices(fleet, "till", 3, target("UpToDate", 60), { site: "harbour" });
+  const live = new LiveFleet(fleet.access, silentLogger);
+  for (const device of await fleet.store.list("Device")) live.view.putDevice(device.metadata.name, device);
+  live.states.set("current", 3);
+  const page = String(await h`${(await nowPage(new Visit(live, new URL("http://localhost/"), false))).body}`);
+  for (const text of ["agent up to date <b>3</b>", "3 devices: 0 silent, 0 failed agent upgrades", "Devices by site"]) {
+    assertStringIncludes(page, text);
+  }
+});
