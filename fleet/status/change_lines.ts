@@ -43,8 +43,10 @@ export function changeLines(
  */
 export function otherChangeLines(view: FleetView, subject: string, example?: string): string[] {
   const titles = new Map<string, DeviceChange>();
-  const lines = changeLines(view, ({ metadata }, changes) => {
-    const isMeant = metadata.name === example || changes.some((change) => change.subject === subject);
+  const lines = changeLines(view, ({ metadata, status }, changes) => {
+    // An online device that has rolled the change back is not in trouble because of what else it has installed.
+    const isSilentExample = metadata.name === example && status?.liveness !== "Online";
+    const isMeant = isSilentExample || changes.some((change) => change.subject === subject);
     for (const change of isMeant ? changes : []) titles.set(change.title, change);
     return isMeant;
   }, changesFor(view, subject));
