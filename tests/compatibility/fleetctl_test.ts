@@ -204,10 +204,9 @@ testWithRelease(
       : (await importTestSupport(release, "run_command.ts")).succeeds;
     for (const line of [...READINGS, ...name === nameOf(FIRST_RELEASE) ? [] : LATER_READINGS]) {
       const whole = `--config ${earlier.configFile} ${line} --output json`;
-      const [now, before] = await Promise.all([
-        succeeds(whole),
-        inProcess?.(whole) ?? runWell(earlier, whole.split(" ")),
-      ]);
+      // The NATS package has one transport for the whole process, so two versions must not connect at the same time.
+      const [now, printed] = await Promise.all([succeeds(whole), inProcess ? "" : runWell(earlier, whole.split(" "))]);
+      const before = await inProcess?.(whole) ?? printed;
       assertObjectMatch(read(now), read(before), line);
     }
   },
