@@ -50,7 +50,7 @@ Deno.test("a schedule that is ambiguous or never fires is refused with the reaso
       "0 0 L * *",
       "0 0 1W * *",
       "0 0 * 13 *",
-      "0 0 * * Monday",
+      "0 0 * * Mondays",
     ],
     "or a list of": ["0 0 * * 1#2", "0 0 ? * *", "1, * * * *", "-1 * * * *", "0~5 * * * *"],
     "exactly one of": [{}, { cron: "* * * * *", daily: { at: "01:00" } }],

@@ -41,7 +41,7 @@ Deno.test("device enroll creates a key for another issuer once, with its public 
   const [dir, out] = [`${temp.dir}/fleet`, `${temp.dir}/a`];
   await succeeds(`nats init --dir ${dir} --host a --data-dir ${temp.dir}/data ${OIDC} --oidc-scope fleet`);
   const options = await succeeds(`device enroll a --dir ${dir} --out ${out}`);
-  assertStringIncludes(options, `--oidc-key oidc-key.json --oidc-issuer ${ISSUER} --oidc-scope fleet\n`);
+  assertStringIncludes(options, `--oidc-key oidc-key.json --oidc-issuer ${ISSUER} --oidc-scope fleet --podman\n`);
   const { keyId, privateKey, userId } = await readServiceKey(`${out}/oidc-key.json`);
   await succeeds(`device enroll a --dir ${dir} --out ${out}`);
   await fails(`device enroll a --dir ${dir} --out ${out} --new-key`, 2, "enroll into an empty folder");

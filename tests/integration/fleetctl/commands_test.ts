@@ -178,7 +178,12 @@ fleetctlTest("describes, deletes, pauses, resumes and retries", async (world) =>
   await world.command(["apply", "-f", "-"], { stdin: RELEASE });
   const described = await world.command(["describe", "device", "device-2"]);
   assertEquals([described.code, described.err], [0, ""]);
-  assert(described.out.includes("What to do next:\n  RolledBack: The upgrade to 1.1.0 failed"), described.out);
+  assert(
+    described.out.includes(
+      "What to do next:\n  RolledBack: The previous agent is running again. The upgrade to 1.1.0 failed",
+    ),
+    described.out,
+  );
   const release = await world.command(["describe", "release", "agent-1-1"]);
   assert(release.out.includes("State:         New"), release.out);
   const steps: readonly (readonly [string[], string])[] = [

@@ -161,8 +161,8 @@ fleetctlTest("fits its tables to a terminal and colours them, unless NO_COLOR fo
   assert(colored.includes("\u001b[1mNAME\u001b[0m"), colored);
   const plain = await onTerminal({ NO_COLOR: "1" });
   assert(!plain.includes("\u001b"), plain);
-  const line = plain.split("\n")[1] ?? "";
-  assert(line.includes("group-number-0,") && line.includes("…"), plain);
+  const [, first = "", second = ""] = plain.split("\n");
+  assert(first.includes("group-number-0,") && second.includes("group-number-11"), plain);
   assertEquals(Math.max(...plain.split("\n").map((text) => text.length)) <= 120, true, plain);
   assertEquals((await world.run(["get", "devices"])).out.includes("group-number-11"), true);
 });

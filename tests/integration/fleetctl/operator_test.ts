@@ -66,7 +66,11 @@ fleetctlTest("previews exactly what the operator then does, and lists the device
     assert(release.includes("State:         Stuck"), release);
     assert(/quarantined +1\n/.test(release) && release.includes("fleet-updater repair"), release);
     const device = (await world.command(["describe", "device", "bad"])).out;
-    assert(device.includes("rolling-back") && device.includes("RolledBack: The upgrade to 1.1.0 failed"), device);
+    assert(
+      device.includes("rolling-back") &&
+        device.includes("RolledBack: The previous agent is running again. The upgrade to 1.1.0 failed"),
+      device,
+    );
     assert(/Downloaded: +3.0 KiB/.test(release) && /Downloaded: +2.0 KiB/.test(device), release + device);
     const broken = (await world.command(["describe", "device", "broken"])).out;
     assert(

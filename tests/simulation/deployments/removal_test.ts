@@ -494,7 +494,8 @@ pilotTest("undo says that it brings no lost device back, until the targets or th
 pilotTest("a group for later devices delays neither its own edit nor the next", async (world) => {
   assertEquals(
     await apply(world, { allowedGroups: ["pilot", "edge", "later"] }, "--yes"),
-    "fleetdeployment/web configured\n",
+    "fleetdeployment/web configured\n" +
+      "fleetctl: warning: fleetdeployment/web: this can add targets: its groups now include later\n",
   );
   await world.untilCondition("Ready AllReady");
   assertEquals((await world.deployment()).spec.acknowledgedHold, undefined);
