@@ -80,13 +80,13 @@ export class ReconnectPace {
 
   /**
    * The pause before a client whose server has no leader looks for another server. A program keeps its pace, because
-   * programs are few and the fleet needs them.
+   * programs are few and the fleet needs them. It also looks first, so that the devices find it at work when they move.
    *
    * @param searches How often it has looked in vain
    */
   searchMs(leaderlessMs: number, searches: number): number {
     const { backoff, deviceId } = this.#options;
-    if (deviceId === undefined) return leaderlessMs;
+    if (deviceId === undefined) return leaderlessMs / 2;
     return (leaderlessMs + backoff.random() * this.#spreadMs()) * 2 ** Math.min(searches, SEARCH_DOUBLINGS_MAX);
   }
 

@@ -57,7 +57,7 @@ Deno.test("devices spread their searches for a working server and slow them down
   const seconds = (pace: ReconnectPace) => [0, 1, 3, 4, 5].map((searches) => pace.searchMs(20_000, searches) / 1_000);
   assertEquals(seconds(deviceAmong(100_000, () => 0)), [20, 40, 160, 320, 320]);
   assertEquals(seconds(deviceAmong(100_000)), [65, 130, 520, 1_040, 1_040]);
-  assertEquals(seconds(new ReconnectPace({ deviceId: undefined, backoff: BACKOFF })), [20, 20, 20, 20, 20]);
+  assertEquals(seconds(new ReconnectPace({ deviceId: undefined, backoff: BACKOFF })), [10, 10, 10, 10, 10]);
 });
 
 Deno.test("a stalling server widens the pauses, unless the fleet is known to be small", () => {
