@@ -13,9 +13,12 @@ export function takenChanges(uid: string, entry: DeviceEntry | undefined, report
   const atMs = changedAtMs(entry, report);
   if (atMs === undefined) return [];
   const content = reportedVersion(report, [entry]) ?? `${report.generation}`;
-  const workload = { subject: subjectOf(uid, "version"), content, atMs };
-  if (entry?.round === undefined) return [workload];
+  const subject = subjectOf(uid, "version");
+  // A device that has moved on from a workload has had it too, and must not pass for a device that lacks it.
+  const earlier = entry?.ranWell.map((name) => ({ subject, content: name.split(".")[0] ?? name, atMs: 0 })) ?? [];
+  const workloads = [{ subject, content, atMs }, ...earlier];
+  if (entry?.round === undefined) return workloads;
   // A round's id is the time at which it began.
   const valuesAtMs = entry.suspect === "values" ? atMs : entry.round;
-  return [workload, { subject: subjectOf(uid, "values"), content: `${entry.round}`, atMs: valuesAtMs }];
+  return [...workloads, { subject: subjectOf(uid, "values"), content: `${entry.round}`, atMs: valuesAtMs }];
 }

@@ -36,12 +36,13 @@ export interface Change {
   readonly needsNoTargets?: boolean;
 }
 
-/** The last change of one subject that a device has taken. */
+/** A change that a device has taken. */
 export interface TakenChange {
   /** Names the agent, a deployment's workload, or its values. */
   readonly subject: string;
   /** The same on every device that has taken this change. */
   readonly content: string;
+  /** Zero if the device has replaced it since. */
   readonly atMs: number;
 }
 

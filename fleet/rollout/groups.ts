@@ -69,7 +69,8 @@ export function* blamedGroups(
     hit: hit.filter(([, target]) => includes(target)),
   });
   const isBlamed = (group: Group, limit: typeof areMany) =>
-    limit(countOf(group)) && !otherChanges(group, facts).some((cause) => clears(cause, group, facts));
+    limit(countOf(group)) &&
+    !otherChanges(group, facts).some((cause) => clears(cause, group, provingTimeMs(group, facts)));
 
   const all = groupOf(() => true);
   if (isBlamed(all, areTooMany)) yield all;
@@ -106,7 +107,7 @@ function withoutDarkSite(devices: Judged, facts: RolloutFacts): Judged {
   const unchanged = silenceOf(there.filter(({ tookAtMs }) => tookAtMs === undefined));
   const isDark = areMost(silenceOf(there)) && 2 * unchanged.hit >= unchanged.size;
   const isThere: Cause = ([, { labels }]) => labels[SITE_LABEL] === site;
-  if (!isDark || !clears(isThere, devices, facts)) return devices;
+  if (!isDark || !clears(isThere, devices, facts.nowMs)) return devices;
   return { members: members.filter((member) => !isThere(member)), hit: hit.filter((member) => !isThere(member)) };
 }
 
@@ -152,17 +153,22 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
 /**
  * Another cause clears the change if at most a tenth of the devices without that cause are in trouble. Enough of them must
  * run the change well that, at the rate of the exposed devices, at least one would be in trouble.
+ *
+ * @param tookByMs A device that took the change after this time does not count as running it well
  */
-function clears(isExposed: Cause, { hit, members }: Judged, { nowMs }: RolloutFacts): boolean {
+function clears(isExposed: Cause, { hit, members }: Judged, tookByMs: number): boolean {
   const troubled = new Set(hit.map(([id]) => id));
   const others = members.filter((member) => !isExposed(member));
   const othersHit = others.filter(([id]) => troubled.has(id)).length;
-  // Harm takes a while to show, so a device that has only just got the change proves nothing.
-  const tookByMs = hit.reduce((last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs), nowMs - UNNOTICED_MS);
   const well =
     others.filter(([id, { isOnline, stage, tookAtMs = Infinity }]) =>
       stage === "done" && isOnline && tookAtMs <= tookByMs && !troubled.has(id)
     ).length;
   const exposed = { hit: hit.length - othersHit, size: members.length - others.length };
   return othersHit * BRAKE_ONE_IN <= well + othersHit && well * exposed.hit >= exposed.size;
+}
+
+/** Harm takes a while to show, so a device proves nothing if it has only just got the change, and later than those in trouble. */
+function provingTimeMs({ hit }: Judged, { nowMs }: RolloutFacts): number {
+  return hit.reduce((last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs), nowMs - UNNOTICED_MS);
 }

@@ -7,7 +7,29 @@
 import { tellStory } from "./story.ts";
 
 /** The first few, and stories that have each shown a wrong rule. Between them they tell every episode. */
-const SEEDS = [...Array(41).keys(), 41, 43, 44, 57, 60, 61, 71, 76, 83, 93, 94, 97, 136, 179, 204, 247, 410, 50118];
+const SEEDS = [
+  ...Array(41).keys(),
+  41,
+  43,
+  44,
+  57,
+  60,
+  61,
+  71,
+  76,
+  83,
+  93,
+  94,
+  97,
+  136,
+  179,
+  204,
+  247,
+  410,
+  50118,
+  60023,
+  60114,
+];
 
 for (const seed of SEEDS) {
   Deno.test(`bad changes stop and good ones finish, whatever else happens to the fleet (seed ${seed})`, async () => {

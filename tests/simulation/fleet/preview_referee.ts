@@ -68,7 +68,11 @@ export class PreviewReferee {
   }
 
   #isQuiet(): boolean {
-    return this.#wasQuiet && this.#isEverybodyThere();
+    // A pull for the other deployment may have begun in the same moment, also one that a failed device repeats.
+    const others = this.#kind === "release" ? [] : DEPLOYMENTS.filter((kind) => kind !== this.#kind);
+    const isDelayed = this.#world.machines.values()
+      .some((machine) => others.some((kind) => machine.isBusyWith(kind) || machine.isFailing(kind)));
+    return this.#wasQuiet && !isDelayed && this.#isEverybodyThere();
   }
 
   #isEverybodyThere(): boolean {
