@@ -28,7 +28,7 @@ import { isUnhealthy } from "./health.ts";
 import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
 import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
 import { canTakeBack, type DeploymentStanding, isUntaken, ranWell, standingOf } from "./standing.ts";
-import { valuesFor, valuesWith } from "./values.ts";
+import { namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
 
 /** `undecided` means that the rollout has yet to take the step that would tell. The entry then stays as it is. */
 type Turn = "open" | "closed" | "undecided";
@@ -77,6 +77,8 @@ export function assignEntry(
   // Until the device reports, nobody knows whether its agent supports secrets.
   const isSet = (name: string) => source !== undefined && source.catalog.candidates("secret", name, source).length > 0;
   if (status?.agentVersion === undefined && namedBy(put.podmanV0).secrets.some(isSet)) return {};
+  // A new device needs no turn to get a stable workload, so it would carry a held secret past the hold.
+  if (entry === undefined && view.report === undefined && namesHeldSecret(deployment, put.values)) return {};
   const schema = Math.max(entrySchemaOf(put.podmanV0), put.values === undefined ? 0 : VALUES_ENTRY_SCHEMA);
   const logins = source && latestLogins(put.podmanV0, source, entry?.document);
   return { ...assignment, put: defined({ ...put, schema, logins }) };

@@ -51,6 +51,16 @@ export function valuesWith(
   return interimValues(workload, source, setOf(stableSecrets(records.values)), held, isInUse);
 }
 
+/** Whether the values include a secret's version that is not stable, and whose round is held. */
+export function namesHeldSecret(
+  { records: { values: record } }: StagedDeployment,
+  values: DeviceValues | undefined,
+): boolean {
+  if (record?.hold === undefined || record.round === undefined) return false;
+  const [rolledOut, stable] = [setOf(record.round.versions), setOf(stableSecrets(record))];
+  return Object.values(values?.secrets ?? {}).some((version) => rolledOut.has(version) && !stable.has(version));
+}
+
 /** Whether a device got its values in the present round, or in one that it continues. */
 export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<DeviceEntry, "round">): boolean {
   return round >= (records.values?.round?.since ?? Infinity);

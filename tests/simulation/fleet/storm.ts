@@ -95,6 +95,8 @@ export class Storm {
       loseHeartbeats: () => {
         world.loseHeartbeats();
         truth.watchedSinceMs = world.nowMs();
+        // Devices that have just gone offline now seem online for longer, and can be sent a change that they never take.
+        for (const machine of stage.machines) if (!machine.isOnline) stage.blame.forgotten.add(machine);
       },
       join: () => stage.join(),
       pause: async () => {
