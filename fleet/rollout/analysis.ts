@@ -20,7 +20,7 @@ import {
 } from "./groups.ts";
 import { holdRule, type Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
-import { fellSilent, hasFailedByChange, isOffAsUsual, type Silence, type Target } from "./target.ts";
+import { fellSilent, hasFailedByChange, isOffAsUsual, type Silence, SITE_LABEL, type Target } from "./target.ts";
 
 /** The change is to blame if the share of its devices in trouble is more than this many times that of the baseline. */
 const UNLIKE_FACTOR = 2;
@@ -151,14 +151,20 @@ function judgeSilence(
     const targets = among(baseline);
     const baselines = [targets, among(baseline.filter(group.includes)), among(facts.others())];
     if (baselines.some((one) => shareOf(countOf(group)) <= UNLIKE_FACTOR * shareOf(one))) continue;
-    // Changed devices may show an outage before the baseline does, so the rollout pauses briefly before it is held.
+    // An outage may show on these devices before the baseline or the rest of their site, so the rollout first pauses.
     const { doubtedAt = instantAt(nowMs) } = record;
-    const mayBeOutage = baselines.some(({ size }) => size > 0) && !holdRule(record.hold)?.isUrgent;
+    const mayFollow = baselines.some(({ size }) => size > 0) || areAtOneSite(silent);
+    const mayBeOutage = mayFollow && !holdRule(record.hold)?.isUrgent;
     if (mayBeOutage && nowMs - Date.parse(doubtedAt) < overdueMs) return { dying: group.hit.length, doubtedAt };
     const message = `${countText(group)} fell silent soon after installing ${title}; ${baselineText(targets, "did")}`;
     return { problem: problemOf("DevicesSilent", message, group), dying: group.hit.length };
   }
   return undefined;
+}
+
+function areAtOneSite(members: readonly Member[]): boolean {
+  const sites = new Set(members.map(([, { labels }]) => labels[SITE_LABEL]));
+  return sites.size === 1 && !sites.has(undefined);
 }
 
 /** A failed canary has its own hold reason, so the brake counts only the other devices until the canaries have passed. */

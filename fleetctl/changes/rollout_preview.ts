@@ -11,7 +11,7 @@ import { waitingText } from "../../fleet/display/waiting_text.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
-import { type Silence, silenceOf } from "../../fleet/rollout/target.ts";
+import { hasFailedByChange, type Silence, silenceOf } from "../../fleet/rollout/target.ts";
 import { previewRollout, type RolloutPreview } from "../../fleet/rollout/preview.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { printable } from "../../lib/printable.ts";
@@ -147,7 +147,8 @@ function startOf(
     const isOffline = !target?.isOnline && (target?.silentSinceMs !== undefined || target?.prior === "ranWell");
     if ((gate === "open" || gate === "Queued") && isOffline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
-    if (target?.prior === "ranWell") return target.values?.stage === "failed" ? "failingValues" : "returning";
+    const failsOnValues = target?.values !== undefined && hasFailedByChange(target.values);
+    if (target?.prior === "ranWell") return failsOnValues ? "failingValues" : "returning";
     return members.has(id) ? "canaries" : "wave";
   });
   const { canaries = [], offline = [], onHold, queued = [], returning = [], waiting = [], wave = [] } = roles;

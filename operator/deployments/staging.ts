@@ -68,6 +68,8 @@ export class Staging {
   readonly #downloads = new Downloads((id) => this.#context.enqueueDevice(id));
   /** The deployments whose documents have been migrated and loaded, by name. */
   readonly #loaded = new Set<string>();
+  /** The deployments whose values were held at their last step, by name. */
+  readonly #withHeldValues = new Set<string>();
 
   constructor(context: StagingContext, cache: DeploymentCache) {
     const { onOutcome } = this.#context = context;
@@ -133,11 +135,20 @@ export class Staging {
     return await version.step(resource, async () => {
       const valuesMs = await this.#stageEdits(resource) ? await values.step(resource) : LOST_RACE_PAUSE_MS;
       const standings = this.standings.of(name);
+      this.#followValuesHold(resource, standings);
       const shown = showsValues(this.staged(resource), [...standings.values()]) ? "values" : "version";
       const window = this.#downloads.review(resource, standings, this.#context.time.nowMs());
       this.#cache.surveys.set(name, { ...surveyOf(standings), shown, window });
       return valuesMs;
     });
+  }
+
+  /** New devices wait while their secret is held. They are no targets of that round, so its steps do not wake them. */
+  #followValuesHold(resource: FleetDeployment, standings: ReadonlyMap<string, DeploymentStanding>): void {
+    const { name } = resource.metadata;
+    if (this.staged(resource).records.values?.hold !== undefined) return void this.#withHeldValues.add(name);
+    if (!this.#withHeldValues.delete(name)) return;
+    for (const [id, { isWaiting }] of standings) if (isWaiting) this.#context.enqueueDevice(id, "low");
   }
 
   /** Whether both records reflect this spec. */
@@ -149,6 +160,7 @@ export class Staging {
   /** Deletes what is kept about a deployment that is gone. */
   async remove(name: string): Promise<void> {
     this.#loaded.delete(name);
+    this.#withHeldValues.delete(name);
     this.standings.forget(name);
     this.#cache.surveys.delete(name);
     for (const rollouts of Object.values(this.rollouts)) await rollouts.remove("FleetDeployment", name);
