@@ -13,7 +13,7 @@ const NAME = "a team's dashboard works under a path prefix behind nginx";
 const nginx = findServer("nginx");
 
 async function startProxy(program: string, directory: string, upstream: string) {
-  const manual = await Deno.readTextFile(new URL("../../../docs/guides/dashboard.md", import.meta.url));
+  const manual = await Deno.readTextFile(new URL("../../../docs/guides/monitoring.md", import.meta.url));
   const [, location = ""] = /```nginx\n([^`]+)```/.exec(manual) ?? [];
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`);
   await Deno.writeTextFile(`${directory}/fleet.htpasswd`, "viewer:{PLAIN}secret\n");
