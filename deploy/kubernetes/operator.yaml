@@ -44,7 +44,7 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             timeoutSeconds: 5
-          # Enough for 10,000 devices: docs/reference/performance.md.
+          # Enough for 10,000 devices: docs/reference/sizing.md.
           resources:
             requests: { cpu: 100m, memory: 256Mi }
             limits: { cpu: "2", memory: 1Gi }
