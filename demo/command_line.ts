@@ -28,7 +28,7 @@ It ends with timings for upgrades, agent downtime and rollbacks.
 
 Options:
   --auth        secure the fleet as in production: TLS, a token issuer, the auth callout and a key for each device
-  --keep        keep the fleet running until Ctrl-C, and show how to use it with fleetctl; the tutorial starts there
+  --keep        keep the fleet running until Ctrl-C, and show how to use it with fleetctl
   --skip-story  like --keep, but only set the fleet up, which takes seconds; the examples of the guides start there
   --plain       print a line per change instead of a live table (the default without a terminal, or with NO_COLOR)
   --kubernetes  keep the resources in a real Kubernetes API server, which ./dev setup --all installs

@@ -14,7 +14,7 @@ export interface KeptFleet {
   readonly releasesCaFile: string;
   readonly natsUrl: string;
   readonly kubeconfig?: string | undefined;
-  /** Whether the story has run. The tutorial goes on from it, and its releases exist beside `agent`. */
+  /** Whether the story has run. Its releases then exist beside `agent`. */
   readonly hasToldStory: boolean;
 }
 
@@ -38,7 +38,7 @@ The fleet keeps running until you press Ctrl-C here. In another terminal:
   export RELEASES=${releasesUrl} FLEETCTL_REGISTRY_CA_FILE=${releasesCaFile}
   cd ${manifests}
 
-Then follow docs/start/${fleet.hasToldStory ? "tutorial" : "first-application"}.md, or look around:
+Then follow docs/start/first-application.md, or look around:
 
   fleetctl status                             # what needs you now
   fleetctl get devices                        # list devices and their health

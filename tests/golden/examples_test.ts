@@ -28,9 +28,9 @@ Deno.test("fleetctl applies the README's manifest", async () => {
   assertStringIncludes(await apply(manifest), "fleetdeployment/web created");
 });
 
-Deno.test("no example replaces a resource of the first two lessons, whose fleet may still be running", async () => {
-  const lessons = await read("docs/start/first-application.md") + await read("docs/start/tutorial.md");
-  const commands = lessons.match(/\$ fleetctl .*/g) ?? [];
+Deno.test("no example replaces a resource of the first lesson, whose fleet may still be running", async () => {
+  const lesson = await read("docs/start/first-application.md");
+  const commands = lesson.match(/\$ fleetctl .*/g) ?? [];
   const taken = commands.flatMap((line) => line.split(/[ /]/));
   for (const kind of RESOURCE_KINDS) {
     const [, name = ""] = /^ {2}name: (\S+)/m.exec(await read(`examples/${KINDS[kind].singular}.yaml`)) ?? [];

@@ -2,22 +2,16 @@ import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { assertKept, assertNothingLeft, assertTold } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
 import { followLibraryPage } from "./library_page.ts";
-import { assertPictured, followTutorial } from "./tutorial.ts";
 
-Deno.test("the demo runs all three jobs, and the tutorial goes on from its fleet", async (t) => {
+Deno.test("the demo runs all three jobs, and keeps its fleet running", async (t) => {
   await using demo = await DemoProcess.start(["--plain", "--keep"]);
   const type = await demo.otherTerminal();
 
-  await t.step("the demo tells its whole story, as the tutorial pictures it", () => {
-    assertTold(demo.output);
-    assertPictured(demo.output);
-  });
+  await t.step("the demo tells its whole story", () => assertTold(demo.output));
 
   await t.step("the printed commands and the dashboard work", () => assertKept(demo, "2.0.0", "agent"));
 
   await t.step("the programs on the library's page print what it shows", (t) => followLibraryPage(t, type));
-
-  await t.step("the tutorial's commands print what it shows", () => followTutorial(type));
 
   await t.step("no agent is pointed at the host's Podman", async () => {
     const { output } = await type("cat ../d?/etc/harmony-fleet/agent.json | grep socket");
