@@ -46,7 +46,7 @@
 export { validateManifest } from "./lib/manifest/validate_manifest.ts";
 export { readJournal, readLedger } from "./lib/updater/records.ts";
 export { readUpdaterStatus } from "./lib/updater/status.ts";
-export { managedPaths } from "./contracts/managed_paths.ts";
+export { managedPaths } from "./contracts/core/managed_paths.ts";
 
 export * from "./lib/public/essentials.ts";
 export * from "./lib/public/contracts.ts";

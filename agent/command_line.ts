@@ -4,7 +4,7 @@
  * @module
  */
 import { parseArgs } from "node:util";
-import { managedPaths } from "../contracts/managed_paths.ts";
+import { managedPaths } from "../contracts/core/managed_paths.ts";
 import { usageError } from "../lib/program.ts";
 
 export type Invocation =

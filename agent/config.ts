@@ -4,12 +4,12 @@
  *
  * @module
  */
-import { decodeError, type Decoder, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
-import { absolutePath, deviceId } from "../contracts/formats.ts";
-import { fleetId } from "../contracts/joining.ts";
-import { HEARTBEAT_INTERVAL_MS, NATS_CONNECT_TIMEOUT_MS, NATS_RETRY_WINDOW_MS } from "../contracts/limits.ts";
-import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
-import { described } from "../contracts/schema.ts";
+import { decodeError, type Decoder, flag, integer, object, oneOf, optional, refined } from "../contracts/core/codec.ts";
+import { absolutePath, deviceId } from "../contracts/core/formats.ts";
+import { fleetId } from "../contracts/membership/joining.ts";
+import { HEARTBEAT_INTERVAL_MS, NATS_CONNECT_TIMEOUT_MS, NATS_RETRY_WINDOW_MS } from "../contracts/core/limits.ts";
+import { type ManagedPaths, managedPaths } from "../contracts/core/managed_paths.ts";
+import { described } from "../contracts/core/schema.ts";
 import {
   NATS_PING_INTERVAL_MS,
   NATS_RECONNECT_MAX_MS,

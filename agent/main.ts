@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { defined } from "../contracts/defined.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/limits.ts";
-import { formatReadinessStatus } from "../contracts/readiness.ts";
+import { defined } from "../contracts/core/defined.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/core/limits.ts";
+import { formatReadinessStatus } from "../contracts/devices/readiness.ts";
 import { askCallout } from "../lib/bus/ask_callout.ts";
 import { connectBus, connectBusWithin } from "../lib/bus/connect.ts";
 import { type BusAuth, type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";

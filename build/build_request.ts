@@ -6,8 +6,8 @@
 
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { errorText } from "../contracts/errors.ts";
-import { type Architecture, ARCHITECTURES, version as versionText } from "../contracts/formats.ts";
+import { errorText } from "../contracts/core/errors.ts";
+import { type Architecture, ARCHITECTURES, version as versionText } from "../contracts/core/formats.ts";
 import { isProgramName, type ProgramName, PROGRAMS } from "./programs.ts";
 import type { BuildForm } from "./stamp_bundle.ts";
 

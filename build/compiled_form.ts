@@ -8,8 +8,8 @@
 import { unzipSync } from "fflate";
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { errorText } from "../contracts/errors.ts";
-import type { Architecture } from "../contracts/formats.ts";
+import { errorText } from "../contracts/core/errors.ts";
+import type { Architecture } from "../contracts/core/formats.ts";
 import { bundleProgram } from "./bundle.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
 import { largePageProblem, padForLargePages } from "./large_pages.ts";

@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { gzipSync } from "node:zlib";
-import type { Architecture } from "../contracts/formats.ts";
+import type { Architecture } from "../contracts/core/formats.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { CONTAINER_UNIT_FILES } from "./container_units.ts";
 import { thirdPartyNotices } from "./notices.ts";

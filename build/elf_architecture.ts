@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Architecture } from "../contracts/formats.ts";
+import type { Architecture } from "../contracts/core/formats.ts";
 import { ELF_HEAD_BYTES, elfArchitectureOf } from "../fleetctl/artifacts/inspect_artifact.ts";
 
 /**

@@ -6,8 +6,8 @@
 
 import { createHash } from "node:crypto";
 import { join } from "node:path";
-import { errorText } from "../contracts/errors.ts";
-import type { Architecture } from "../contracts/formats.ts";
+import { errorText } from "../contracts/core/errors.ts";
+import type { Architecture } from "../contracts/core/formats.ts";
 import { BUILD_USAGE, type BuildRequest, parseBuildArgs } from "./build_request.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { baseRuntimes } from "./compiled_form.ts";

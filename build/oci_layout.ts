@@ -6,7 +6,7 @@
 
 import { createHash } from "node:crypto";
 import { join } from "node:path";
-import type { Architecture } from "../contracts/formats.ts";
+import type { Architecture } from "../contracts/core/formats.ts";
 import {
   agentIndex,
   agentManifest,
@@ -15,7 +15,7 @@ import {
   OCI_MANIFEST_TYPE,
   type OciDescriptor,
   ociTag,
-} from "../contracts/oci_artifact.ts";
+} from "../contracts/releases/oci_artifact.ts";
 
 /** An agent that goes into the layout. */
 export interface AgentArtifact {

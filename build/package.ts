@@ -8,7 +8,7 @@ import { execFileSync } from "node:child_process";
 import { dirname, join } from "node:path";
 import config from "../deno.json" with { type: "json" };
 import { EXIT_CODES, runProgram } from "../lib/program.ts";
-import { errorText, FleetError } from "../contracts/errors.ts";
+import { errorText, FleetError } from "../contracts/core/errors.ts";
 import { bundleProgram, REPOSITORY_ROOT, runDeno } from "./bundle.ts";
 import { NOTICES_FILE, thirdPartyNotices } from "./notices.ts";
 import { PROGRAMS } from "./programs.ts";

@@ -6,8 +6,8 @@
 
 import { cpSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { type Architecture, ARCHITECTURES } from "../contracts/formats.ts";
-import { ARTIFACT_MAX_BYTES } from "../contracts/limits.ts";
+import { type Architecture, ARCHITECTURES } from "../contracts/core/formats.ts";
+import { ARTIFACT_MAX_BYTES } from "../contracts/core/limits.ts";
 import { digestFile } from "../lib/durable/sha256_stream.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { BLOCK_INDEX_SUFFIX, encodeBlockIndex } from "../lib/fetch/block_index.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { ARTIFACT_MAX_BYTES } from "../contracts/limits.ts";
+import { ARTIFACT_MAX_BYTES } from "../contracts/core/limits.ts";
 import { headroom } from "./release_folder.ts";
 
 Deno.test("the agent may reach the updater's size limit, but not exceed it", () => {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Architecture } from "../contracts/formats.ts";
+import type { Architecture } from "../contracts/core/formats.ts";
 import type { ProgramName } from "./programs.ts";
 import type { BuildForm } from "./stamp_bundle.ts";
 

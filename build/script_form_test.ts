@@ -85,7 +85,10 @@ Deno.test("buildScript() bundles again when a source has changed", async () => {
     const write = (text: string) =>
       Deno.writeTextFile(
         entryPoint,
-        `import { BUILD_FORM, BUILD_VERSION } from "${new URL("../contracts/build_info.ts", import.meta.url)}";\n` +
+        `import { BUILD_FORM, BUILD_VERSION } from "${new URL(
+          "../contracts/core/build_info.ts",
+          import.meta.url,
+        )}";\n` +
           `console.log(JSON.stringify({ version: BUILD_VERSION, form: BUILD_FORM, pid: Deno.pid, args: ["${text}"] }));`,
       );
     const build = async () => {

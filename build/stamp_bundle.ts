@@ -1,5 +1,5 @@
 /**
- * Compiles the version and the form into a bundle by replacing the placeholders of `contracts/build_info.ts`.
+ * Compiles the version and the form into a bundle by replacing the placeholders of `contracts/core/build_info.ts`.
  *
  * @module
  */
@@ -16,7 +16,7 @@ const VERSION_PLACEHOLDER_REGEXP = /(["'`])0\.0\.0-unbuilt\1/g;
 const BOTH_PLACEHOLDERS_REGEXP =
   /(["'`])0\.0\.0-unbuilt\1(\s*[,;]\s*(?:(?:var|let|const)\s+)?[\w$]+\s*=\s*)(["'`])source\3/g;
 
-/* What contracts/formats.ts accepts as a version is checked by the programs; the build only keeps the literal whole. */
+/* What contracts/core/formats.ts accepts as a version is checked by the programs; the build only keeps the literal whole. */
 const VERSION_REGEXP = /^[0-9A-Za-z][0-9A-Za-z.+-]{0,63}$/;
 
 /**

@@ -31,8 +31,8 @@ import {
   TASK_PLAN_DEVICE_BYTES,
   TASK_PLAN_MAX_AGE_S,
   TASK_PLAN_MAX_BYTES,
-} from "./limits.ts";
-import { GENERATION_TOKEN } from "./fleet_deployment.ts";
+} from "./core/limits.ts";
+import { GENERATION_TOKEN } from "./deployments/fleet_deployment.ts";
 
 /** Names of the buckets. */
 export const BUCKETS = {

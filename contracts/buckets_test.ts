@@ -15,7 +15,7 @@ import {
   systemUpgradeFilter,
   systemUpgradeKey,
 } from "./buckets.ts";
-import { BUCKET_HEADERS_MAX_BYTES, FLEET_SIZE_MAX, STATUS_MAX_BYTES, TASK_DEADLINE_MAX_S } from "./limits.ts";
+import { BUCKET_HEADERS_MAX_BYTES, FLEET_SIZE_MAX, STATUS_MAX_BYTES, TASK_DEADLINE_MAX_S } from "./core/limits.ts";
 import { pure } from "../testing/pure.ts";
 
 pure("every bucket has a spec, a valid stream name and a size limit", () => {

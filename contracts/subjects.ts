@@ -18,7 +18,7 @@ import {
   systemUpgradeFilter,
 } from "./buckets.ts";
 import { flowControlSubjects } from "./flow_control.ts";
-import { deviceId as deviceIdFormat } from "./formats.ts";
+import { deviceId as deviceIdFormat } from "./core/formats.ts";
 
 /**
  * Subject of a key.

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
 import { BUCKETS } from "./buckets.ts";
-import { FleetError } from "./errors.ts";
+import { FleetError } from "./core/errors.ts";
 import {
   consumerNamePrefix,
   deliveryPrefix,

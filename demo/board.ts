@@ -4,12 +4,12 @@
  *
  * @module
  */
-import { type AgentUpgradeStatus, agentUpgradeStatus, isTerminalPhase } from "../contracts/agent_upgrade.ts";
+import { type AgentUpgradeStatus, agentUpgradeStatus, isTerminalPhase } from "../contracts/releases/agent_upgrade.ts";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../contracts/codec.ts";
-import { deviceInfo } from "../contracts/device.ts";
-import { deploymentStatus } from "../contracts/fleet_deployment.ts";
-import { systemUpgradeStatus } from "../contracts/system_upgrade.ts";
+import { decodeBytes, type Decoder } from "../contracts/core/codec.ts";
+import { deviceInfo } from "../contracts/devices/device.ts";
+import { deploymentStatus } from "../contracts/deployments/fleet_deployment.ts";
+import { systemUpgradeStatus } from "../contracts/updater/system_upgrade.ts";
 import { pause } from "../lib/async.ts";
 import { systemClock } from "../lib/deadline.ts";
 import type { Fleet } from "../testing/fleet/fleet.ts";

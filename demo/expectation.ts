@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { AgentUpgradeStatus, UpgradePhase } from "../contracts/agent_upgrade.ts";
+import type { AgentUpgradeStatus, UpgradePhase } from "../contracts/releases/agent_upgrade.ts";
 import { wrapText } from "./show/wrap_text.ts";
 
 /** One comparison. */

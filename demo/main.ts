@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText, FleetError, isFleetError } from "../contracts/errors.ts";
+import { errorText, FleetError, isFleetError } from "../contracts/core/errors.ts";
 import { missingApiServer } from "../testing/servers/kubernetes/api_server.ts";
 import { findNatsServer } from "../testing/servers/nats/find_nats_server.ts";
 import { DEMO_COMMAND, type DemoInvocation, HELP_TEXT, parseDemoArgs } from "./command_line.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText } from "../contracts/errors.ts";
+import { errorText } from "../contracts/core/errors.ts";
 import { aborted } from "../lib/async.ts";
 import { Board } from "./board.ts";
 import { appearAndUpgrade } from "./chapters/appear.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { type AgentUpgradeStatus, isTerminalPhase } from "../contracts/agent_upgrade.ts";
-import type { DeviceStatus } from "../contracts/device_resource.ts";
+import { type AgentUpgradeStatus, isTerminalPhase } from "../contracts/releases/agent_upgrade.ts";
+import type { DeviceStatus } from "../contracts/membership/device_resource.ts";
 import type { Board } from "./board.ts";
 import {
   type CheckResult,

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { ABSENCES_MAX, type DeviceStatus } from "../contracts/device_resource.ts";
+import { ABSENCES_MAX, type DeviceStatus } from "../contracts/membership/device_resource.ts";
 import type { Opening } from "../lib/window_times.ts";
 
 /**

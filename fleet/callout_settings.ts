@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../contracts/codec.ts";
-import { absolutePath } from "../contracts/formats.ts";
-import { described } from "../contracts/schema.ts";
+import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../contracts/core/codec.ts";
+import { absolutePath } from "../contracts/core/formats.ts";
+import { described } from "../contracts/core/schema.ts";
 import { natsSettings } from "../lib/bus/nats_settings.ts";
 import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../lib/identity/identity_settings.ts";
 import { IDENTITY_TEXT_MAX_CHARS, identityWord, issuerUrl } from "../lib/identity/issuer.ts";

@@ -7,8 +7,8 @@
  */
 import { Buffer } from "node:buffer";
 import { BUCKETS, documentMaxBytes } from "../contracts/buckets.ts";
-import { accepts, integer, object, text } from "../contracts/codec.ts";
-import { deviceId } from "../contracts/formats.ts";
+import { accepts, integer, object, text } from "../contracts/core/codec.ts";
+import { deviceId } from "../contracts/core/formats.ts";
 import type { BusEntry, KvBucket, WatchEvent } from "../lib/bus/port.ts";
 import { CLOCK_STEP_KEY } from "./clock_step.ts";
 import { decodeEntry, reportedValue } from "./fleet_access.ts";

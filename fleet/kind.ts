@@ -3,14 +3,14 @@
  *
  * @module
  */
-import type { AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
-import type { Decoder } from "../contracts/codec.ts";
-import { bounded } from "../contracts/formats.ts";
-import type { RolloutHistoryRecord } from "../contracts/history.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
-import type { PlacementRule } from "../contracts/placement.ts";
-import { type Condition, IDENTITY_ANNOTATION, type StoredMetadata } from "../contracts/resource.ts";
-import type { SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
+import type { AgentUpgradeStatus } from "../contracts/releases/agent_upgrade.ts";
+import type { Decoder } from "../contracts/core/codec.ts";
+import { bounded } from "../contracts/core/formats.ts";
+import type { RolloutHistoryRecord } from "../contracts/history/history.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
+import type { PlacementRule } from "../contracts/resources/placement.ts";
+import { type Condition, IDENTITY_ANNOTATION, type StoredMetadata } from "../contracts/resources/resource.ts";
+import type { SystemUpgradeStatus } from "../contracts/updater/system_upgrade.ts";
 import type { KindRules } from "../lib/manifest/kind_rules.ts";
 import { shell, type ShellCommand } from "../lib/shell_command.ts";
 import {

@@ -5,11 +5,11 @@
  *
  * @module
  */
-import type { FleetDeploymentSpec } from "../contracts/fleet_deployment.ts";
-import { CHANGE_WINDOW_V1 } from "../contracts/operator_info.ts";
-import { REBOOT_V1 } from "../contracts/reboot.ts";
-import type { TaskRun, TaskRunSpec } from "../contracts/task_run.ts";
-import type { TaskSchedule } from "../contracts/task_schedule.ts";
+import type { FleetDeploymentSpec } from "../contracts/deployments/fleet_deployment.ts";
+import { CHANGE_WINDOW_V1 } from "../contracts/resources/operator_info.ts";
+import { REBOOT_V1 } from "../contracts/updater/reboot.ts";
+import type { TaskRun, TaskRunSpec } from "../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../contracts/tasks/task_schedule.ts";
 import type { Advice } from "./display/blocks.ts";
 import type { FleetAccess } from "./fleet_access.ts";
 

@@ -8,11 +8,11 @@
  *
  * @module
  */
-import { defined } from "../contracts/defined.ts";
-import type { FleetDeployment } from "../contracts/fleet_deployment.ts";
-import { labelsMatch, place, type PlacementRule, type PlacementSubject } from "../contracts/placement.ts";
-import type { AppliedPlacement, RetainedDevices } from "../contracts/removal.ts";
-import { resourceIdentity } from "../contracts/resource_identity.ts";
+import { defined } from "../contracts/core/defined.ts";
+import type { FleetDeployment } from "../contracts/deployments/fleet_deployment.ts";
+import { labelsMatch, place, type PlacementRule, type PlacementSubject } from "../contracts/resources/placement.ts";
+import type { AppliedPlacement, RetainedDevices } from "../contracts/deployments/removal.ts";
+import { resourceIdentity } from "../contracts/resources/resource_identity.ts";
 import { conditionOf, isRefusal } from "./conditions.ts";
 import { isSamePlacement, placementDigest } from "./placement.ts";
 

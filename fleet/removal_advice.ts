@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { FleetDeployment } from "../contracts/fleet_deployment.ts";
-import type { RetainedDevices } from "../contracts/removal.ts";
+import type { FleetDeployment } from "../contracts/deployments/fleet_deployment.ts";
+import type { RetainedDevices } from "../contracts/deployments/removal.ts";
 import { shell } from "../lib/shell_command.ts";
 import { type ConditionInput, stalled } from "./conditions.ts";
 import type { Advice } from "./display/blocks.ts";

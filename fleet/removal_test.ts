@@ -1,6 +1,10 @@
 import { assertEquals } from "@std/assert";
-import type { FleetDeployment, FleetDeploymentSpec, FleetDeploymentStatus } from "../contracts/fleet_deployment.ts";
-import { place } from "../contracts/placement.ts";
+import type {
+  FleetDeployment,
+  FleetDeploymentSpec,
+  FleetDeploymentStatus,
+} from "../contracts/deployments/fleet_deployment.ts";
+import { place } from "../contracts/resources/placement.ts";
 import { deployment } from "../testing/samples/operator_samples.ts";
 import {
   decideRemoval,

@@ -6,13 +6,13 @@
  *
  * @module
  */
-import type { AgentRelease } from "../contracts/agent_release.ts";
-import type { AnnotationEdits } from "../contracts/annotation_edits.ts";
-import type { Device } from "../contracts/device_resource.ts";
-import type { FleetDeployment } from "../contracts/fleet_deployment.ts";
-import type { ResourceKind, StoredResource } from "../contracts/resource.ts";
-import type { TaskRun } from "../contracts/task_run.ts";
-import type { TaskSchedule } from "../contracts/task_schedule.ts";
+import type { AgentRelease } from "../contracts/releases/agent_release.ts";
+import type { AnnotationEdits } from "../contracts/resources/annotation_edits.ts";
+import type { Device } from "../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../contracts/deployments/fleet_deployment.ts";
+import type { ResourceKind, StoredResource } from "../contracts/resources/resource.ts";
+import type { TaskRun } from "../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../contracts/tasks/task_schedule.ts";
 import type { WatchProgress } from "../lib/bus/watch_progress.ts";
 
 /**

@@ -4,9 +4,9 @@
  * @module
  */
 import { Argument, type Command, InvalidArgumentError, Option } from "commander";
-import { isFleetError } from "../contracts/errors.ts";
-import { groupName, labels } from "../contracts/formats.ts";
-import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/resource.ts";
+import { isFleetError } from "../contracts/core/errors.ts";
+import { groupName, labels } from "../contracts/core/formats.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/resources/resource.ts";
 import { hostNameHint } from "../fleet/devices/search.ts";
 import { kebab } from "../fleet/display/format.ts";
 import type { Labels } from "../fleet/kind.ts";

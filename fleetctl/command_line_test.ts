@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { FleetError } from "../contracts/errors.ts";
-import { RESOURCE_KINDS } from "../contracts/resource.ts";
+import { FleetError } from "../contracts/core/errors.ts";
+import { RESOURCE_KINDS } from "../contracts/resources/resource.ts";
 import { namesOfKind } from "../fleet/kinds/registry.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../testing/fleetctl/memory_fleetctl.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText, type FleetError, isFleetError } from "../contracts/errors.ts";
+import { errorText, type FleetError, isFleetError } from "../contracts/core/errors.ts";
 import { joined } from "../fleet/display/format.ts";
 import { BusConnectError, type ConnectStep, ServerFullError, ServerStorageError } from "../lib/bus/bus_error.ts";
 import type { BusAuth } from "../lib/bus/nats_settings.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import { BusConnectError, type ConnectStep } from "../lib/bus/bus_error.ts";
 import { inTempDir } from "../testing/temp_files.ts";
 import { type ConnectionSettings, resolveConnection } from "./connection/settings.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../contracts/core/build_info.ts";
 import { runProgram } from "../lib/program.ts";
 import { openFleet } from "./connection/open_fleet.ts";
 import { resolveConnection } from "./connection/settings.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { Command, CommanderError } from "commander";
-import { defined } from "../contracts/defined.ts";
-import { isFleetError } from "../contracts/errors.ts";
-import { RESOURCE_KINDS } from "../contracts/resource.ts";
+import { defined } from "../contracts/core/defined.ts";
+import { isFleetError } from "../contracts/core/errors.ts";
+import { RESOURCE_KINDS } from "../contracts/resources/resource.ts";
 import { KINDS } from "../fleet/kinds/registry.ts";
 import { printable } from "../lib/printable.ts";
 import { collect, parseTimeout } from "./arguments.ts";

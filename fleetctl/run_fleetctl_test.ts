@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS } from "../contracts/buckets.ts";
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import { BusConnectError } from "../lib/bus/bus_error.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../testing/fleetctl/memory_fleet.ts";
 import { memoryWorld, runLine } from "../testing/fleetctl/memory_fleetctl.ts";

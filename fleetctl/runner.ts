@@ -4,11 +4,11 @@
  * @module
  */
 import { basename } from "node:path";
-import { defined } from "../contracts/defined.ts";
-import { FleetError } from "../contracts/errors.ts";
-import { bounded } from "../contracts/formats.ts";
-import type { ChangeAuthor } from "../contracts/history.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
+import { defined } from "../contracts/core/defined.ts";
+import { FleetError } from "../contracts/core/errors.ts";
+import { bounded } from "../contracts/core/formats.ts";
+import type { ChangeAuthor } from "../contracts/history/history.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import { storeName } from "../fleet/access/open_store.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";

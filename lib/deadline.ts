@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type FailureClass, FleetError } from "../contracts/errors.ts";
+import { type FailureClass, FleetError } from "../contracts/core/errors.ts";
 
 /** Longest single timer, in ms: the runtime fires immediately if the delay exceeds 31 bits. */
 export const TIMER_MAX_MS = 2_147_483_647;

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/assert";
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import { FakeClock, settle } from "../testing/fakes/fake_clock.ts";
 import { SkippingClock } from "../testing/fakes/skipping_clock.ts";
 import { backoffMs, IdleLimit, systemClock, TIMER_MAX_MS, withDeadline } from "./deadline.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { accepts, decodeError } from "../contracts/codec.ts";
-import { type DeviceHold, reasonText } from "../contracts/device.ts";
-import { instant } from "../contracts/formats.ts";
+import { accepts, decodeError } from "../contracts/core/codec.ts";
+import { type DeviceHold, reasonText } from "../contracts/devices/device.ts";
+import { instant } from "../contracts/core/formats.ts";
 
 /** Length of a hold without `--until`, in ms: a day covers a site visit, and a forgotten hold costs little. */
 const HOLD_DEFAULT_MS = 24 * 3_600_000;

@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import { holdFromOptions } from "./hold_options.ts";
 
 const hold = (until?: string, reason = "audit") => holdFromOptions({ reason, until }, Date.parse("2027-01-01"));

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../contracts/errors.ts";
+import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import { Backoff, EventLoopSlice, onAbort } from "./async.ts";
 import type { BackoffOptions, Clock } from "./deadline.ts";
 import type { LogFields, Logger } from "./log.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { bounded } from "../contracts/formats.ts";
+import { bounded } from "../contracts/core/formats.ts";
 import { type Clock, systemClock } from "./deadline.ts";
 import { humanLine, jsonLine, LOG_FIELD_MAX_CHARS, loggable } from "./log_format.ts";
 import { withoutUrlSecrets } from "./printable.ts";

@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../contracts/errors.ts";
-import { bounded } from "../contracts/formats.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
+import { errorText, isFleetError } from "../contracts/core/errors.ts";
+import { bounded } from "../contracts/core/formats.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 import { printable, REDACTED, withControlsEscaped, withoutUrlSecrets } from "./printable.ts";
 
 /** Maximum length of one log field, in characters. */

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertFalse, assertStringIncludes } from "@std/assert";
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import { FakeClock } from "../testing/fakes/fake_clock.ts";
 import { createLogger, LOG_STATES_MAX, type Logger, type LoggerOptions, silentLogger } from "./log.ts";
 import { LOG_FIELD_DEPTH_MAX, LOG_FIELD_MAX_CHARS, LOG_FIELD_NODES_MAX, LOG_FIELDS_MAX } from "./log_format.ts";

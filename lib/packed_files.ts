@@ -6,11 +6,11 @@
  */
 import { Buffer } from "node:buffer";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { decodeError, parseJson } from "../contracts/codec.ts";
-import { firstRepeated } from "../contracts/container_formats.ts";
-import { containerFiles, GZIP_FILE_MAX_BYTES } from "../contracts/container_settings.ts";
-import { type FleetError, isFleetError } from "../contracts/errors.ts";
-import type { PodmanV0, WorkloadContainer } from "../contracts/podman_workload.ts";
+import { decodeError, parseJson } from "../contracts/core/codec.ts";
+import { firstRepeated } from "../contracts/containers/container_formats.ts";
+import { containerFiles, GZIP_FILE_MAX_BYTES } from "../contracts/containers/container_settings.ts";
+import { type FleetError, isFleetError } from "../contracts/core/errors.ts";
+import type { PodmanV0, WorkloadContainer } from "../contracts/containers/podman_workload.ts";
 
 /** Maximum size of the unpacked list as JSON, in bytes. */
 const UNPACKED_FILES_MAX_BYTES = 1_024 * 1_024;

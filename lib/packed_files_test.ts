@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import { packFiles, unpackFiles } from "./packed_files.ts";
 
 Deno.test("packed files unpack to the same files", () => {

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { errorText, FleetError, isFleetError } from "../contracts/errors.ts";
-import { bounded } from "../contracts/formats.ts";
+import { errorText, FleetError, isFleetError } from "../contracts/core/errors.ts";
+import { bounded } from "../contracts/core/formats.ts";
 import type { Logger } from "./log.ts";
 import { LOG_FIELD_MAX_CHARS } from "./log_format.ts";
 import { printable, withoutUrlSecrets } from "./printable.ts";

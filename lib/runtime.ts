@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 
 export const IS_DENO: boolean = "Deno" in globalThis;
 

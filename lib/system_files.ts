@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { bounded } from "../contracts/formats.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
+import { bounded } from "../contracts/core/formats.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 
 /** Empty if the file cannot be read. */
 export function systemFile(path: string): string {

@@ -5,8 +5,8 @@
  * @module
  */
 import { readFileSync } from "node:fs";
-import { accepts } from "../contracts/codec.ts";
-import { timeZoneName } from "../contracts/inventory.ts";
+import { accepts } from "../contracts/core/codec.ts";
+import { timeZoneName } from "../contracts/devices/inventory.ts";
 import { parseTzif, type ZoneOffsets } from "./tzif.ts";
 
 /** Where Linux and macOS install tzdata. */

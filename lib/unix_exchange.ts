@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { parseJson } from "../contracts/codec.ts";
-import { defined } from "../contracts/defined.ts";
-import { errorText, FleetError, type RetryClass } from "../contracts/errors.ts";
+import { parseJson } from "../contracts/core/codec.ts";
+import { defined } from "../contracts/core/defined.ts";
+import { errorText, FleetError, type RetryClass } from "../contracts/core/errors.ts";
 import { onAbort } from "./async.ts";
 import { type ByteReader, readToEnd, writeAll } from "./byte_io.ts";
 import { type Clock, withDeadline } from "./deadline.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { ChangeWindow } from "../contracts/change_window.ts";
-import { SHORT_WEEKDAYS } from "../contracts/weekdays.ts";
-import { decodeError } from "../contracts/codec.ts";
-import type { FleetError } from "../contracts/errors.ts";
+import type { ChangeWindow } from "../contracts/deployments/change_window.ts";
+import { SHORT_WEEKDAYS } from "../contracts/core/weekdays.ts";
+import { decodeError } from "../contracts/core/codec.ts";
+import type { FleetError } from "../contracts/core/errors.ts";
 import { isBuiltInTimeZone, loadTimeZone } from "./time_zones.ts";
 import type { ZoneOffsets } from "./tzif.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { type ChangeWindow, changeWindow } from "../contracts/change_window.ts";
+import { type ChangeWindow, changeWindow } from "../contracts/deployments/change_window.ts";
 import { openingAt, openingBefore, timeZoneProblems } from "./window_times.ts";
 
 function span(window: ChangeWindow, zone: string, at: string, find = openingAt): string {

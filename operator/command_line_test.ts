@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import { CALLOUT_CONFIG_PATH, DEFAULT_CONFIG_PATH, parseCommandLine } from "./command_line.ts";
 
 Deno.test("the command line selects the action and the configuration file", () => {

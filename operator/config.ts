@@ -25,8 +25,8 @@ import {
   oneOf,
   optional,
   refined,
-} from "../contracts/codec.ts";
-import { absolutePath, namespaceName, shortText } from "../contracts/formats.ts";
+} from "../contracts/core/codec.ts";
+import { absolutePath, namespaceName, shortText } from "../contracts/core/formats.ts";
 import {
   FLEET_SIZE_DEFAULT,
   FLEET_SIZE_MAX,
@@ -34,8 +34,8 @@ import {
   LOST_AFTER_MS,
   NATS_CONNECT_TIMEOUT_MS,
   STALE_AFTER_MS,
-} from "../contracts/limits.ts";
-import { described } from "../contracts/schema.ts";
+} from "../contracts/core/limits.ts";
+import { described } from "../contracts/core/schema.ts";
 import {
   type ClusterAccess,
   inClusterAccess,

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { decodeProblems } from "../contracts/decode_problems.ts";
-import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../contracts/limits.ts";
+import { decodeProblems } from "../contracts/core/decode_problems.ts";
+import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../contracts/core/limits.ts";
 import { DEFAULT_BOUNDS, operatorConfig } from "./config.ts";
 
 const MINIMAL = { nats: { servers: ["nats://127.0.0.1:4222"] } };

@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
-import { errorText, isFleetError } from "../contracts/errors.ts";
-import { shortText } from "../contracts/formats.ts";
-import { described } from "../contracts/schema.ts";
+import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined } from "../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../contracts/core/errors.ts";
+import { shortText } from "../contracts/core/formats.ts";
+import { described } from "../contracts/core/schema.ts";
 import { DASHBOARD_POLL_MS } from "../dashboard/model/live_fleet.ts";
 import { Dashboard, isLoopbackHost } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";

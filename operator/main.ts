@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
-import { errorText } from "../contracts/errors.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../contracts/core/build_info.ts";
+import { errorText } from "../contracts/core/errors.ts";
 import { AdminBus } from "../lib/bus/admin_bus.ts";
 import { connectBusWithin } from "../lib/bus/connect.ts";
 import { type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";

@@ -4,15 +4,15 @@
  * @module
  */
 import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
-import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
-import { errorText, isFleetError } from "../contracts/errors.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../contracts/core/build_info.ts";
+import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import {
   CHANGE_WINDOW_V1,
   EMPTY_GROUP_DELAY_V1,
   OPERATOR_INFO_KEY,
   type OperatorInfo,
-} from "../contracts/operator_info.ts";
-import { REBOOT_V1 } from "../contracts/reboot.ts";
+} from "../contracts/resources/operator_info.ts";
+import { REBOOT_V1 } from "../contracts/updater/reboot.ts";
 import { openStore } from "../fleet/access/open_store.ts";
 import type { ResourceStore } from "../fleet/resource_store.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { parseArgs } from "node:util";
-import { BUILD_VERSION } from "../contracts/build_info.ts";
-import type { FleetError } from "../contracts/errors.ts";
+import { BUILD_VERSION } from "../contracts/core/build_info.ts";
+import type { FleetError } from "../contracts/core/errors.ts";
 import type { HoldOptions } from "../lib/hold_options.ts";
 import { usageError } from "../lib/program.ts";
 

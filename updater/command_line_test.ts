@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../contracts/errors.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import { EXIT_CODES } from "../lib/program.ts";
 import { HELP_TEXT, parseCommandLine } from "./command_line.ts";
 import { EXIT_ACTIVE } from "./commands/idle.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { type Decoded, flag, object, oneOf, optional, text } from "../contracts/codec.ts";
-import { FleetError } from "../contracts/errors.ts";
-import { absolutePath, deviceId } from "../contracts/formats.ts";
+import { type Decoded, flag, object, oneOf, optional, text } from "../contracts/core/codec.ts";
+import { FleetError } from "../contracts/core/errors.ts";
+import { absolutePath, deviceId } from "../contracts/core/formats.ts";
 import {
   HTTPS_CONNECT_TIMEOUT_MS,
   HTTPS_REQUEST_TIMEOUT_MS,
@@ -13,8 +13,8 @@ import {
   SERVICE_START_TIMEOUT_MS,
   SERVICE_STOP_TIMEOUT_MS,
   SOCKET_READ_TIMEOUT_MS,
-} from "../contracts/limits.ts";
-import { described } from "../contracts/schema.ts";
+} from "../contracts/core/limits.ts";
+import { described } from "../contracts/core/schema.ts";
 import { boundsDecoder } from "../lib/config/bounds.ts";
 import type { AgentUser } from "./services/agent_command.ts";
 import { SERVICE_RESTART_DELAY_MS } from "./services/service_manager.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { decodeProblems } from "../contracts/decode_problems.ts";
-import { FleetError } from "../contracts/errors.ts";
+import { decodeProblems } from "../contracts/core/decode_problems.ts";
+import { FleetError } from "../contracts/core/errors.ts";
 import {
   HTTPS_CONNECT_TIMEOUT_MS,
   HTTPS_REQUEST_TIMEOUT_MS,
@@ -8,7 +8,7 @@ import {
   SERVICE_START_TIMEOUT_MS,
   SERVICE_STOP_TIMEOUT_MS,
   SOCKET_READ_TIMEOUT_MS,
-} from "../contracts/limits.ts";
+} from "../contracts/core/limits.ts";
 import {
   ACCOUNT_NAME_MAX_CHARS,
   groupId,

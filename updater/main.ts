@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
-import { managedPaths } from "../contracts/managed_paths.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../contracts/core/build_info.ts";
+import { managedPaths } from "../contracts/core/managed_paths.ts";
 import { readConfig } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { isCandidate } from "../upgrade/updater_client.ts";
 import { stepOf, withClock } from "./connect_nats.ts";
 import type { Joining } from "./joining.ts";

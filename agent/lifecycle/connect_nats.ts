@@ -5,9 +5,9 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
-import type { ReadinessStep } from "../../contracts/readiness.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { CLOCK_EARLIEST_MS } from "../../contracts/core/limits.ts";
+import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import type { FailedAttempt } from "../../lib/bus/connect.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { TransactionView } from "../../contracts/updater_protocol.ts";
+import type { AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import type { TransactionView } from "../../contracts/updater/updater_protocol.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertLess } from "@std/assert";
-import { type AgentUpgradeStatus, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { type AgentUpgradeStatus, agentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { SERVICE_STOP_TIMEOUT_MS, STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { SERVICE_STOP_TIMEOUT_MS, STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeDevice } from "../../testing/agent/upgrade_loop.ts";
 import { FakeNotifier } from "../../testing/fakes/fake_notifier.ts";

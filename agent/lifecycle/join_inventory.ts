@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { Inventory } from "../../contracts/inventory.ts";
-import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
+import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/core/limits.ts";
 import { WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { UpdaterClient } from "../upgrade/updater_client.ts";

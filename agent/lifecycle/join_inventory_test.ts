@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { TILL_INVENTORY } from "../../testing/samples/inventory.ts";
 import { INVENTORY_WAIT_MS, JoinInventory } from "./join_inventory.ts";

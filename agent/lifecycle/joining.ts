@@ -5,9 +5,9 @@
  *
  * @module
  */
-import { errorText, type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import type { Credential, JoinAnswer, JoinRefusal } from "../../contracts/joining.ts";
+import { errorText, type FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { Credential, JoinAnswer, JoinRefusal } from "../../contracts/membership/joining.ts";
 import { aborted } from "../../lib/async.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import type { DeviceKey } from "../../lib/bus/device_key.ts";

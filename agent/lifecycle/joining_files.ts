@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { decodeBytes, type Decoded, type Decoder, integer, object } from "../../contracts/codec.ts";
-import { detail, deviceId, shortText } from "../../contracts/formats.ts";
-import { fleetId, receipt } from "../../contracts/joining.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { decodeBytes, type Decoded, type Decoder, integer, object } from "../../contracts/core/codec.ts";
+import { detail, deviceId, shortText } from "../../contracts/core/formats.ts";
+import { fleetId, receipt } from "../../contracts/membership/joining.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { DeviceKey, newDeviceSeed } from "../../lib/bus/device_key.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { writtenText } from "../../lib/config/written_text.ts";

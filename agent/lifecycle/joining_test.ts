@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertGreater, assertLessOrEqual, assertRejects } from "@std/assert";
-import type { JoinAnswer } from "../../contracts/joining.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import type { JoinAnswer } from "../../contracts/membership/joining.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import type { KeyAuth } from "../../lib/bus/nats_settings.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";

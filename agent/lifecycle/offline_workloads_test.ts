@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { crash, deploy, NEW, NEW_RUNS, OLD_RUNS, runs, storyTest } from "../../testing/agent/workload_stories.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";

@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { errorText, type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { formatReadinessStatus, type ReadinessStep } from "../../contracts/readiness.ts";
+import { errorText, type FailureClass, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { formatReadinessStatus, type ReadinessStep } from "../../contracts/devices/readiness.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Notifier } from "../../lib/systemd/notify.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { silentNotifier } from "../../lib/systemd/notify.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { aborted } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { withDeadline } from "../../lib/deadline.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
-import type { TransactionView, UpdaterState } from "../../contracts/updater_protocol.ts";
+import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { type ManagedPaths, versionOfBinary } from "../../contracts/core/managed_paths.ts";
+import type { TransactionView, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { untilAborted } from "../../lib/async.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import type { Bus } from "../../lib/bus/port.ts";

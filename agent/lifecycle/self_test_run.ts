@@ -4,11 +4,11 @@
  *
  * @module
  */
-import type { SelfTestCheck, SelfTestReport } from "../../contracts/agent_upgrade.ts";
+import type { SelfTestCheck, SelfTestReport } from "../../contracts/releases/agent_upgrade.ts";
 import { desiredStateFilter, deviceKey, generationKey } from "../../contracts/buckets.ts";
-import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
+import { errorText, type FailureClass, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/core/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import type { Clock } from "../../lib/deadline.ts";

@@ -4,10 +4,10 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { WorkloadSupport } from "../../contracts/device.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
-import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
-import { deviceSecretKey } from "../../contracts/secrets.ts";
+import type { WorkloadSupport } from "../../contracts/devices/device.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { deviceSecretKey } from "../../contracts/containers/secrets.ts";
 import type { Bus, BusStatus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";

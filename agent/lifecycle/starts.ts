@@ -6,9 +6,9 @@
  *
  * @module
  */
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { decodeBytes, type Decoded, integer, object, text } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { decodeBytes, type Decoded, integer, object, text } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { DeviceFacts } from "../reporting/device_info.ts";

@@ -5,8 +5,8 @@
  *
  * @module
  */
-import { decodeBytes, integer, object, optional, text } from "../../contracts/codec.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { decodeBytes, integer, object, optional, text } from "../../contracts/core/codec.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import type { TokenSource } from "../../lib/bus/nats_settings.ts";

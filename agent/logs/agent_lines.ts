@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { LOG_ANSWER_MAX_BYTES, LOG_LINES_MAX, type LogLine } from "../../contracts/logs.ts";
+import { LOG_ANSWER_MAX_BYTES, LOG_LINES_MAX, type LogLine } from "../../contracts/containers/logs.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { createLogger, type Logger, type LogLevel } from "../../lib/log.ts";
 import { NewestLines } from "./newest_lines.ts";

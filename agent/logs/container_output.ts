@@ -4,7 +4,7 @@
  * @module
  */
 import { join } from "node:path";
-import { type Decoded, integer, map, nullable, object, optional } from "../../contracts/codec.ts";
+import { type Decoded, integer, map, nullable, object, optional } from "../../contracts/core/codec.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { anyString } from "../podman/podman_answers.ts";
 import { containerPath, decoded, PodmanApi } from "../podman/podman_api.ts";

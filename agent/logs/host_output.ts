@@ -3,11 +3,16 @@
  *
  * @module
  */
-import { flag, object } from "../../contracts/codec.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { HOST_LOG_TIMEOUT_MS, type HostLog, type HostLogRequest, hostLogResponse } from "../../contracts/host_logs.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
-import { UPDATER_PROTOCOL, updaterRefusal } from "../../contracts/updater_protocol.ts";
+import { flag, object } from "../../contracts/core/codec.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import {
+  HOST_LOG_TIMEOUT_MS,
+  type HostLog,
+  type HostLogRequest,
+  hostLogResponse,
+} from "../../contracts/updater/host_logs.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { UPDATER_PROTOCOL, updaterRefusal } from "../../contracts/updater/updater_protocol.ts";
 import { exchange } from "../../lib/unix_exchange.ts";
 
 /** How long the agent waits for the updater, in ms: long enough to hear that the updater itself ran out of time. */

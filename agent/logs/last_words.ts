@@ -7,11 +7,11 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes, type Decoded, list, object } from "../../contracts/codec.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { detail } from "../../contracts/formats.ts";
-import { type ContainerPath, LOG_ANSWER_MAX_BYTES, logLine } from "../../contracts/logs.ts";
+import { decodeBytes, type Decoded, list, object } from "../../contracts/core/codec.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { detail } from "../../contracts/core/formats.ts";
+import { type ContainerPath, LOG_ANSWER_MAX_BYTES, logLine } from "../../contracts/containers/logs.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts";

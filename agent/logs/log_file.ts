@@ -7,8 +7,8 @@
  */
 import { Buffer } from "node:buffer";
 import { open } from "node:fs/promises";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { LogLine } from "../../contracts/logs.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { LogLine } from "../../contracts/containers/logs.ts";
 import { fileSystemError } from "../../lib/durable/file_system.ts";
 import { type Cursor, firstAfter } from "./cursor.ts";
 

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { LOG_ANSWER_MAX_BYTES, type LogLine, type LogRequest } from "../../contracts/logs.ts";
+import { LOG_ANSWER_MAX_BYTES, type LogLine, type LogRequest } from "../../contracts/containers/logs.ts";
 import type { LogEnd } from "./log_file.ts";
 import { NewestLines } from "./newest_lines.ts";
 

@@ -4,10 +4,10 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import {
   LOG_LINES_MAX,
   LOG_REQUEST_MAX_BYTES,
@@ -16,7 +16,7 @@ import {
   type LogRequest,
   logRequest,
   LOGS_SCHEMA,
-} from "../../contracts/logs.ts";
+} from "../../contracts/containers/logs.ts";
 import { answerPrefix, logsSubject } from "../../contracts/subjects.ts";
 import { untilAborted } from "../../lib/async.ts";
 import type { Bus, IncomingRequest } from "../../lib/bus/port.ts";

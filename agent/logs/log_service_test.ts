@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { LOG_ANSWER_MAX_BYTES, logAnswer, type LogRequest } from "../../contracts/logs.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { LOG_ANSWER_MAX_BYTES, logAnswer, type LogRequest } from "../../contracts/containers/logs.ts";
 import type { Service } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { silentLogger } from "../../lib/log.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { bounded } from "../../contracts/formats.ts";
-import { LOG_LINE_MAX_CHARS, type LogLine } from "../../contracts/logs.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { LOG_LINE_MAX_CHARS, type LogLine } from "../../contracts/containers/logs.ts";
 import { printableLogLine } from "../../lib/printable.ts";
 import type { PrintedLine } from "./log_file.ts";
 

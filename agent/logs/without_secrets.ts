@@ -4,9 +4,9 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes, map } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { HostLogName, LogLine } from "../../contracts/logs.ts";
+import { decodeBytes, map } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import type { HostLogName, LogLine } from "../../contracts/containers/logs.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { REDACTED } from "../../lib/printable.ts";
 import { engineError } from "../podman/engine_error.ts";

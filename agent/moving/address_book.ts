@@ -4,20 +4,20 @@
  *
  * @module
  */
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { decodeBytes, type Decoded, flag, integer, list, object, optional } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { sha256Hex } from "../../contracts/formats.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { decodeBytes, type Decoded, flag, integer, list, object, optional } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { sha256Hex } from "../../contracts/core/formats.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import {
   ADOPTED_AUTHORITIES_MAX,
   authorityDigest,
   certificate,
   type ServerMove,
   type ServerTrust,
-} from "../../contracts/server_move.ts";
+} from "../../contracts/devices/server_move.ts";
 import { type Endpoints, NATS_SERVERS_MAX, type NatsSettings } from "../../lib/bus/nats_settings.ts";
-import { serverUrl } from "../../contracts/server_url.ts";
+import { serverUrl } from "../../contracts/devices/server_url.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { ServerMove } from "../../contracts/server_move.ts";
+import type { ServerMove } from "../../contracts/devices/server_move.ts";
 import { NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytes } from "../../testing/bytes.ts";

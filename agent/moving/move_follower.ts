@@ -5,9 +5,9 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type ServerMove, serverMove } from "../../contracts/server_move.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { type ServerMove, serverMove } from "../../contracts/devices/server_move.ts";
 import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";

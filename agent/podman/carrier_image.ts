@@ -6,8 +6,8 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { OCI_MANIFEST_TYPE, type OciDescriptor } from "../../contracts/oci_artifact.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { OCI_MANIFEST_TYPE, type OciDescriptor } from "../../contracts/releases/oci_artifact.ts";
 import type { ImageManifest } from "../../lib/oci/image_manifest.ts";
 import type { StoredLayer } from "./podman_storage.ts";
 

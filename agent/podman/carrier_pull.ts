@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { decodeBytes } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { OciDescriptor } from "../../contracts/releases/oci_artifact.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { isRetryable } from "../../lib/http/fetch_error.ts";
 import { imageConfig, type ImageManifest } from "../../lib/oci/image_manifest.ts";

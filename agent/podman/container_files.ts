@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { FILE_MODE_DEFAULT } from "../../contracts/container_settings.ts";
+import { FILE_MODE_DEFAULT } from "../../contracts/containers/container_settings.ts";
 import { bytesOf, filesOf } from "../../lib/packed_files.ts";
 import type { ContainerSpec, SecretStore } from "./port.ts";
 import type { MountedSecret } from "./spec_generator.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { type Decoded, flag, integer, object } from "../../contracts/codec.ts";
+import { type Decoded, flag, integer, object } from "../../contracts/core/codec.ts";
 import { anyString } from "./podman_answers.ts";
 import { containerPath, decoded, type PodmanApi } from "./podman_api.ts";
 import type { EngineContainer } from "./port.ts";

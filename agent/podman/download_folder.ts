@@ -10,9 +10,18 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes, type Decoded, flag, integer, list, nullable, object, optional } from "../../contracts/codec.ts";
-import { OCI_LAYERS_MAX, OCI_MANIFEST_MAX_BYTES } from "../../contracts/limits.ts";
-import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
+import {
+  decodeBytes,
+  type Decoded,
+  flag,
+  integer,
+  list,
+  nullable,
+  object,
+  optional,
+} from "../../contracts/core/codec.ts";
+import { OCI_LAYERS_MAX, OCI_MANIFEST_MAX_BYTES } from "../../contracts/core/limits.ts";
+import type { OciDescriptor } from "../../contracts/releases/oci_artifact.ts";
 import { writeAll } from "../../lib/byte_io.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { fileSystemError } from "../../lib/durable/file_system.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { DETAIL_MAX_CHARS } from "../../contracts/core/limits.ts";
 
 type EngineErrorCode =
   | "E_ENGINE_UNREACHABLE"

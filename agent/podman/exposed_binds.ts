@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { exposedPath, protectedPaths } from "../../contracts/workload_rules.ts";
+import { exposedPath, protectedPaths } from "../../contracts/containers/workload_rules.ts";
 import { natsSecretFiles } from "../../lib/bus/nats_settings.ts";
 import type { AgentConfig } from "../config.ts";
 

@@ -6,7 +6,7 @@
  * @module
  */
 import { existsSync } from "node:fs";
-import { object } from "../../contracts/codec.ts";
+import { object } from "../../contracts/core/codec.ts";
 import { engineError } from "./engine_error.ts";
 import { anyString } from "./podman_answers.ts";
 import { containerPath, decoded, type PodmanApi } from "./podman_api.ts";

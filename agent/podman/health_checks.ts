@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { type Decoded, integer, list, nullable, object, optional } from "../../contracts/codec.ts";
+import { type Decoded, integer, list, nullable, object, optional } from "../../contracts/core/codec.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { anyString } from "./podman_answers.ts";
 import { containerPath, inspectContainer, type PodmanApi } from "./podman_api.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { OciDescriptor } from "../../contracts/oci_artifact.ts";
+import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import type { OciDescriptor } from "../../contracts/releases/oci_artifact.ts";
 import { backoffMs, type Clock, IdleLimit } from "../../lib/deadline.ts";
 import { transfer, type TransferSource } from "../../lib/fetch/transfer.ts";
 import {

@@ -1,6 +1,6 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { startScriptedRegistry } from "../../testing/servers/artifacts/scripted_registry.ts";
 import { createTestAuthority } from "../../testing/servers/https/test_authority.ts";

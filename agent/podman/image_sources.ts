@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type Decoded, flag, list, map, nullable, object, optional } from "../../contracts/codec.ts";
-import { registryOf } from "../../contracts/secrets.ts";
+import { type Decoded, flag, list, map, nullable, object, optional } from "../../contracts/core/codec.ts";
+import { registryOf } from "../../contracts/containers/secrets.ts";
 import { anyString } from "./podman_answers.ts";
 
 const endpoint = { Location: anyString, Insecure: flag };

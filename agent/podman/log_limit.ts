@@ -5,7 +5,7 @@
  * @module
  */
 import { statSync } from "node:fs";
-import { object, optional } from "../../contracts/codec.ts";
+import { object, optional } from "../../contracts/core/codec.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileEditor } from "./file_editor.ts";
 import { anyString } from "./podman_answers.ts";

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { KILLED_EXIT_CODE } from "./podman_answers.ts";
 import type { PodmanApi } from "./podman_api.ts";
 import type { EngineContainer } from "./port.ts";

@@ -8,10 +8,10 @@
  * @module
  */
 import { posix } from "node:path";
-import { type Decoded, list, map, object, text } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { VOLUME_PATH_MAX_CHARS, VOLUMES_MAX } from "../../contracts/limits.ts";
-import { OWN_LABEL_PREFIX } from "../../contracts/podman_workload.ts";
+import { type Decoded, list, map, object, text } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { VOLUME_PATH_MAX_CHARS, VOLUMES_MAX } from "../../contracts/core/limits.ts";
+import { OWN_LABEL_PREFIX } from "../../contracts/containers/podman_workload.ts";
 import type { ContainerSpec } from "./port.ts";
 
 /** An annotation, because Podman repeats labels in every list and in every event. */

@@ -13,7 +13,7 @@ import {
   nullable,
   object,
   optional,
-} from "../../contracts/codec.ts";
+} from "../../contracts/core/codec.ts";
 import { engineError } from "./engine_error.ts";
 import type { ContainerHealth, ContainerPhase, EngineContainer } from "./port.ts";
 

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Decoder } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { engineError, refusalOf } from "./engine_error.ts";
 import { refusalText } from "./podman_answers.ts";
 import { type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";

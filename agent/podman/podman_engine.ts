@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { type Decoded, integer, list, object } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
-import { OWN_LABEL_PREFIX } from "../../contracts/podman_workload.ts";
+import { type Decoded, integer, list, object } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { CONTAINER_STOP_MAX_S } from "../../contracts/core/limits.ts";
+import { OWN_LABEL_PREFIX } from "../../contracts/containers/podman_workload.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { ContainerFiles } from "./container_files.ts";

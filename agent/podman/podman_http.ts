@@ -4,7 +4,7 @@
  * @module
  */
 import { type IncomingHttpHeaders, type IncomingMessage, request as httpRequest } from "node:http";
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { onAbort } from "../../lib/async.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import { engineError } from "./engine_error.ts";

@@ -6,8 +6,8 @@
 import { readFileSync, statSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { flag, list, nullable, object, optional } from "../../contracts/codec.ts";
-import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
+import { flag, list, nullable, object, optional } from "../../contracts/core/codec.ts";
+import { HOST_GATEWAY } from "../../contracts/containers/container_settings.ts";
 import { engineError, ignoreRefusal } from "./engine_error.ts";
 import { anyString } from "./podman_answers.ts";
 import { containerPath, inspection, type PodmanApi } from "./podman_api.ts";

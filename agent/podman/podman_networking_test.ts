@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
-import { containerContent } from "../../contracts/container_content.ts";
-import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
+import { containerContent } from "../../contracts/containers/container_content.ts";
+import { HOST_GATEWAY } from "../../contracts/containers/container_settings.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { PodmanApi } from "./podman_api.ts";
 import type { PodmanRequest } from "./podman_http.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { list, nullable, object } from "../../contracts/codec.ts";
+import { list, nullable, object } from "../../contracts/core/codec.ts";
 import { anyString } from "./podman_answers.ts";
 import type { PodmanApi } from "./podman_api.ts";
 import type { SecretStore } from "./port.ts";

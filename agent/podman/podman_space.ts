@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { integer, list, nullable, object, optional } from "../../contracts/codec.ts";
+import { integer, list, nullable, object, optional } from "../../contracts/core/codec.ts";
 import { anyString, info } from "./podman_answers.ts";
 import { PodmanApi } from "./podman_api.ts";
 import { layersBytes } from "./podman_storage.ts";

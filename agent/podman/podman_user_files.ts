@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
 import type { ClientTls } from "../../lib/http/fetch_run.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { loginOf, type RegistryLogin } from "../../lib/oci/registry_auth.ts";

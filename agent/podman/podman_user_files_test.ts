@@ -1,5 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { tempFolder } from "../../testing/temp_files.ts";
 import { userLogin } from "./podman_user_files.ts";
 

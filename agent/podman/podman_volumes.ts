@@ -4,7 +4,7 @@
  * @module
  */
 import { posix } from "node:path";
-import { list, map, nullable, object, optional } from "../../contracts/codec.ts";
+import { list, map, nullable, object, optional } from "../../contracts/core/codec.ts";
 import { ignoreRefusal } from "./engine_error.ts";
 import type { FileEditor } from "./file_editor.ts";
 import {

@@ -25,8 +25,8 @@
  * @module
  */
 
-import type { ContainerContent } from "../../contracts/container_content.ts";
-import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { ContainerContent } from "../../contracts/containers/container_content.ts";
+import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 
 /** Any other engine state, such as paused or stopping, is `other`; such a container is left alone. */

@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { OCI_LAYERS_MAX } from "../../contracts/limits.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { OCI_LAYERS_MAX } from "../../contracts/core/limits.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { carrierOfStored, CarrierRegistry, NO_FILES } from "./carrier_image.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { isFleetError } from "../../contracts/errors.ts";
-import { registryOf } from "../../contracts/secrets.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { registryOf } from "../../contracts/containers/secrets.ts";
 import { MODE_WORLD_ANY, readGuardedFile } from "../../lib/config/read_config.ts";
 import { loginOf, type RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { engineError } from "./engine_error.ts";

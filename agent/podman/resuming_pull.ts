@@ -5,9 +5,9 @@
  *
  * @module
  */
-import type { Decoded } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { registryOf } from "../../contracts/secrets.ts";
+import type { Decoded } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { registryOf } from "../../contracts/containers/secrets.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FetchBounds } from "../../lib/http/fetch_run.ts";
 import type { Logger } from "../../lib/log.ts";

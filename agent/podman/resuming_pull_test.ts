@@ -1,6 +1,6 @@
 /** The time limits of the pulls that Podman makes itself. */
 import { assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import type { LayerStorage } from "./carrier_pull.ts";

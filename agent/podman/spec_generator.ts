@@ -4,9 +4,9 @@
  * @module
  */
 import { join } from "node:path";
-import type { ContentVolume } from "../../contracts/container_content.ts";
-import { SECRET_MODE_DEFAULT, STOP_SIGNALS } from "../../contracts/container_settings.ts";
-import { defined } from "../../contracts/defined.ts";
+import type { ContentVolume } from "../../contracts/containers/container_content.ts";
+import { SECRET_MODE_DEFAULT, STOP_SIGNALS } from "../../contracts/containers/container_settings.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { mountRecordText, MOUNTS_ANNOTATION } from "./mount_points.ts";
 import type { AnonymousVolume, ContainerSpec } from "./port.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { podmanV0 } from "../../contracts/podman_workload.ts";
+import { podmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { entryOf, ownerOf } from "../../testing/samples/workload_samples.ts";
 import { workload } from "../../testing/samples/deployment_documents.ts";
 import { containerSpec } from "../workloads/container_labels.ts";

@@ -5,14 +5,14 @@
  * @module
  */
 import { deviceKey } from "../../contracts/buckets.ts";
-import { BUILD_FORM, BUILD_VERSION } from "../../contracts/build_info.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { defined } from "../../contracts/defined.ts";
-import { DEVICE_SCHEMA, type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
-import { type Architecture, architecture } from "../../contracts/formats.ts";
-import type { Inventory } from "../../contracts/inventory.ts";
-import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/limits.ts";
-import type { ReadinessStep } from "../../contracts/readiness.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../../contracts/core/build_info.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { DEVICE_SCHEMA, type DeviceInfo, deviceInfo } from "../../contracts/devices/device.ts";
+import { type Architecture, architecture } from "../../contracts/core/formats.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
+import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { shortLine, systemFile } from "../../lib/system_files.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { systemClock as clock } from "../../lib/deadline.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { info } from "../../testing/samples/fleet_documents.ts";

@@ -5,8 +5,8 @@
  */
 import { statfsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import { errorText } from "../../contracts/errors.ts";
-import { DISK_NEARLY_FULL_PERCENT, type DiskPart, type DiskUse } from "../../contracts/machine_health.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { DISK_NEARLY_FULL_PERCENT, type DiskPart, type DiskUse } from "../../contracts/devices/machine_health.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { PodmanSpace } from "../podman/podman_space.ts";
 

@@ -4,10 +4,14 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { Heartbeat } from "../../contracts/device.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { DISK_NEARLY_FULL_PERCENT, DISK_RECOVERED_PERCENT, type DiskUse } from "../../contracts/machine_health.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Heartbeat } from "../../contracts/devices/device.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import {
+  DISK_NEARLY_FULL_PERCENT,
+  DISK_RECOVERED_PERCENT,
+  type DiskUse,
+} from "../../contracts/devices/machine_health.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Disk } from "./disk_use.ts";

@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
-import type { DiskUse, MachineReadings } from "../../contracts/machine_health.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
+import type { DiskUse, MachineReadings } from "../../contracts/devices/machine_health.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { DISK_USE_ONE_IN, DiskWatch, MEASURE_GAP_MS } from "./disk_watch.ts";
 import { gatherVitals } from "./vitals.ts";

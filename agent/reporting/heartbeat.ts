@@ -5,14 +5,14 @@
  * @module
  */
 import { deviceKey } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { defined } from "../../contracts/defined.ts";
-import { type DeferredIntent, DEVICE_SCHEMA, type Heartbeat } from "../../contracts/device.ts";
-import type { BlockedCause } from "../../contracts/device_blockers.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
-import type { FirstHeartbeat } from "../../contracts/system_upgrade.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type DeferredIntent, DEVICE_SCHEMA, type Heartbeat } from "../../contracts/devices/device.ts";
+import type { BlockedCause } from "../../contracts/devices/device_blockers.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { HEARTBEAT_JITTER_MS } from "../../contracts/core/limits.ts";
+import type { FirstHeartbeat } from "../../contracts/updater/system_upgrade.ts";
 import { onAbort, pause, WakeUp } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";

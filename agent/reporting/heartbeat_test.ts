@@ -1,13 +1,13 @@
 import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { type DeferredIntent, type Heartbeat, heartbeat } from "../../contracts/device.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { type DeferredIntent, type Heartbeat, heartbeat } from "../../contracts/devices/device.ts";
 import {
   DETAIL_MAX_CHARS,
   DEVICE_DOCUMENT_MAX_BYTES,
   HEARTBEAT_INTERVAL_MS,
   HEARTBEAT_JITTER_MS,
-} from "../../contracts/limits.ts";
+} from "../../contracts/core/limits.ts";
 import { createLogger, silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { type Inventory, timeZoneName } from "../../contracts/inventory.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type Inventory, timeZoneName } from "../../contracts/devices/inventory.ts";
 import { shortLine, systemFile } from "../../lib/system_files.ts";
 
 /**

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { decodeBytes } from "../../contracts/codec.ts";
-import { meteringOrder } from "../../contracts/device.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { meteringOrder } from "../../contracts/devices/device.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { Logger } from "../../lib/log.ts";
 
 export class Metering {

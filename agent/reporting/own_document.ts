@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { CopyTimes, Rereads } from "./rereads.ts";

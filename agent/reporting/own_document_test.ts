@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { integer, object } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { integer, object } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";

@@ -7,11 +7,11 @@
  */
 import { X509Certificate } from "node:crypto";
 import { statfsSync } from "node:fs";
-import { defined } from "../../contracts/defined.ts";
-import type { Heartbeat } from "../../contracts/device.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { MachineReadings } from "../../contracts/machine_health.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Heartbeat } from "../../contracts/devices/device.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { MachineReadings } from "../../contracts/devices/machine_health.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import { readGuardedFile, SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { writtenText } from "../../lib/config/written_text.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { PATHS } from "../../testing/samples/agent_samples.ts";

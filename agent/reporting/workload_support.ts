@@ -4,12 +4,12 @@
  * @module
  */
 import { existsSync } from "node:fs";
-import { accepts } from "../../contracts/codec.ts";
-import { ALLOWED_DEVICES_MAX, allowedDevice } from "../../contracts/container_formats.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { WorkloadSupport } from "../../contracts/device.ts";
-import { FEATURE_MEMORY_LIMIT, FEATURE_SHARED_NETWORK } from "../../contracts/device_fitness.ts";
-import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { ALLOWED_DEVICES_MAX, allowedDevice } from "../../contracts/containers/container_formats.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { WorkloadSupport } from "../../contracts/devices/device.ts";
+import { FEATURE_MEMORY_LIMIT, FEATURE_SHARED_NETWORK } from "../../contracts/deployments/device_fitness.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/deployments/fleet_deployment.ts";
 import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { AgentConfig } from "../config.ts";
 import type { ContainerEngine } from "../podman/port.ts";

@@ -11,14 +11,14 @@ import {
   type AgentUpgradeStatus,
   isTerminalPhase,
   type UpgradePhase,
-} from "../../contracts/agent_upgrade.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { accepts, type Decoded, integer, object, parseJson } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { type Architecture, bounded, instant, uuid } from "../../contracts/formats.ts";
-import { ATTEMPT_MAX_BYTES, INSTALL_RESERVE_BYTES, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+} from "../../contracts/releases/agent_upgrade.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { accepts, type Decoded, integer, object, parseJson } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { type Architecture, bounded, instant, uuid } from "../../contracts/core/formats.ts";
+import { ATTEMPT_MAX_BYTES, INSTALL_RESERVE_BYTES, TRANSITIONS_MAX } from "../../contracts/core/limits.ts";
 import {
   type AttemptOutcome,
   JOURNAL_CORRUPT,
@@ -27,8 +27,8 @@ import {
   type UpdaterRefusal,
   type UpdaterResponse,
   type UpdaterState,
-} from "../../contracts/updater_protocol.ts";
-import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+} from "../../contracts/updater/updater_protocol.ts";
+import type { UpgradeReason } from "../../contracts/releases/upgrade_reasons.ts";
 import type { Decision, Intent, Rejection, ValidIntent } from "./intent_loop.ts";
 import { clockDeferral, defer, type Deferral, DEFERRALS } from "./updater_client.ts";
 

@@ -4,12 +4,12 @@ import {
   agentUpgradeStatus,
   isTerminalPhase,
   UPGRADE_PHASES,
-} from "../../contracts/agent_upgrade.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
-import { type DurablePhase, UPDATER_ERROR_CODES } from "../../contracts/updater_protocol.ts";
+} from "../../contracts/releases/agent_upgrade.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { DETAIL_MAX_CHARS } from "../../contracts/core/limits.ts";
+import { type DurablePhase, UPDATER_ERROR_CODES } from "../../contracts/updater/updater_protocol.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { attemptOf, DEVICE_ID, STARTED_AT, statusOf, uuidOf, viewOf } from "../../testing/samples/agent_samples.ts";
 import { LAST_DRAIN_MAX_BYTES } from "../lifecycle/drain.ts";

@@ -1,8 +1,12 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { ATTEMPT_MAX_BYTES, CLOCK_EARLIEST_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
-import { JOURNAL_CORRUPT, UPDATER_ERROR_CODES, type UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { ATTEMPT_MAX_BYTES, CLOCK_EARLIEST_MS, INSTALL_RESERVE_BYTES } from "../../contracts/core/limits.ts";
+import {
+  JOURNAL_CORRUPT,
+  UPDATER_ERROR_CODES,
+  type UpdaterErrorCode,
+} from "../../contracts/updater/updater_protocol.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import {
   attemptOf,

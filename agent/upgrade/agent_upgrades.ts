@@ -8,18 +8,18 @@ import {
   type AgentUpgradeAttempt,
   type AgentUpgradeStatus,
   agentUpgradeStatus,
-} from "../../contracts/agent_upgrade.ts";
+} from "../../contracts/releases/agent_upgrade.ts";
 import { deviceKey } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import {
   ARTIFACT_MAX_BYTES,
   HTTPS_REQUEST_TIMEOUT_MS,
   SOCKET_UPGRADE_TIMEOUT_MS,
   STATUS_MAX_BYTES,
-} from "../../contracts/limits.ts";
-import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
-import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+} from "../../contracts/core/limits.ts";
+import { binaryPath, type ManagedPaths } from "../../contracts/core/managed_paths.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
+import type { UpgradeReason } from "../../contracts/releases/upgrade_reasons.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";

@@ -1,7 +1,7 @@
 /** What the agent does while a download lasts longer than any timeout. */
 import { assertEquals } from "@std/assert";
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { HTTPS_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { HTTPS_REQUEST_TIMEOUT_MS } from "../../contracts/core/limits.ts";
 import { type FakeDevice, onDevice } from "../../testing/agent/upgrade_loop.ts";
 import { attemptOf, uuidOf } from "../../testing/samples/agent_samples.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { sha256Hex } from "../../contracts/digest.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
 import { attemptOf, PATHS } from "../../testing/samples/agent_samples.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { InstallSpace } from "./agent_upgrades.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
+import { CLOCK_EARLIEST_MS } from "../../contracts/core/limits.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { FakeDevice, onDevice, UpgradeLife } from "../../testing/agent/upgrade_loop.ts";
 import { attemptOf, STARTED_AT, statusOf, uuidOf } from "../../testing/samples/agent_samples.ts";

@@ -8,9 +8,9 @@
  *
  * @module
  */
-import type { DeferredIntent } from "../../contracts/device.ts";
-import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import type { DeferredIntent } from "../../contracts/devices/device.ts";
+import { errorText, type FailureClass, isFleetError } from "../../contracts/core/errors.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { WakeUp } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";

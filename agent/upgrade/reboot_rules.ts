@@ -3,14 +3,14 @@
  *
  * @module
  */
-import { bounded } from "../../contracts/formats.ts";
-import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt, UNKNOWN_BOOT } from "../../contracts/reboot.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt, UNKNOWN_BOOT } from "../../contracts/updater/reboot.ts";
 import {
   isTerminalSystemPhase,
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/system_upgrade.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { SystemIntentFacts, SystemRejection } from "./system_rules.ts";
 import { defer, type Deferral, DEFERRALS } from "./updater_client.ts";
 

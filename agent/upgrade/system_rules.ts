@@ -4,21 +4,21 @@
  *
  * @module
  */
-import type { DeferReason } from "../../contracts/device_blockers.ts";
+import type { DeferReason } from "../../contracts/devices/device_blockers.ts";
 import { splitSystemUpgradeKey } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { accepts, parseJson } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { bounded, uuid } from "../../contracts/formats.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { accepts, parseJson } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { bounded, uuid } from "../../contracts/core/formats.ts";
 import {
   SYSTEM_ATTEMPT_MAX_BYTES,
   SYSTEM_STATUS_MAX_AGE_S,
   UPGRADE_ROOT_RESERVE_BYTES,
   UPGRADE_VAR_RESERVE_BYTES,
-} from "../../contracts/limits.ts";
-import { type TaskAttempt, taskAttempt } from "../../contracts/reboot.ts";
+} from "../../contracts/core/limits.ts";
+import { type TaskAttempt, taskAttempt } from "../../contracts/updater/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
   type FirstHeartbeat,
@@ -27,8 +27,8 @@ import {
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeReason,
   type SystemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
-import type { UpdaterErrorCode, UpdaterResponse, UpdaterState } from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/system_upgrade.ts";
+import type { UpdaterErrorCode, UpdaterResponse, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Decision, Intent, Rejection, ValidIntent } from "./intent_loop.ts";
 import { clockDeferral, defer, type Deferral, DEFERRALS, type DeviceTime } from "./updater_client.ts";

@@ -14,17 +14,17 @@ import {
   systemUpgradeFilter,
   systemUpgradeKey,
 } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { SOCKET_STATUS_TIMEOUT_MS, SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
-import { isReboot, type RebootAttempt, type TaskAttempt } from "../../contracts/reboot.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { SOCKET_STATUS_TIMEOUT_MS, SYSTEM_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { isReboot, type RebootAttempt, type TaskAttempt } from "../../contracts/updater/reboot.ts";
 import {
   type FirstHeartbeat,
   isTerminalSystemPhase,
   type SystemUpgradeReason,
   type SystemUpgradeStatus,
   systemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/system_upgrade.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { HeartbeatLoop } from "../reporting/heartbeat.ts";
 import type { Metering } from "../reporting/metering.ts";

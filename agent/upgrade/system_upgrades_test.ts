@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { CLOCK_EARLIEST_MS, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/limits.ts";
-import { REBOOT_V1 } from "../../contracts/reboot.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { CLOCK_EARLIEST_MS, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/core/limits.ts";
+import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
 import { createLogger } from "../../lib/log.ts";
 import { FakeSystemDevice, SystemUpgradeLife } from "../../testing/agent/system_upgrade_loop.ts";
 import { runUid } from "../../testing/samples/ledger_samples.ts";

@@ -4,22 +4,22 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceHold, DeviceInfo } from "../../contracts/device.ts";
-import type { DeferReason } from "../../contracts/device_blockers.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { Inventory } from "../../contracts/inventory.ts";
-import { CLOCK_EARLIEST_MS, SOCKET_STATUS_TIMEOUT_MS, SOCKET_WATCH_MS } from "../../contracts/limits.ts";
-import { type MachineReadings, machineResponse } from "../../contracts/machine_health.ts";
-import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt } from "../../contracts/reboot.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceHold, DeviceInfo } from "../../contracts/devices/device.ts";
+import type { DeferReason } from "../../contracts/devices/device_blockers.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
+import { CLOCK_EARLIEST_MS, SOCKET_STATUS_TIMEOUT_MS, SOCKET_WATCH_MS } from "../../contracts/core/limits.ts";
+import { type MachineReadings, machineResponse } from "../../contracts/devices/machine_health.ts";
+import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt } from "../../contracts/updater/reboot.ts";
 import {
   UPDATER_PROTOCOL,
   type UpdaterRefusal,
   type UpdaterResponse,
   updaterResponse,
   type UpdaterState,
-} from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Blockers } from "../reporting/heartbeat.ts";

@@ -8,8 +8,8 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { AnonymousVolume, ContainerEngine } from "../podman/port.ts";
 import type { Ownership } from "./container_labels.ts";

@@ -1,6 +1,6 @@
 /** What becomes of an image's own volume when its deployment leaves the device. */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { app, publish, until } from "../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { entryOf } from "../../testing/samples/workload_samples.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { containerContent, type ContentHealthCheck } from "../../contracts/container_content.ts";
-import { bounded } from "../../contracts/formats.ts";
+import { containerContent, type ContentHealthCheck } from "../../contracts/containers/container_content.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { EngineContainer } from "../podman/port.ts";

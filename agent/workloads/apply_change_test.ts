@@ -5,7 +5,7 @@
  * @module
  */
 import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
-import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
+import { CONTAINER_STOP_MAX_S } from "../../contracts/core/limits.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
 import { CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS } from "../config.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { RESTART_SCHEMA, type RestartAnswer } from "../../contracts/restart.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { RESTART_SCHEMA, type RestartAnswer } from "../../contracts/history/restart.ts";
 import { rehearse, removeStopped } from "./apply_change.ts";
 import {
   type ApplyOptions,

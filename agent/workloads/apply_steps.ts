@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { exposureText } from "../../contracts/workload_rules.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { exposureText } from "../../contracts/containers/workload_rules.ts";
 import { DiskFullError, engineError, ignoreRefusal } from "../podman/engine_error.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";

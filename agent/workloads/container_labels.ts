@@ -9,17 +9,17 @@
  *
  * @module
  */
-import type { Decoder } from "../../contracts/codec.ts";
-import { containerContent } from "../../contracts/container_content.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { resourceName, uuid } from "../../contracts/formats.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { containerContent } from "../../contracts/containers/container_content.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { resourceName, uuid } from "../../contracts/core/formats.ts";
 import {
   containerName,
   OWN_LABEL_PREFIX,
   type RestartPolicy,
   type WorkloadContainer,
-} from "../../contracts/podman_workload.ts";
+} from "../../contracts/containers/podman_workload.ts";
 import type { ContainerNetwork, ContainerSpec } from "../podman/port.ts";
 
 export const LABELS = {

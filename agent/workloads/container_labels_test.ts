@@ -1,5 +1,5 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
-import { podmanV0, type WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { podmanV0, type WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { containerOf, entryOf, ownerOf } from "../../testing/samples/workload_samples.ts";
 import { workload } from "../../testing/samples/deployment_documents.ts";
 import { containerSpec, ownershipOf, specDigests } from "./container_labels.ts";

@@ -7,9 +7,9 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import { ignoreRefusal, isOtherRefusal } from "../podman/engine_error.ts";
 import type { AnonymousVolume, ContainerEngine, EngineContainer } from "../podman/port.ts";
 import type { AnonymousVolumes } from "./anonymous_volumes.ts";

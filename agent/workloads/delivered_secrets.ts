@@ -5,10 +5,10 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { deliveredLogin, deliveredSecret, registryOf } from "../../contracts/secrets.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import { deliveredLogin, deliveredSecret, registryOf } from "../../contracts/containers/secrets.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { engineError } from "../podman/engine_error.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertFalse } from "@std/assert";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { valuesDigest } from "../../contracts/secrets.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import { app, crash, desire, idOf, reboot, storyTest, until, view } from "../../testing/agent/workload_stories.ts";
 import type { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { bytesOf } from "../../testing/bytes.ts";

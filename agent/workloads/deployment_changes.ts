@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { bounded } from "../../contracts/formats.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { EngineContainer } from "../podman/port.ts";

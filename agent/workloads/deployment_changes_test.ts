@@ -1,6 +1,6 @@
 /** A deployment changes as a whole or not at all. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import {
   app,
   crash,

@@ -6,11 +6,11 @@
  *
  * @module
  */
-import { containerContent, rollsBack, sameContainers } from "../../contracts/container_content.ts";
-import { defined } from "../../contracts/defined.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { bounded } from "../../contracts/formats.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { containerContent, rollsBack, sameContainers } from "../../contracts/containers/container_content.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { isRehearsal, matchesSpec, type Ownership, podmanName, specDigests } from "./container_labels.ts";
 import type { HeldEntry } from "./desired_state.ts";

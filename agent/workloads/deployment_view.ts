@@ -3,19 +3,19 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { CONTAINERS_OFF } from "../../contracts/device_fitness.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { CONTAINERS_OFF } from "../../contracts/deployments/device_fitness.ts";
 import type {
   ContainerState,
   DeploymentPhase,
   DeploymentReason,
   DeploymentStatus,
-} from "../../contracts/fleet_deployment.ts";
-import { bounded, uuid } from "../../contracts/formats.ts";
-import { image as imageReference } from "../../contracts/image_reference.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { valuesDigest } from "../../contracts/secrets.ts";
+} from "../../contracts/deployments/fleet_deployment.ts";
+import { bounded, uuid } from "../../contracts/core/formats.ts";
+import { image as imageReference } from "../../contracts/containers/image_reference.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import type { EngineContainer, PullProgress } from "../podman/port.ts";
 import { matchesSpec, specDigests } from "./container_labels.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";

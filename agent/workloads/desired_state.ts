@@ -5,9 +5,9 @@
  * @module
  */
 import { desiredStateFilter, generationKey } from "../../contracts/buckets.ts";
-import { accepts, object, optional, parseJson } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { accepts, object, optional, parseJson } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import {
   type DeploymentReason,
   DESIRED_ENTRY_SCHEMA_NEWEST,
@@ -16,12 +16,12 @@ import {
   type DesiredEntry,
   desiredEntry,
   desiredGeneration,
-} from "../../contracts/fleet_deployment.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { DESIRED_ENTRIES_MAX, DESIRED_STATE_MAX_BYTES } from "../../contracts/limits.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { deviceValues, registryLogins } from "../../contracts/secrets.ts";
-import { volumeProblems } from "../../contracts/workload_rules.ts";
+} from "../../contracts/deployments/fleet_deployment.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { DESIRED_ENTRIES_MAX, DESIRED_STATE_MAX_BYTES } from "../../contracts/core/limits.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import { deviceValues, registryLogins } from "../../contracts/containers/secrets.ts";
+import { volumeProblems } from "../../contracts/containers/workload_rules.ts";
 
 export interface SnapshotValue {
   readonly key: string;

@@ -5,8 +5,8 @@
  * @module
  */
 import { desiredStateFilter } from "../../contracts/buckets.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import { busError } from "../../lib/bus/bus_error.ts";

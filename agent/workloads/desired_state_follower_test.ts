@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";

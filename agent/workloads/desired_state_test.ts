@@ -1,6 +1,6 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot, type SnapshotValue } from "./desired_state.ts";

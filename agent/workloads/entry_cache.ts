@@ -6,9 +6,9 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DESIRED_STATE_MAX_BYTES } from "../../contracts/limits.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { DESIRED_STATE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { isSameWrite, type Position, START } from "../../lib/bus/position.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";

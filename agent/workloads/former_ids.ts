@@ -5,9 +5,9 @@
  *
  * @module
  */
-import { accepts, decodeBytes, list, object } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { deviceId } from "../../contracts/formats.ts";
+import { accepts, decodeBytes, list, object } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { deviceId } from "../../contracts/core/formats.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";

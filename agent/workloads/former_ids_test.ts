@@ -1,6 +1,6 @@
 /** What becomes of containers, volumes and secrets when the device gets another ID. */
 import { assertEquals, assertNotEquals } from "@std/assert";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { app, crash, deploy, desire, idOf, storyTest, until } from "../../testing/agent/workload_stories.ts";
 import type { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { bytesOf } from "../../testing/bytes.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
-import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";

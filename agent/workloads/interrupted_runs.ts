@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { runOf } from "./deployment_record.ts";
 import type { KeptWorkloads, LastStop } from "./kept_workloads.ts";

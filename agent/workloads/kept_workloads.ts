@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
 import {
   accepts,
   decodeBytes,
@@ -23,12 +23,12 @@ import {
   oneOfOr,
   optional,
   text,
-} from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DEPLOYMENT_REASONS, DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
-import { detail, resourceName, uuid } from "../../contracts/formats.ts";
-import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX, IMAGE_MAX_CHARS } from "../../contracts/limits.ts";
-import { containerName, workloadContainer } from "../../contracts/podman_workload.ts";
+} from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { DEPLOYMENT_REASONS, DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/deployments/fleet_deployment.ts";
+import { detail, resourceName, uuid } from "../../contracts/core/formats.ts";
+import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX, IMAGE_MAX_CHARS } from "../../contracts/core/limits.ts";
+import { containerName, workloadContainer } from "../../contracts/containers/podman_workload.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";

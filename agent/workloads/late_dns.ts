@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 import { ownershipOf } from "./container_labels.ts";

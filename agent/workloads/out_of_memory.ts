@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../podman/port.ts";
 
 const NOTES = {

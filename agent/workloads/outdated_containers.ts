@@ -7,8 +7,8 @@
  *
  * @module
  */
-import { HOST_GATEWAY } from "../../contracts/container_settings.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { HOST_GATEWAY } from "../../contracts/containers/container_settings.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { namesTakenPort } from "../podman/engine_error.ts";
 import type { EngineContainer } from "../podman/port.ts";

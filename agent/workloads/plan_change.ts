@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { containerContent } from "../../contracts/container_content.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { containerContent } from "../../contracts/containers/container_content.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { enginePolicyOf } from "./container_labels.ts";
 import { belongsTo, containerOf, isNamed, revisionOf } from "./deployment_record.ts";

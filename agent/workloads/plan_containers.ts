@@ -9,8 +9,8 @@
  *
  * @module
  */
-import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
-import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { ownershipOf } from "./container_labels.ts";
 import { aimOf, reviewed, revisionOf, withoutFormerSecrets, workloadOf } from "./deployment_record.ts";

@@ -1,10 +1,10 @@
 import { assert, assertEquals } from "@std/assert";
-import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import { DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { containerOf, entryOf, heldOf, madeFrom, ownerOf } from "../../testing/samples/workload_samples.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { labelsOf } from "./container_labels.ts";
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { workloadOf } from "./deployment_record.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
 import type { DeploymentRecord } from "./kept_workloads.ts";

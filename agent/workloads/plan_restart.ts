@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { bounded } from "../../contracts/formats.ts";
-import { RESTART_SCHEMA, type RestartAnswer, type RestartTarget } from "../../contracts/restart.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { RESTART_SCHEMA, type RestartAnswer, type RestartTarget } from "../../contracts/history/restart.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { matchesSpec, specDigests } from "./container_labels.ts";
 import { runOf } from "./deployment_record.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import type { AnonymousVolume, EngineContainer } from "../podman/port.ts";
 import { type Ownership, ownershipOf, podmanName, specDigests } from "./container_labels.ts";
 import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { engineError } from "../podman/engine_error.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import type { ImagePuller } from "./images.ts";

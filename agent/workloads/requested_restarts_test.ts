@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert";
-import { defined } from "../../contracts/defined.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { RESTART_BEGINS_WITHIN_MS, type RestartAnswer, type RestartTarget } from "../../contracts/restart.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import { RESTART_BEGINS_WITHIN_MS, type RestartAnswer, type RestartTarget } from "../../contracts/history/restart.ts";
 import { reboot } from "../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { pure } from "../../testing/pure.ts";

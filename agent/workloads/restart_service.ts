@@ -4,14 +4,14 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import {
   RESTART_BEGINS_WITHIN_MS,
   RESTART_REQUEST_MAX_BYTES,
   type RestartAnswer,
   restartRequest,
-} from "../../contracts/restart.ts";
+} from "../../contracts/history/restart.ts";
 import { answerPrefix, restartSubject } from "../../contracts/subjects.ts";
 import type { Bus, IncomingRequest } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";

@@ -7,8 +7,8 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { EXPIRED_START_BY } from "../../contracts/fleet_deployment.ts";
+import { EXPIRED_START_BY } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 import type { HeldEntry } from "./desired_state.ts";
 import type { DeploymentRecord } from "./kept_workloads.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { EXPIRED_START_BY } from "../../contracts/fleet_deployment.ts";
+import { EXPIRED_START_BY } from "../../contracts/deployments/fleet_deployment.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
 import { RegistryLimitError } from "../podman/engine_error.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { belongsTo, containerOf, type Owned } from "./deployment_record.ts";
 import type { Workload } from "./kept_workloads.ts";

@@ -6,11 +6,11 @@
  */
 import { Buffer } from "node:buffer";
 import { deploymentStatusFilter, deploymentStatusKey } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type DeploymentStatus, deploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { type DeploymentStatus, deploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";

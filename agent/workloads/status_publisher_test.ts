@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, deploymentStatusKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { type DeploymentStatus, deploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { type DeploymentStatus, deploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytesOf } from "../../testing/bytes.ts";

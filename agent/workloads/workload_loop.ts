@@ -5,10 +5,10 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import type { RestartAnswer, RestartTarget } from "../../contracts/restart.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { RestartAnswer, RestartTarget } from "../../contracts/history/restart.ts";
 import { WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";

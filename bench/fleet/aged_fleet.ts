@@ -5,7 +5,7 @@
  * @module
  */
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import { keySubject } from "../../contracts/subjects.ts";
 import { readHeartbeatTimes } from "../../fleet/access/read_buckets.ts";
 import { openStore } from "../../fleet/access/open_store.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { API_VERSION } from "../../contracts/resource.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { type Link, startSlowLink } from "../../testing/servers/slow_link.ts";
 import { closedConnectionMessages, nowS } from "./meters.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { parseArgs } from "node:util";
-import { errorText } from "../../contracts/errors.ts";
-import { FLEET_SIZE_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { FLEET_SIZE_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_directory.ts";
 import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
 import { measureAged } from "./aged_fleet.ts";

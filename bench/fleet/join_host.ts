@@ -9,7 +9,7 @@
  */
 import process from "node:process";
 import { createInterface } from "node:readline";
-import { askerId, type Credential, joinFile, readAnswer } from "../../contracts/joining.ts";
+import { askerId, type Credential, joinFile, readAnswer } from "../../contracts/membership/joining.ts";
 import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import { connectBusWithin } from "../../lib/bus/connect.ts";
 import { DeviceKey, newDeviceSeed } from "../../lib/bus/device_key.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import { streamName } from "../../contracts/subjects.ts";
 import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { findProgram } from "../../testing/find_program.ts";

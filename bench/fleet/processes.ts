@@ -4,8 +4,8 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
-import { defined } from "../../contracts/defined.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { connectBus } from "../../lib/bus/connect.ts";

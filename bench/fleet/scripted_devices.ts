@@ -5,11 +5,11 @@
  * @module
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
 import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import { DEVICE_SCHEMA } from "../../contracts/device.ts";
-import { type DesiredDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
-import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { DEVICE_SCHEMA } from "../../contracts/devices/device.ts";
+import { type DesiredDeployment, GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { statusOf } from "../../testing/samples/agent_samples.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { WORKLOAD_MAX_BYTES } from "../../contracts/limits.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { WORKLOAD_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { startSlowLink } from "../../testing/servers/slow_link.ts";
 import { nowS } from "./meters.ts";

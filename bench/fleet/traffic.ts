@@ -5,9 +5,9 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { heartbeat } from "../../contracts/device.ts";
-import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { heartbeat } from "../../contracts/devices/device.ts";
+import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";

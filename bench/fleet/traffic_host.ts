@@ -9,7 +9,7 @@
  */
 import { createInterface } from "node:readline";
 import process from "node:process";
-import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import { SILENT_SERVER } from "../../lib/bus/reconnector.ts";
 import { BusTransport } from "../../lib/bus/transport.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { canonicalDigest } from "../../contracts/digest.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
 import { attempt, statusRolledBack } from "../../testing/samples/upgrade_documents.ts";
 import { compare } from "../measure/comparison.ts";
 

@@ -10,7 +10,7 @@ import {
   RECORD_SCHEMA,
   recordDecoder,
   type UpdaterRecord,
-} from "../../contracts/journal.ts";
+} from "../../contracts/updater/journal.ts";
 import { decodeJournal, encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS } from "../../testing/samples/upgrade_samples.ts";
 import { compare } from "../measure/comparison.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { sha256Hex } from "../../contracts/digest.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
 import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { compare } from "../measure/comparison.ts";
 

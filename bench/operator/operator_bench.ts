@@ -5,7 +5,7 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
-import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import { compare } from "../measure/comparison.ts";
 import { OperatorFleet } from "./support/operator_fleet.ts";
 import { writeNote } from "../measure/round_note.ts";

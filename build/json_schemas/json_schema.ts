@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { sha256Hex } from "../../contracts/formats.ts";
-import { type Schema, schemaOf } from "../../contracts/schema.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { sha256Hex } from "../../contracts/core/formats.ts";
+import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
 import { constraintsOf } from "../../fleet/kinds/resource_schema.ts";
 import { type JsonSchema, ruleKeywords } from "./rule_keywords.ts";
 

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/limits.ts";
-import type { Rule } from "../../contracts/schema.ts";
+import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/core/limits.ts";
+import type { Rule } from "../../contracts/core/schema.ts";
 
 export type JsonSchema = Readonly<Record<string, unknown>>;
 

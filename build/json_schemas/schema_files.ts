@@ -6,10 +6,10 @@
  * @module
  */
 import { agentConfig } from "../../agent/config.ts";
-import type { Decoder } from "../../contracts/codec.ts";
-import { namespaceName } from "../../contracts/formats.ts";
-import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
-import { type Schema, schemaOf } from "../../contracts/schema.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { namespaceName } from "../../contracts/core/formats.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
+import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
 import { registrySettings } from "../../fleet/callout_settings.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";

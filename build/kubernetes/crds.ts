@@ -4,8 +4,8 @@
  * @module
  */
 import { stringify } from "yaml";
-import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
-import type { Schema } from "../../contracts/schema.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
+import type { Schema } from "../../contracts/core/schema.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { structuralSchema } from "./structural_schema.ts";

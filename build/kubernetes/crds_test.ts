@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { flag, list, object } from "../../contracts/codec.ts";
-import { described, schemaOf } from "../../contracts/schema.ts";
+import { flag, list, object } from "../../contracts/core/codec.ts";
+import { described, schemaOf } from "../../contracts/core/schema.ts";
 import { CRD_FOLDER, crdFiles } from "./crds.ts";
 import { structuralSchema } from "./structural_schema.ts";
 

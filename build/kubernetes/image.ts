@@ -7,9 +7,14 @@ import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { parseArgs, promisify } from "node:util";
-import { errorText } from "../../contracts/errors.ts";
-import { version as versionText } from "../../contracts/formats.ts";
-import { OCI_ARCHITECTURES, OCI_MANIFEST_TYPE, type OciDescriptor, ociTag } from "../../contracts/oci_artifact.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { version as versionText } from "../../contracts/core/formats.ts";
+import {
+  OCI_ARCHITECTURES,
+  OCI_MANIFEST_TYPE,
+  type OciDescriptor,
+  ociTag,
+} from "../../contracts/releases/oci_artifact.ts";
 import { TZDATA_DIRECTORY } from "../../lib/time_zones.ts";
 import { REPOSITORY_ROOT } from "../bundle.ts";
 import { putDocument, writeIndex } from "../oci_layout.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { Rule, Schema } from "../../contracts/schema.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Rule, Schema } from "../../contracts/core/schema.ts";
 import { constraintsOf } from "../../fleet/kinds/resource_schema.ts";
 
 /** @throws {Error} naming the first field below `path` that has no type or no description */

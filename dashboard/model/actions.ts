@@ -4,9 +4,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
 import { pendingRemoval } from "../../fleet/removal.ts";

@@ -4,9 +4,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { errorText } from "../../contracts/errors.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { type TargetState, targetState } from "../../fleet/releases/release_counts.ts";

@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
 import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
 import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
 import { loadLiveness } from "../../fleet/devices/kind.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { HOST_LOGS } from "../../contracts/logs.ts";
+import { HOST_LOGS } from "../../contracts/containers/logs.ts";
 import { containersOf } from "../../fleet/devices/containers.ts";
 import { printableLogLine } from "../../lib/printable.ts";
 import { type ActionField, commandLine, type RunCommand, shellText } from "../model/actions.ts";

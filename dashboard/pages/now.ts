@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
+import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { age } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/rollout/history.ts";
 import type { Finding } from "../../fleet/status/finding.ts";

@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { WaveStatus } from "../../contracts/rollout.ts";
-import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { WaveStatus } from "../../contracts/rollouts/rollout.ts";
+import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
 import {
   DEPLOYMENT_PHASE_NAMES,
   deploymentDeviceColumns,

@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { type Block, type Field, section } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { imagesOf, shortImage } from "../../fleet/display/images.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
+import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { type Column, numberColumn, type Tone, toned } from "../../fleet/display/blocks.ts";
 import { age, joined } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/rollout/history.ts";

@@ -5,7 +5,7 @@
  */
 import { html } from "hono/html";
 import type { HtmlEscapedString } from "hono/utils/html";
-import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { SITE_LABEL } from "../../fleet/rollout/target.ts";
 import { printable } from "../../lib/printable.ts";

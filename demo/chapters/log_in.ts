@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { readServiceKey, requestToken } from "../../lib/identity/token_request.ts";
 import { expectEqual } from "../expectation.ts";
 import type { Story } from "../story.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
 import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { COMPLETES, expectEnd, expectEqual, ROLLED_BACK } from "../expectation.ts";
 import type { Story } from "../story.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
+import { isTerminalSystemPhase } from "../../contracts/updater/system_upgrade.ts";
 import { expectEqual } from "../expectation.ts";
 import { DEVICE_IDS, GROUP } from "../fleet/demo_fleet.ts";
 import type { Story } from "../story.ts";

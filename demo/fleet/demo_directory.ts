@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { numberedTempDir } from "../../testing/temp_files.ts";
 import { UNIX_SOCKET_PATH_MAX_BYTES } from "../../updater/socket/request_server.ts";
 

@@ -5,12 +5,12 @@
  */
 import { bundleProgram } from "../../build/bundle.ts";
 import { PROGRAMS } from "../../build/programs.ts";
-import { type AgentUpgradeAttempt, agentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import { type AgentUpgradeAttempt, agentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { ARCHITECTURES } from "../../contracts/formats.ts";
-import { ATTEMPT_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { ARCHITECTURES } from "../../contracts/core/formats.ts";
+import { ATTEMPT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { type AgentBuild, buildAgent } from "../../testing/builds/agent_builds.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { API_VERSION } from "../../contracts/resource.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 
 /** What a release says. */
 export interface ReleaseText {

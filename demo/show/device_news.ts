@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { AgentUpgradeStatus, UpgradePhase } from "../../contracts/agent_upgrade.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
-import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { isReboot } from "../../contracts/reboot.ts";
-import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import type { AgentUpgradeStatus, UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { isReboot } from "../../contracts/updater/reboot.ts";
+import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import type { Tone } from "../../fleet/display/blocks.ts";
 import { seconds } from "../figures.ts";
 

@@ -1,6 +1,6 @@
 import { assertEquals, assertStrictEquals } from "@std/assert";
-import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
+import type { AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
 import { systemSucceeded } from "../../testing/samples/task_documents.ts";
 import { statusComplete, statusPreparing, statusRolledBack } from "../../testing/samples/upgrade_documents.ts";
 import { changedRows, changeLine, deviceRow, noNews, withInfo, withStatus, withSystemUpgrade } from "./device_news.ts";

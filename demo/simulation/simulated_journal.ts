@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { HostLogName } from "../../contracts/logs.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import type { HostLogName } from "../../contracts/containers/logs.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { JournalEnd, JournalEntry, JournalQuery, SystemJournal } from "../../updater/host_logs/system_journal.ts";
 
 interface Written {

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Inventory } from "../../contracts/inventory.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
 import { pause } from "../../lib/async.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import type { OperatingSystem } from "../../updater/commands/serve.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { BUILD_FORM, BUILD_VERSION } from "../../contracts/build_info.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../../contracts/core/build_info.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { readConfig } from "../../lib/config/read_config.ts";
 import { createLogger } from "../../lib/log.ts";
 import { runCommandLine, usageError } from "../../lib/program.ts";

@@ -3,14 +3,19 @@
  *
  * @module
  */
-import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import { type BucketName, BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts";
-import type { Decoder } from "../../contracts/codec.ts";
-import { deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { historyFilter, OPERATOR_HEARTBEAT_KEY, releaseChangeRecord, tickRecord } from "../../contracts/history.ts";
-import { ATTEMPT_MAX_BYTES, DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../../contracts/limits.ts";
-import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { deviceInfo, heartbeat } from "../../contracts/devices/device.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import {
+  historyFilter,
+  OPERATOR_HEARTBEAT_KEY,
+  releaseChangeRecord,
+  tickRecord,
+} from "../../contracts/history/history.ts";
+import { ATTEMPT_MAX_BYTES, DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/resources/operator_info.ts";
 import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
@@ -25,8 +30,8 @@ import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
 import { brokerClock } from "./broker_clock.ts";
 import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } from "./control_plane.ts";
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
-import { DEPLOYMENT_ROLLOUT_PREFIX, VALUES_ROLLOUT_PREFIX } from "../../contracts/deployment_rollout.ts";
-import { rolloutRecord } from "../../contracts/rollout.ts";
+import { DEPLOYMENT_ROLLOUT_PREFIX, VALUES_ROLLOUT_PREFIX } from "../../contracts/deployments/deployment_rollout.ts";
+import { rolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { storedChange } from "../history/changes.ts";
 import { storeWorkload } from "../history/workloads.ts";
 import {

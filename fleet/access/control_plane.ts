@@ -4,9 +4,9 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { accepts } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { deviceId } from "../../contracts/formats.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { deviceId } from "../../contracts/core/formats.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import type { Bus, RestoreHold } from "../../lib/bus/port.ts";
 import { readRestoreHold } from "../../lib/bus/restore_hold.ts";

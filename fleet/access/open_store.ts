@@ -5,11 +5,11 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { decodeBytes, object, optional } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { resourceName } from "../../contracts/formats.ts";
-import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { decodeBytes, object, optional } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { resourceName } from "../../contracts/core/formats.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { BucketRoom } from "../../lib/bus/bucket_room.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import type { ResourceStore } from "../resource_store.ts";

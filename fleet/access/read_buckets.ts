@@ -15,21 +15,25 @@ import {
   splitSystemUpgradeKey,
   systemUpgradeFilter,
 } from "../../contracts/buckets.ts";
-import { decodeBytes, type Decoder, integer, object, optional } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { type EntryContent, GOOD_WORKLOADS_PREFIX, goodWorkloads } from "../../contracts/deployment_rollout.ts";
-import { deviceInfo } from "../../contracts/device.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
+import { decodeBytes, type Decoder, integer, object, optional } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import {
+  type EntryContent,
+  GOOD_WORKLOADS_PREFIX,
+  goodWorkloads,
+} from "../../contracts/deployments/deployment_rollout.ts";
+import { deviceInfo } from "../../contracts/devices/device.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.ts";
 import {
   deploymentChangeRecord,
   deploymentRolloutRecord,
   historyFilter,
   type RolloutHistoryRecord,
   rolloutHistoryRecord,
-} from "../../contracts/history.ts";
-import { storedDeploymentChange } from "../../contracts/history_workloads.ts";
+} from "../../contracts/history/history.ts";
+import { storedDeploymentChange } from "../../contracts/history/history_workloads.ts";
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,
   DESIRED_STATE_MAX_BYTES,
@@ -37,13 +41,13 @@ import {
   HEARTBEAT_INTERVAL_MAX_MS,
   SYSTEM_ATTEMPT_MAX_BYTES,
   SYSTEM_STATUS_MAX_BYTES,
-} from "../../contracts/limits.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
-import { restartFilter, restartRecord, type RestartScope } from "../../contracts/restart.ts";
-import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/stable_versions.ts";
-import { isReboot, taskAttempt } from "../../contracts/reboot.ts";
-import { systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import { taskHistoryRecord } from "../../contracts/task_run.ts";
+} from "../../contracts/core/limits.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { restartFilter, restartRecord, type RestartScope } from "../../contracts/history/restart.ts";
+import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/history/stable_versions.ts";
+import { isReboot, taskAttempt } from "../../contracts/updater/reboot.ts";
+import { systemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import { taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
 import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertRejects, assertStrictEquals } from "@std/assert";
 import { BUCKETS, desiredEntryKey, systemUpgradeKey } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { desiredWeb } from "../../testing/samples/deployment_documents.ts";
 import { RUN_ID } from "../../testing/samples/task_samples.ts";

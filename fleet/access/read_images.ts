@@ -4,10 +4,10 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { list, object, optional } from "../../contracts/codec.ts";
-import { reportedImage } from "../../contracts/fleet_deployment.ts";
-import { resourceName, shortText } from "../../contracts/formats.ts";
-import { DEPLOYMENT_CONTAINERS_MAX, DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { list, object, optional } from "../../contracts/core/codec.ts";
+import { reportedImage } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceName, shortText } from "../../contracts/core/formats.ts";
+import { DEPLOYMENT_CONTAINERS_MAX, DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { decodeEntry, type ImageGroup, type Listing, reportedValue } from "../fleet_access.ts";
 

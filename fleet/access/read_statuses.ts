@@ -4,8 +4,8 @@
  * @module
  */
 import { BUCKETS, deploymentStatusFilter, deploymentStatusKey } from "../../contracts/buckets.ts";
-import { deploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { deploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { Bus, BusEntry } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";

@@ -15,10 +15,15 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { type EntryContent, RAN_WELL_MAX, type StagedEntry, type Suspect } from "../../contracts/deployment_rollout.ts";
-import { type DesiredDeployment, entrySchemaOf } from "../../contracts/fleet_deployment.ts";
-import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import {
+  type EntryContent,
+  RAN_WELL_MAX,
+  type StagedEntry,
+  type Suspect,
+} from "../../contracts/deployments/deployment_rollout.ts";
+import { type DesiredDeployment, entrySchemaOf } from "../../contracts/deployments/fleet_deployment.ts";
+import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/containers/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
-import type { DeviceEntry, StagedEntry } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import type { DeviceEntry, StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { deployment, deviceWith } from "../../testing/samples/operator_samples.ts";
 import { openRecord } from "../../testing/samples/rollout_samples.ts";
 import { newCohort } from "../rollout/places.ts";

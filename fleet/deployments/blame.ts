@@ -7,7 +7,7 @@
  *
  * @module
  */
-import type { DeviceEntry, Suspect } from "../../contracts/deployment_rollout.ts";
+import type { DeviceEntry, Suspect } from "../../contracts/deployments/deployment_rollout.ts";
 import type { Target } from "../rollout/target.ts";
 import { isStable } from "../rollout/transitions.ts";
 import { hasCrashed, isBroken } from "./reports.ts";

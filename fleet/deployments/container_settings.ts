@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { PodmanV0, WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import type { PodmanV0, WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { bytesOf, filesOf } from "../../lib/packed_files.ts";
 import { type Block, type Field, section } from "../display/blocks.ts";
 import { byteSize, joined, partialList } from "../display/format.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
+import { GZIP_FILE_MAX_BYTES } from "../../contracts/containers/container_settings.ts";
 import { gzipText, packedFileProblems, packFiles } from "../../lib/packed_files.ts";
 import { STACK_CONTAINER } from "../../testing/samples/stack_container.ts";
 import { section } from "../display/blocks.ts";

@@ -8,10 +8,10 @@
  *
  * @module
  */
-import type { StagedEntry } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
-import { place, type PlacementSubject } from "../../contracts/placement.ts";
+import type { StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
+import { place, type PlacementSubject } from "../../contracts/resources/placement.ts";
 import type { Assignment } from "./assignment.ts";
 
 /** The parts of a deployment that planning needs. */

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
-import type { PlacementSubject } from "../../contracts/placement.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
+import type { PlacementSubject } from "../../contracts/resources/placement.ts";
 import {
   type DeploymentFacts,
   type EntryFacts,

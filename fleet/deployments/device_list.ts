@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { Column } from "../display/blocks.ts";
 import { type DeploymentOnDevice, reportedValue } from "../fleet_access.ts";
 import { isPlacedOn } from "../placement.ts";

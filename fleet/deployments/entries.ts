@@ -4,25 +4,25 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import {
   type EntryContent,
   type StagedEntry,
   stagedEntry,
   workloadIdentity,
   workloadVersion,
-} from "../../contracts/deployment_rollout.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+} from "../../contracts/deployments/deployment_rollout.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import {
   type DesiredDeployment,
   entrySchemaOf,
   type FleetDeployment,
   type FleetDeploymentSpec,
-} from "../../contracts/fleet_deployment.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { valuesDigest } from "../../contracts/secrets.ts";
+} from "../../contracts/deployments/fleet_deployment.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import { isPastWaves, listedIn } from "../rollout/gate.ts";
 import { cohortName } from "../rollout/target.ts";
 import { type Report, reportedVersion } from "./reports.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { WindowStatus } from "../../contracts/change_window.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/value_change.ts";
+import type { WindowStatus } from "../../contracts/deployments/change_window.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/rollouts/value_change.ts";
 import type { RolloutCount } from "../rollout/history.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { Tally } from "../rollout/tally.ts";

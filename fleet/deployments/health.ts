@@ -5,8 +5,8 @@
  *
  * @module
  */
-import type { EntryContent } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
+import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { isRolledBack } from "../rolled_back.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { isBroken, type Report } from "./reports.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { type ValueRound, workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { type DeploymentChangeRecord, HISTORY_SCHEMA, historyFilter } from "../../contracts/history.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type ValueRound, workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { type DeploymentChangeRecord, HISTORY_SCHEMA, historyFilter } from "../../contracts/history/history.ts";
 import type { Versioned } from "../rollout/history.ts";
 import type { SecretCatalog } from "../secrets/catalog.ts";
 

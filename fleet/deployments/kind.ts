@@ -3,15 +3,15 @@
  *
  * @module
  */
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import {
   type DeploymentPhase,
   type DeploymentStatus,
   type FleetDeployment,
   fleetDeploymentStatus,
-} from "../../contracts/fleet_deployment.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+} from "../../contracts/deployments/fleet_deployment.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import {

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../testing/samples/status_samples.ts";
 import { deploymentAdvice, deploymentState } from "./kind.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { StagedDeployment } from "./rollout.ts";
 
 /** The generation whose entries hold the last stable workload, for a deployment without a list of those. */

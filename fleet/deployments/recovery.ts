@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { listedIn } from "../rollout/gate.ts";
 import { entryContent, reportedEntry } from "./entries.ts";
 import { deploymentChange, type StagedDeployment, type WorkloadView } from "./rollout.ts";

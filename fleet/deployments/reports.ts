@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceEntry, EntryContent } from "../../contracts/deployment_rollout.ts";
-import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceEntry, EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
+import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DeploymentOnDevice } from "../fleet_access.ts";
 import { isRolledBack } from "../rolled_back.ts";
 import type { Outcome } from "../rollout/tally.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
-import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
-import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { instantAt } from "../../contracts/formats.ts";
+import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { instantAt } from "../../contracts/core/formats.ts";
 import { changedAtMs, entryState, failingSinceMs, type Report, reportedVersion, reportOf } from "./reports.ts";
 
 function report(changes: Partial<Report> = {}): Report {

@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { type DeviceEntry, workloadIdentity, workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
-import type { StableVersion } from "../../contracts/stable_versions.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type DeviceEntry, workloadIdentity, workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { DesiredDeployment, FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { memoized } from "../../lib/memoized.ts";
 import type { Change } from "../rollout/change.ts";
 import { summaryIn } from "../rollout/migration.ts";

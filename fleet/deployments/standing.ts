@@ -16,11 +16,11 @@
  *
  * @module
  */
-import type { DeviceEntry, EntryContent } from "../../contracts/deployment_rollout.ts";
-import { whyUnfit } from "../../contracts/device_fitness.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { valuesDigest } from "../../contracts/secrets.ts";
-import type { ValueChange } from "../../contracts/value_change.ts";
+import type { DeviceEntry, EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
+import { whyUnfit } from "../../contracts/deployments/device_fitness.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { valuesDigest } from "../../contracts/containers/secrets.ts";
+import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { joined } from "../display/format.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import type { Outcome } from "../rollout/tally.ts";

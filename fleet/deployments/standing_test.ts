@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import type { StagedEntry } from "../../contracts/deployment_rollout.ts";
+import type { StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import { deployment, deviceWith } from "../../testing/samples/operator_samples.ts";
 import { openRecord } from "../../testing/samples/rollout_samples.ts";
 import { gateOf } from "../rollout/gate.ts";

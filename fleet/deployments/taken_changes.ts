@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
+import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { TakenChange } from "../rollout/change.ts";
 import { changedAtMs, type Report, reportedVersion } from "./reports.ts";
 import { subjectOf } from "./rollout.ts";

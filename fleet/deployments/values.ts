@@ -4,13 +4,13 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { type DeviceEntry, stableSecrets, type ValueRound } from "../../contracts/deployment_rollout.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
-import type { DeviceValues } from "../../contracts/secrets.ts";
-import type { ValueChange } from "../../contracts/value_change.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type DeviceEntry, stableSecrets, type ValueRound } from "../../contracts/deployments/deployment_rollout.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import type { DeviceValues } from "../../contracts/containers/secrets.ts";
+import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { memoized } from "../../lib/memoized.ts";
 import type { Change } from "../rollout/change.ts";
 import { listedIn } from "../rollout/gate.ts";

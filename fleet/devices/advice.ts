@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
-import { NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/limits.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
-import type { ReadinessStep } from "../../contracts/readiness.ts";
-import type { SystemUpgradeReason } from "../../contracts/system_upgrade.ts";
+import type { DeviceStatus, DeviceUpgrade } from "../../contracts/membership/device_resource.ts";
+import { NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/core/limits.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
+import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
+import type { SystemUpgradeReason } from "../../contracts/updater/system_upgrade.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";

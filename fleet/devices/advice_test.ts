@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
-import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
-import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
-import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
-import { READINESS_STEPS } from "../../contracts/readiness.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/membership/device_resource.ts";
+import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
+import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/core/limits.ts";
+import { READINESS_STEPS } from "../../contracts/devices/readiness.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import {
   ago,
   FLEET_NOW_MS,

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { type CellValue, type Column, imagesCell, numberColumn, optional, toned } from "../display/blocks.ts";
 import { age, withDetail } from "../display/format.ts";
 import { shortDigest, shortImage } from "../display/images.ts";

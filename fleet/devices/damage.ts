@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import { conditionOf } from "../conditions.ts";
 import type { UpgradeReport } from "./device_status.ts";
 

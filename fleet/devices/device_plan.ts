@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { soonest } from "../../lib/async.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { type ConditionInput, conditionOf } from "../conditions.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { ARTIFACT, release } from "../../testing/samples/operator_samples.ts";
 import { DEVICE_INFO_SETTLE_MS, type IntentFacts } from "../releases/attempt.ts";
 import { releaseTarget } from "../releases/desired_release.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import type { UpgradePhase } from "../../contracts/agent_upgrade.ts";
+import type { UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { holdDocument } from "../../operator/cache/device_documents.ts";
 import { Interner } from "../../operator/runtime/documents.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { UpgradePhase } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
-import type { DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
+import type { UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import type { DeviceStatus, DeviceUpgrade } from "../../contracts/membership/device_resource.ts";
 import { type ConditionInput, nextConditions } from "../conditions.ts";
 import type { DesiredReason } from "../releases/attempt.ts";
 import type { FailureMemory } from "./failures.ts";

@@ -7,18 +7,23 @@
  *
  * @module
  */
-import { type AgentRelease, candidateIdentity, matchArtifact, releaseIdentity } from "../../contracts/agent_release.ts";
-import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
-import type { Device, DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
-import { bounded } from "../../contracts/formats.ts";
+import {
+  type AgentRelease,
+  candidateIdentity,
+  matchArtifact,
+  releaseIdentity,
+} from "../../contracts/releases/agent_release.ts";
+import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import type { Device, DeviceStatus, EarlierFailure } from "../../contracts/membership/device_resource.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import {
   EARLIER_FAILURES_MAX,
   FAILED_IDENTITIES_MAX,
   HISTORY_ERROR_MAX_CHARS,
   NOT_RETRIED_MAX,
-} from "../../contracts/limits.ts";
+} from "../../contracts/core/limits.ts";
 import { conditionOf } from "../conditions.ts";
 import { countsAsFailure } from "../releases/attempt.ts";
 import { releaseTarget } from "../releases/desired_release.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { EARLIER_FAILURES_MAX, FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
-import { candidateIdentity, releaseIdentity } from "../../contracts/agent_release.ts";
+import { EARLIER_FAILURES_MAX, FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX } from "../../contracts/core/limits.ts";
+import { candidateIdentity, releaseIdentity } from "../../contracts/releases/agent_release.ts";
 import { ago, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT, digest, release } from "../../testing/samples/operator_samples.ts";
 import { type FailureMemory, type FailureReport, nextFailures, withEarlierFailures } from "./failures.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { GOOD_BINARIES_MAX } from "../../contracts/wave_limits.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { GOOD_BINARIES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 
 /**
  * A binary is judged when the device moves on from it: only then is it known how its whole stay went.

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
+import type { DeviceStatus, DeviceUpgrade } from "../../contracts/membership/device_resource.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { withGoodBinaries } from "./good_binaries.ts";
 

@@ -5,10 +5,10 @@
  *
  * @module
  */
-import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
-import type { DeferReason } from "../../contracts/device_blockers.ts";
-import type { Device, DeviceStatus, Liveness } from "../../contracts/device_resource.ts";
-import type { Condition } from "../../contracts/resource.ts";
+import { isTerminalPhase, type UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
+import type { DeferReason } from "../../contracts/devices/device_blockers.ts";
+import type { Device, DeviceStatus, Liveness } from "../../contracts/membership/device_resource.ts";
+import type { Condition } from "../../contracts/resources/resource.ts";
 import { conditionOf, type ConditionType } from "../conditions.ts";
 import { joined } from "../display/format.ts";
 import type { DesiredReason } from "../releases/attempt.ts";

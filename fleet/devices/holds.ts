@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { DeviceHold } from "../../contracts/device.ts";
-import type { Device } from "../../contracts/device_resource.ts";
+import type { DeviceHold } from "../../contracts/devices/device.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 
 /** Longest wait between two checks of a hold, in ms: timers neither span months nor notice a stepped clock. */
 const HOLD_LOOK_MS = 600_000;

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import type { Inventory } from "../../contracts/inventory.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
 import { type Block, type Column, section, toned } from "../display/blocks.ts";
 import { byteSize, joined } from "../display/format.ts";
 

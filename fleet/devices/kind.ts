@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { type Device, deviceStatus } from "../../contracts/device_resource.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import { type Device, deviceStatus } from "../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { conditionOf } from "../conditions.ts";

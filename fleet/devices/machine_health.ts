@@ -4,10 +4,15 @@
  *
  * @module
  */
-import type { Heartbeat } from "../../contracts/device.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
-import { DISK_NEARLY_FULL_PERCENT, DISK_PARTS, type DiskPart, type DiskUse } from "../../contracts/machine_health.ts";
+import type { Heartbeat } from "../../contracts/devices/device.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { INSTALL_RESERVE_BYTES } from "../../contracts/core/limits.ts";
+import {
+  DISK_NEARLY_FULL_PERCENT,
+  DISK_PARTS,
+  type DiskPart,
+  type DiskUse,
+} from "../../contracts/devices/machine_health.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type Block, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, byteSize, instantWithAge, joined } from "../display/format.ts";

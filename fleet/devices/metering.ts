@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { DeviceInfo } from "../../contracts/device.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { type Cell, toned } from "../display/blocks.ts";
 
 /** Adds what the agent reports to a device's next status. It is false only while the agent has yet to follow the spec. */

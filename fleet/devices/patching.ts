@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import { type Column, toned } from "../display/blocks.ts";
 import { ageOf } from "../display/format.ts";
 

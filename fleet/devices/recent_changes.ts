@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history.ts";
 import { changedAtMs, foundReport } from "../deployments/reports.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
 import { extraSilenceMs } from "../liveness.ts";

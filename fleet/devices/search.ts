@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ContainerImage, ImageGroup } from "../fleet_access.ts";
 import { shell } from "../../lib/shell_command.ts";
 

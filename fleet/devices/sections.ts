@@ -3,17 +3,17 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt, AgentUpgradeStatus, PostMortem } from "../../contracts/agent_upgrade.ts";
-import type { Heartbeat } from "../../contracts/device.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { AgentUpgradeAttempt, AgentUpgradeStatus, PostMortem } from "../../contracts/releases/agent_upgrade.ts";
+import type { Heartbeat } from "../../contracts/devices/device.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import {
   type CommandReport,
   isTerminalSystemPhase,
   type PackageGroup,
   type SystemUpgradeStatus,
   type SystemUpgradeSummary,
-} from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/system_upgrade.ts";
 import { entryState, foundReport } from "../deployments/reports.ts";
 import { deploymentStatusColumns } from "../deployments/kind.ts";
 import { type Block, type CellValue, type Field, section, tableBlock, toned } from "../display/blocks.ts";

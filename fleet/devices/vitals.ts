@@ -4,16 +4,16 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { Heartbeat } from "../../contracts/device.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Heartbeat } from "../../contracts/devices/device.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/core/limits.ts";
 import {
   DISK_NEARLY_FULL_PERCENT,
   DISK_PARTS,
   DISK_RECOVERED_PERCENT,
   type DiskUse,
-} from "../../contracts/machine_health.ts";
+} from "../../contracts/devices/machine_health.ts";
 import { bootNumber } from "./shared_id.ts";
 
 /** How long an agent must run before its restarts are forgotten, in ms: several times its start timeout. */

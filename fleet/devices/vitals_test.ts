@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { DeviceInfo, Heartbeat } from "../../contracts/device.ts";
-import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
+import type { DeviceInfo, Heartbeat } from "../../contracts/devices/device.ts";
+import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/core/limits.ts";
 import { type DeviceBucket, holdDocument } from "../../operator/cache/device_documents.ts";
 import { FleetCache } from "../../operator/cache/fleet_cache.ts";
 import { Interner } from "../../operator/runtime/documents.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
 import { joined, withCause, withDetail } from "../display/format.ts";

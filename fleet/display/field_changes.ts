@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { bounded } from "../../contracts/formats.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import { withoutUrlSecrets } from "../../lib/printable.ts";
 
 export interface FieldChange {

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { partialList } from "./format.ts";
 
 /** How much of a digest is shown: `sha256:` and 12 digits. */

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { Awaited, AwaitedReason } from "../../contracts/rollout.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { Awaited, AwaitedReason } from "../../contracts/rollouts/rollout.ts";
 import type { Column } from "./blocks.ts";
 import { counted, joined, partialList, withDetail } from "./format.ts";
 

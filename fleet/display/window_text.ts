@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { NamedDevices, WindowStatus } from "../../contracts/change_window.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { DeploymentStatus, FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { Awaited } from "../../contracts/rollout.ts";
+import type { NamedDevices, WindowStatus } from "../../contracts/deployments/change_window.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { DeploymentStatus, FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { Awaited } from "../../contracts/rollouts/rollout.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { localTimeText } from "../../lib/window_times.ts";
 import type { Advice, Field } from "./blocks.ts";

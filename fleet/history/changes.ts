@@ -6,20 +6,20 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import {
   type ChangeAuthor,
   changeKey,
   type ChangeRecord,
   type DeploymentChangeRecord,
   HISTORY_SCHEMA,
-} from "../../contracts/history.ts";
-import type { StoredDeploymentChange } from "../../contracts/history_workloads.ts";
-import { TASK_HISTORY_MAX_BYTES } from "../../contracts/limits.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+} from "../../contracts/history/history.ts";
+import type { StoredDeploymentChange } from "../../contracts/history/history_workloads.ts";
+import { TASK_HISTORY_MAX_BYTES } from "../../contracts/core/limits.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { type Block, section } from "../display/blocks.ts";
 import { type FieldChange, fieldChanges, fieldChangeText } from "../display/field_changes.ts";
 import { instantWithAge, withDetail } from "../display/format.ts";

@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import { changeKey, deploymentChangeRecord } from "../../contracts/history.ts";
-import { workloadKey } from "../../contracts/history_workloads.ts";
-import { WORKLOAD_MAX_BYTES } from "../../contracts/limits.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import { changeKey, deploymentChangeRecord } from "../../contracts/history/history.ts";
+import { workloadKey } from "../../contracts/history/history_workloads.ts";
+import { WORKLOAD_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { largeWorkload } from "../../testing/samples/large_workload.ts";

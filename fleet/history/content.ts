@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import type { AgentReleaseSpec } from "../../contracts/releases/agent_release.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { sameJson } from "../same_json.ts";
 import { workloadTitle } from "../display/images.ts";
 

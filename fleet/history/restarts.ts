@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { RestartRecord, RestartTarget } from "../../contracts/restart.ts";
+import type { RestartRecord, RestartTarget } from "../../contracts/history/restart.ts";
 import { type Block, section, tableBlock, toned } from "../display/blocks.ts";
 import { instantWithAge, withDetail } from "../display/format.ts";
 

@@ -1,5 +1,5 @@
 import { assertStringIncludes } from "@std/assert";
-import type { RestartRecord } from "../../contracts/restart.ts";
+import type { RestartRecord } from "../../contracts/history/restart.ts";
 import { restartsSection } from "./restarts.ts";
 
 Deno.test("restartsSection() names the author with the login, or the login alone", () => {

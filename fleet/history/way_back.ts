@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { RolloutHistoryRecord } from "../../contracts/history.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { type FleetAccess, type Listing, reportedValue } from "../fleet_access.ts";
 import type { StagedResource } from "../resource_store.ts";
 import { holdRule } from "../rollout/holds.ts";

@@ -7,12 +7,16 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/defined.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
-import { type SpecReference, type StoredDeploymentChange, workloadKey } from "../../contracts/history_workloads.ts";
-import { type PodmanV0, podmanV0 } from "../../contracts/podman_workload.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import {
+  type SpecReference,
+  type StoredDeploymentChange,
+  workloadKey,
+} from "../../contracts/history/history_workloads.ts";
+import { type PodmanV0, podmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { forEachConcurrently } from "../../lib/async.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { decodeEntry, reportedValue } from "../fleet_access.ts";

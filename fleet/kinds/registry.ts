@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import type { ResourceOf } from "../resource_store.ts";
 import { RELEASE_KIND } from "../releases/kind.ts";
 import { DEVICE_KIND } from "../devices/kind.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { KINDS, namesOfKind, qualifiedName } from "./registry.ts";
 
 Deno.test("every kind has its own command-line names, including the one that -o name prints", () => {

@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { type Decoder, object, oneOf, optional } from "../../contracts/codec.ts";
-import { API_VERSION, type ResourceKind, storedMetadata } from "../../contracts/resource.ts";
-import { described, type Schema, schemaOf, withRules } from "../../contracts/schema.ts";
+import { type Decoder, object, oneOf, optional } from "../../contracts/core/codec.ts";
+import { API_VERSION, type ResourceKind, storedMetadata } from "../../contracts/resources/resource.ts";
+import { described, type Schema, schemaOf, withRules } from "../../contracts/core/schema.ts";
 import { KINDS } from "./registry.ts";
 
 export function resourceSchema(kind: ResourceKind): Schema {

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
-import type { RolloutStatus } from "../../contracts/rollout.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import { deploymentProgress, describeDeploymentProgress } from "../deployments/kind.ts";
 import { deploymentChange } from "../deployments/rollout.ts";
 import { causeAdvice } from "../devices/workload_advice.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ResourceStore } from "../resource_store.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { admittedAs, type KeyRecord, KEYS, needsApproval, type RevocationRecord, type Stored } from "./records.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import type { Device, DeviceSpec, Liveness } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import type { Device, DeviceSpec, Liveness } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { type Holder, planHandover, successorKeys } from "./handover.ts";
 import type { KeyRecord, Stored } from "./records.ts";
 import { HANDOVER_REASON } from "./revocations.ts";

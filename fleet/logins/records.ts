@@ -18,11 +18,11 @@ import {
   oneOf,
   optional,
   refined,
-} from "../../contracts/codec.ts";
-import { deviceId, groups, instant, labels, sha256Hex, shortText } from "../../contracts/formats.ts";
-import { inventory } from "../../contracts/inventory.ts";
-import { fleetId, publicKey, tokenId } from "../../contracts/joining.ts";
-import { DEVICE_ID_MAX_CHARS, FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+} from "../../contracts/core/codec.ts";
+import { deviceId, groups, instant, labels, sha256Hex, shortText } from "../../contracts/core/formats.ts";
+import { inventory } from "../../contracts/devices/inventory.ts";
+import { fleetId, publicKey, tokenId } from "../../contracts/membership/joining.ts";
+import { DEVICE_ID_MAX_CHARS, FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 
 /** Length of the random part of a device id: 60 bits. */

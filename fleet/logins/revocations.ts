@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { type Eviction, type KeyRecord, KEYS, type RevocationRecord, REVOCATIONS, type Stored } from "./records.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
-import { defined } from "../../contracts/defined.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import type { JoinFile } from "../../contracts/joining.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { JoinFile } from "../../contracts/membership/joining.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { KEYS, REFUSALS, tokenDigest, type TokenRecord, tokenRefusal, TOKENS } from "./records.ts";
 

@@ -10,11 +10,11 @@
  *
  * @module
  */
-import type { AgentReleaseSpec, ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
-import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../contracts/device.ts";
-import { NOT_RETRIED_MAX } from "../../contracts/limits.ts";
-import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+import type { AgentReleaseSpec, ReleaseArtifact } from "../../contracts/releases/agent_release.ts";
+import { isTerminalPhase, type UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
+import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../contracts/devices/device.ts";
+import { NOT_RETRIED_MAX } from "../../contracts/core/limits.ts";
+import type { UpgradeReason } from "../../contracts/releases/upgrade_reasons.ts";
 import type { ClosedGate } from "../rollout/gate.ts";
 import { type DesiredRelease, releaseTarget } from "./desired_release.ts";
 

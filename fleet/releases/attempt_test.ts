@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
-import { candidateIdentity, type ReleaseArtifact, releaseIdentity } from "../../contracts/agent_release.ts";
-import { UPGRADE_PHASES } from "../../contracts/agent_upgrade.ts";
-import { NOT_RETRIED_MAX } from "../../contracts/limits.ts";
+import { candidateIdentity, type ReleaseArtifact, releaseIdentity } from "../../contracts/releases/agent_release.ts";
+import { UPGRADE_PHASES } from "../../contracts/releases/agent_upgrade.ts";
+import { NOT_RETRIED_MAX } from "../../contracts/core/limits.ts";
 import { ARTIFACT, digest, release } from "../../testing/samples/operator_samples.ts";
 import {
   type AttemptFacts,

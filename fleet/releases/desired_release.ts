@@ -10,9 +10,9 @@ import {
   matchArtifact,
   type ReleaseArtifact,
   releaseIdentity,
-} from "../../contracts/agent_release.ts";
-import { TIED_RELEASES_MAX } from "../../contracts/limits.ts";
-import { place, type PlacementSubject } from "../../contracts/placement.ts";
+} from "../../contracts/releases/agent_release.ts";
+import { TIED_RELEASES_MAX } from "../../contracts/core/limits.ts";
+import { place, type PlacementSubject } from "../../contracts/resources/placement.ts";
 
 /** The release that a device should run, or why there is none. */
 export type DesiredRelease =

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { TIED_RELEASES_MAX } from "../../contracts/limits.ts";
+import { TIED_RELEASES_MAX } from "../../contracts/core/limits.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { selectRelease } from "./desired_release.ts";
 

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { labelsMatch } from "../../contracts/placement.ts";
+import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { labelsMatch } from "../../contracts/resources/placement.ts";
 import { type Cell, type Column, type Tone, toned } from "../display/blocks.ts";
 import { ageOf, joined, kebab } from "../display/format.ts";
 import { type Labels, phaseTone } from "../kind.ts";

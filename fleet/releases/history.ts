@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { RolloutCount } from "../rollout/history.ts";
 import { Tally } from "../rollout/tally.ts";
 import { type ReleaseTarget, releaseTarget } from "./desired_release.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { deviceWith, release } from "../../testing/samples/operator_samples.ts";
 import { nextRollouts } from "../rollout/history.ts";

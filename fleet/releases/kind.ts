@@ -8,7 +8,7 @@ import {
   type AgentReleaseStatus,
   agentReleaseStatus,
   type ReleaseArtifact,
-} from "../../contracts/agent_release.ts";
+} from "../../contracts/releases/agent_release.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";

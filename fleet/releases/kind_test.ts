@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
+import type { AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
 import { ago, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { nextReleaseStatus } from "../../testing/samples/status_samples.ts";

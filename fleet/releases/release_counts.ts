@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
-import type { Device, DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
-import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
+import type { AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
+import type { Device, DeviceStatus, EarlierFailure } from "../../contracts/membership/device_resource.ts";
+import { UPDATER_VERSIONS_MAX } from "../../contracts/core/limits.ts";
 import { type Outcome, type Standing, Tally } from "../rollout/tally.ts";
 import { sameJson } from "../same_json.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { UPDATER_VERSIONS_MAX } from "../../contracts/core/limits.ts";
 import { deviceWith } from "../../testing/samples/operator_samples.ts";
 import type { DesiredReason } from "./attempt.ts";
 import {

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { type AgentRelease, type AgentReleaseSpec, matchArtifact } from "../../contracts/agent_release.ts";
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { StableVersion } from "../../contracts/stable_versions.ts";
+import { type AgentRelease, type AgentReleaseSpec, matchArtifact } from "../../contracts/releases/agent_release.ts";
+import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { canonicalDigest, sha256Hex } from "../../contracts/core/digest.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { memoized } from "../../lib/memoized.ts";
 import { conditionOf } from "../conditions.ts";
 import { joined } from "../display/format.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { WaveStatus } from "../../contracts/rollout.ts";
+import type { WaveStatus } from "../../contracts/rollouts/rollout.ts";
 import { rolloutFields } from "./advice.ts";
 
 function canariesText(waves: WaveStatus[]) {

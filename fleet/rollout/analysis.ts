@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { instantAt } from "../../contracts/formats.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { instantAt } from "../../contracts/core/formats.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import type { RolloutFacts } from "./change.ts";
 import { type Crashes, nextCrashes, nextOutageAt, sampleOf } from "./crashes.ts";
 import {

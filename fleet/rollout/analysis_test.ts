@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { CRASHES_MAX } from "../../contracts/wave_limits.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import {
   CRASHED,
   DONE,

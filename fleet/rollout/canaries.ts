@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceSpec } from "../../contracts/device_resource.ts";
-import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
-import { type Canary, HOLD_REASONS, type HoldReason, type RolloutRecord } from "../../contracts/rollout.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceSpec } from "../../contracts/membership/device_resource.ts";
+import { ROLLOUT_CANARIES_MAX } from "../../contracts/core/limits.ts";
+import { type Canary, HOLD_REASONS, type HoldReason, type RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { joined, someNames } from "../display/format.ts";
 import { isLate, judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";
 import { isReturn, type RolloutFacts } from "./change.ts";

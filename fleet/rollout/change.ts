@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import type { RolloutStatus } from "../../contracts/rollout.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import type { Silence, Targets } from "./target.ts";
 
 /** The fields of a spec that steer its rollout. */

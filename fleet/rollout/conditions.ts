@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rollout.ts";
+import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import { acceptedCondition, type ConditionInput, conditionOf, offlineTargetsLeft, stalled } from "../conditions.ts";
 import { counted } from "../display/format.ts";
 import type { StagedResource } from "../resource_store.ts";

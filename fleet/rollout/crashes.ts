@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { instantAt } from "../../contracts/formats.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { CRASHES_MAX } from "../../contracts/wave_limits.ts";
+import { instantAt } from "../../contracts/core/formats.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { hash, type Member } from "./sample.ts";
 
 export type Crashes = NonNullable<RolloutRecord["crashes"]>;

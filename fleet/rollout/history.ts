@@ -6,12 +6,12 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { type FailureReason, HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history.ts";
-import { HISTORY_DEAD_MAX } from "../../contracts/limits.ts";
-import type { StoredMetadata } from "../../contracts/resource.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type FailureReason, HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import { HISTORY_DEAD_MAX } from "../../contracts/core/limits.ts";
+import type { StoredMetadata } from "../../contracts/resources/resource.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { type Block, imagesCell, numberColumn, optional, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
 import { imagesOf } from "../display/images.ts";

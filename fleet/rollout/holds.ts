@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { bounded } from "../../contracts/formats.ts";
-import type { HoldReason, RolloutHold } from "../../contracts/rollout.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { HoldReason, RolloutHold } from "../../contracts/rollouts/rollout.ts";
 import { isTrying, type Targets } from "./target.ts";
 
 export interface HoldRule {

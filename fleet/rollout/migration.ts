@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { isRefusal } from "../conditions.ts";
 import type { StagedResource } from "../resource_store.ts";
 import type { Change, RolloutFacts } from "./change.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
-import type { Awaited, RolloutRecord } from "../../contracts/rollout.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
+import type { Awaited, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { sameJson } from "../same_json.ts";
 import { defaultSoakMs } from "./attempt.ts";
 import type { RolloutFacts, StartFacts } from "./change.ts";

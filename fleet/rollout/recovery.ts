@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { RolloutRecord, RolloutStatus } from "../../contracts/rollout.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { RolloutRecord, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import { LOOK_BACK_MS } from "./analysis.ts";
 import { judgedContent, type StartFacts } from "./change.ts";
 import { unguarded, withPhase } from "./migration.ts";

@@ -1,14 +1,14 @@
 import { assert, assertEquals } from "@std/assert";
-import { agentReleaseSpec } from "../../contracts/agent_release.ts";
+import { agentReleaseSpec } from "../../contracts/releases/agent_release.ts";
 import {
   DEVICE_ID_MAX_CHARS,
   IN_FLIGHT_MAX,
   ROLLOUT_CANARIES_MAX,
   ROLLOUT_MAX_BYTES,
   SOAK_MAX_S,
-} from "../../contracts/limits.ts";
-import { identityAnnotations } from "../../contracts/resource_identity.ts";
-import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
+} from "../../contracts/core/limits.ts";
+import { identityAnnotations } from "../../contracts/resources/resource_identity.ts";
+import { type RolloutRecord, rolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
 import {

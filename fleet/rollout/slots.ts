@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { IN_FLIGHT_MAX } from "../../contracts/limits.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { IN_FLIGHT_MAX } from "../../contracts/core/limits.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { someNames } from "../display/format.ts";
 import { isLate } from "./attempt.ts";
 import type { RolloutFacts } from "./change.ts";

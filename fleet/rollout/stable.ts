@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/stable_versions.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/history/stable_versions.ts";
 import { isBlamed, isStable } from "./transitions.ts";
 
 /** A list keeps more than two versions only within this size, because all resources share one bucket. */

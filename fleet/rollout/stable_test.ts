@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/stable_versions.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/history/stable_versions.ts";
 import { ARTIFACT } from "../../testing/samples/operator_samples.ts";
 import { instantAfter, openRecord } from "../../testing/samples/rollout_samples.ts";
 import { nextStableVersions } from "./stable.ts";

@@ -7,11 +7,11 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
-import { bounded } from "../../contracts/formats.ts";
-import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
-import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type Device, DEVICE_ID_LABEL } from "../../contracts/membership/device_resource.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { FailureReason, ProgressPoint } from "../../contracts/history/history.ts";
+import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/core/limits.ts";
 import { addCount, Timeline } from "./timeline.ts";
 
 /** Devices that must fail or fall silent before it is urgent. One or two are usually a problem of those devices. */

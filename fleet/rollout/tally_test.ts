@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { failureReasons, progressCurve } from "../../contracts/history.ts";
-import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/limits.ts";
+import { failureReasons, progressCurve } from "../../contracts/history/history.ts";
+import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/core/limits.ts";
 import { Tally } from "./tally.ts";
 
 function succeededAt(seconds: readonly number[]): Tally {

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
-import type { StoredMetadata } from "../../contracts/resource.ts";
-import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
+import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
+import type { StoredMetadata } from "../../contracts/resources/resource.ts";
+import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/tasks/task_run.ts";
 import { usuallyBackByMs } from "../absences.ts";
 import { extraSilenceMs } from "../liveness.ts";
 

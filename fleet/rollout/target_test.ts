@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { Liveness } from "../../contracts/device_resource.ts";
+import type { Liveness } from "../../contracts/membership/device_resource.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { silenceOf } from "./target.ts";
 

@@ -5,10 +5,10 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { instantAt } from "../../contracts/formats.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
-import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { instantAt } from "../../contracts/core/formats.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { FIRST_WAVE_SIZE } from "../../contracts/rollouts/wave_limits.ts";
 import { chooseCanaries } from "./canaries.ts";
 import { judgedContent, type RolloutFacts } from "./change.ts";
 import { areMany } from "./groups.ts";

@@ -3,14 +3,14 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import {
   type Awaited,
   AWAITED_NAMES_MAX,
   AWAITED_REASONS,
   type AwaitedReason,
   type RolloutRecord,
-} from "../../contracts/rollout.ts";
+} from "../../contracts/rollouts/rollout.ts";
 import { judgeAttempt } from "./attempt.ts";
 import { type RolloutFacts, soakMsOf } from "./change.ts";
 import { gateOf } from "./gate.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Cohort, RolloutRecord } from "../../contracts/rollout.ts";
-import { WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
+import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { isLate, type Result } from "./attempt.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
 import { isHoldInherited } from "./migration.ts";

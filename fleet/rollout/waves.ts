@@ -12,10 +12,10 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { instantAt } from "../../contracts/formats.ts";
-import type { Cohort, RolloutRecord } from "../../contracts/rollout.ts";
-import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { instantAt } from "../../contracts/core/formats.ts";
+import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { BRAKE_FAILURES_MIN } from "./groups.ts";
 import { isIdle, newCohort, type WaveFacts } from "./places.ts";
 import { highestRanked, kindLabels, type Member, sample, traitOf } from "./sample.ts";

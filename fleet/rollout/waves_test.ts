@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { DEVICE_ID_MAX_CHARS, IN_FLIGHT_MAX, ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
-import { type Cohort, type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
+import { DEVICE_ID_MAX_CHARS, IN_FLIGHT_MAX, ROLLOUT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { type Cohort, type RolloutRecord, rolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { factsOf, HOUR_MS, OVERDUE_MS, target } from "../../testing/samples/rollout_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { SCHEDULE_UID_LABEL, type TaskSchedule, taskScheduleStatus } from "../../contracts/task_schedule.ts";
+import { SCHEDULE_UID_LABEL, type TaskSchedule, taskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type CellValue, type Field, section, toned } from "../display/blocks.ts";

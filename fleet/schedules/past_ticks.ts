@@ -5,11 +5,11 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { object } from "../../contracts/codec.ts";
-import { instant } from "../../contracts/formats.ts";
-import { HISTORY_SCHEMA, tickKey, type TickRecord, tickRecord } from "../../contracts/history.ts";
-import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
-import { SKIP_REASONS, type TaskSchedule } from "../../contracts/task_schedule.ts";
+import { object } from "../../contracts/core/codec.ts";
+import { instant } from "../../contracts/core/formats.ts";
+import { HISTORY_SCHEMA, tickKey, type TickRecord, tickRecord } from "../../contracts/history/history.ts";
+import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
+import { SKIP_REASONS, type TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { decodeEntry, type PastTicks, reportedValue } from "../fleet_access.ts";

@@ -6,10 +6,10 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { StoredMetadata } from "../../contracts/resource.ts";
-import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import type { SkipReason, TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { StoredMetadata } from "../../contracts/resources/resource.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
+import type { SkipReason, TaskSchedule, TaskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
 import { age } from "../display/format.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";

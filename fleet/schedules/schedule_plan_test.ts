@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
-import { resourceName } from "../../contracts/formats.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
-import type { TaskSchedule, TaskScheduleSpec } from "../../contracts/task_schedule.ts";
+import { resourceName } from "../../contracts/core/formats.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule, TaskScheduleSpec } from "../../contracts/tasks/task_schedule.ts";
 import { endedStatus, runSpec, taskRun } from "../../testing/samples/task_samples.ts";
 import { scheduleAdvice } from "./kind.ts";
 import { openRunName, planSchedule, runName } from "./schedule_plan.ts";

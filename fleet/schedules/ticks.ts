@@ -1,14 +1,14 @@
 /**
- * Turns a schedule into its ticks. `contracts/cron.ts` has the grammar; `croner` does the
+ * Turns a schedule into its ticks. `contracts/tasks/cron.ts` has the grammar; `croner` does the
  * calendar arithmetic, and sees only plain lists of numbers.
  *
  * @module
  */
 import { Cron } from "croner";
-import { asCron, cronValues, MONTHS } from "../../contracts/cron.ts";
-import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { Recurrence } from "../../contracts/task_schedule.ts";
-import { SHORT_WEEKDAYS } from "../../contracts/weekdays.ts";
+import { asCron, cronValues, MONTHS } from "../../contracts/tasks/cron.ts";
+import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import type { Recurrence } from "../../contracts/tasks/task_schedule.ts";
+import { SHORT_WEEKDAYS } from "../../contracts/core/weekdays.ts";
 
 /** How late a tick may still get its run, in percent of the time from it to the next tick. */
 const TICK_LATE_MAX_PERCENT = 25;

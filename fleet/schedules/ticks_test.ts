@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { recurrence } from "../../contracts/task_schedule.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { recurrence } from "../../contracts/tasks/task_schedule.ts";
 import { freshSeed, seededRandom } from "../../testing/seeded_random.ts";
 import { Ticks } from "./ticks.ts";
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { SecretProblem, ValueChange } from "../../contracts/value_change.ts";
+import type { SecretProblem, ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { shell, type ShellCommand } from "../../lib/shell_command.ts";
 import { counted } from "../display/format.ts";
 

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { SecretRef, SecretStamp, SecretVersion, StoredSecret } from "../../contracts/stored_secret.ts";
-import type { ValueChange } from "../../contracts/value_change.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { SecretRef, SecretStamp, SecretVersion, StoredSecret } from "../../contracts/history/stored_secret.ts";
+import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 
 /** Newest first; none if it was deleted. */
 export type KnownSecret = SecretRef & Pick<StoredSecret, "removal" | "undone"> & {

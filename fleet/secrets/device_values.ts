@@ -7,11 +7,11 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
-import { type DeviceValues, registryOf, VALUES_ENTRY_SCHEMA } from "../../contracts/secrets.ts";
-import type { ValueChange } from "../../contracts/value_change.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { type DeviceValues, registryOf, VALUES_ENTRY_SCHEMA } from "../../contracts/containers/secrets.ts";
+import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { memoized } from "../../lib/memoized.ts";
 import type { KnownSecret, Recipient, SecretCatalog } from "./catalog.ts";
 

@@ -4,18 +4,18 @@
  * @module
  */
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import {
   GOOD_WORKLOADS_PREFIX,
   goodWorkloads,
   stableSecrets,
   VALUES_ROLLOUT_PREFIX,
-} from "../../contracts/deployment_rollout.ts";
-import { rolloutRecord } from "../../contracts/rollout.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { SECRET_SCHEMA } from "../../contracts/secrets.ts";
+} from "../../contracts/deployments/deployment_rollout.ts";
+import { rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { SECRET_SCHEMA } from "../../contracts/containers/secrets.ts";
 import {
   SECRET_VERSIONS_MAX,
   secretKey,
@@ -23,7 +23,7 @@ import {
   type SecretStamp,
   type StoredSecret,
   storedSecret,
-} from "../../contracts/stored_secret.ts";
+} from "../../contracts/history/stored_secret.ts";
 import { BucketRoom } from "../../lib/bus/bucket_room.ts";
 import type { BucketSpace, Bus, KvBucket } from "../../lib/bus/port.ts";
 import { type KnownSecret, secretText, withoutValues } from "./catalog.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
-import { STABLE_VERSIONS_MAX } from "../../contracts/stable_versions.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { STABLE_VERSIONS_MAX } from "../../contracts/history/stable_versions.ts";
 import { LIST_MAX_BYTES } from "../rollout/stable.ts";
 
 /** What an entry has besides its workload, with its key, its headers and its share of the device's generation. */

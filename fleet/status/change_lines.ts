@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { DeviceChange } from "../devices/recent_changes.ts";
 import { age, counted } from "../display/format.ts";
 import { versionOf } from "../history/content.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { conditionOf } from "../conditions.ts";
 import { foundReport, hasCrashed } from "../deployments/reports.ts";
 import { isSilent } from "../devices/health.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { DISK_NEARLY_FULL_PERCENT } from "../../contracts/machine_health.ts";
+import { DISK_NEARLY_FULL_PERCENT } from "../../contracts/devices/machine_health.ts";
 import { CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { DAMAGE_SHOWN_MS } from "../devices/damage.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
 import { usuallyBackByMs } from "../absences.ts";
 import { isHeld, isSilent } from "../devices/health.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Device, DeviceStatus, Liveness } from "../../contracts/device_resource.ts";
+import type { Device, DeviceStatus, Liveness } from "../../contracts/membership/device_resource.ts";
 import { USUAL_HOURS_SLACK_MS, usuallyBackByMs } from "../absences.ts";
 import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "../devices/health.ts";
 import { extraSilenceMs } from "../liveness.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { LIVENESS_OVERDUE_MS } from "../liveness.ts";

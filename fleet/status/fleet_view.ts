@@ -4,13 +4,13 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
-import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "../alarms.ts";
 import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";

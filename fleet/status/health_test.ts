@@ -5,17 +5,17 @@
  */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { Blockers } from "../../agent/reporting/heartbeat.ts";
-import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
-import { isTerminalPhase, UPGRADE_PHASES } from "../../contracts/agent_upgrade.ts";
-import { BLOCKED_CAUSES, DEFER_REASONS } from "../../contracts/device_blockers.ts";
-import { type DeviceStatus, LIVENESS } from "../../contracts/device_resource.ts";
-import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { READINESS_STEPS } from "../../contracts/readiness.ts";
-import type { Condition } from "../../contracts/resource.ts";
-import { HOLD_REASONS } from "../../contracts/rollout.ts";
-import { TASK_RUN_REASONS } from "../../contracts/task_run.ts";
-import { SKIP_REASONS, type TaskScheduleStatus } from "../../contracts/task_schedule.ts";
-import { UPGRADE_REASONS } from "../../contracts/upgrade_reasons.ts";
+import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
+import { isTerminalPhase, UPGRADE_PHASES } from "../../contracts/releases/agent_upgrade.ts";
+import { BLOCKED_CAUSES, DEFER_REASONS } from "../../contracts/devices/device_blockers.ts";
+import { type DeviceStatus, LIVENESS } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { READINESS_STEPS } from "../../contracts/devices/readiness.ts";
+import type { Condition } from "../../contracts/resources/resource.ts";
+import { HOLD_REASONS } from "../../contracts/rollouts/rollout.ts";
+import { TASK_RUN_REASONS } from "../../contracts/tasks/task_run.ts";
+import { SKIP_REASONS, type TaskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
+import { UPGRADE_REASONS } from "../../contracts/releases/upgrade_reasons.ts";
 import {
   ago,
   FLEET_NOW_MS,

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { HISTORY_DEAD_MAX } from "../../contracts/limits.ts";
-import type { RolloutHold } from "../../contracts/rollout.ts";
-import type { ValueChange } from "../../contracts/value_change.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { HISTORY_DEAD_MAX } from "../../contracts/core/limits.ts";
+import type { RolloutHold } from "../../contracts/rollouts/rollout.ts";
+import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { isHeld, isSilent } from "../devices/health.ts";

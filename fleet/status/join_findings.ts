@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ControlPlane, Missing, RefusingToken } from "../alarms.ts";
 import { age, counted, joined, partialList } from "../display/format.ts";

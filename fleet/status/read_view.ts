@@ -3,12 +3,12 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { OPERATOR_HEARTBEAT_MS } from "../../contracts/limits.ts";
-import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
-import { REBOOT_V1 } from "../../contracts/reboot.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { OPERATOR_HEARTBEAT_MS } from "../../contracts/core/limits.ts";
+import { workloadIdentity } from "../../contracts/deployments/deployment_rollout.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
+import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
 import { isUnhealthy } from "../deployments/health.ts";
 import { deploymentOutcome, foundReport } from "../deployments/reports.ts";
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";

@@ -4,13 +4,13 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import type { Liveness } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { Awaited } from "../../contracts/rollout.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import type { Liveness } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { FailureReason, ProgressPoint } from "../../contracts/history/history.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { Awaited } from "../../contracts/rollouts/rollout.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import type { Tone } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";

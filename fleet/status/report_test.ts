@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import type { TaskScheduleStatus } from "../../contracts/task_schedule.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { TaskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
 import {
   ago,
   FLEET_NOW_MS,

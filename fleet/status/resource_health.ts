@@ -5,11 +5,11 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { Condition } from "../../contracts/resource.ts";
-import type { TaskRun, TaskRunPhase, TaskRunReason } from "../../contracts/task_run.ts";
-import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { Condition } from "../../contracts/resources/resource.ts";
+import type { TaskRun, TaskRunPhase, TaskRunReason } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { CONDITION_REASONS, conditionOf } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";

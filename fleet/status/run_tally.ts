@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import { isHeld } from "../devices/health.ts";
 import { extraSilenceMs } from "../liveness.ts";
 import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";

@@ -1,11 +1,11 @@
 /** What findings say about silent devices: their usual hours, and the changes that they installed shortly before. */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../contracts/buckets.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { historyFilter } from "../../contracts/history.ts";
-import type { HoldReason } from "../../contracts/rollout.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { historyFilter } from "../../contracts/history/history.ts";
+import type { HoldReason } from "../../contracts/rollouts/rollout.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import {

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { counted, someNames } from "../display/format.ts";
 import { sameJson } from "../same_json.ts";

@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { withEdits } from "../../contracts/annotation_edits.ts";
-import { defined } from "../../contracts/defined.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { withEdits } from "../../contracts/resources/annotation_edits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import type { WatchProgress } from "../../lib/bus/watch_progress.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";

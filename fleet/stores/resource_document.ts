@@ -7,11 +7,11 @@
  *
  * @module
  */
-import { decodeError, integer, object, oneOf, parseJson } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { instant, labels, resourceName, uuid } from "../../contracts/formats.ts";
-import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
-import { annotations, API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
+import { decodeError, integer, object, oneOf, parseJson } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { instant, labels, resourceName, uuid } from "../../contracts/core/formats.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { annotations, API_VERSION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { KINDS } from "../kinds/registry.ts";
 import type { ResourceOf } from "../resource_store.ts";
 import { type DocumentParts, malformedError } from "./unreadable.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import { type Source, type SourceEvent, VanishedKeys } from "../../lib/informer.ts";
 import type { ResourceOf, ResourceStore, StoreChange, StoreEvent, UnreadableResource } from "../resource_store.ts";

@@ -4,11 +4,16 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { FleetError, type FleetErrorOptions } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { annotations, API_VERSION, type ResourceKind, type StoredMetadata } from "../../contracts/resource.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { FleetError, type FleetErrorOptions } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import {
+  annotations,
+  API_VERSION,
+  type ResourceKind,
+  type StoredMetadata,
+} from "../../contracts/resources/resource.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionsSection, type Description, metadataFields } from "../kind.ts";
 import { KINDS, qualifiedName } from "../kinds/registry.ts";

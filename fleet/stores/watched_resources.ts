@@ -5,7 +5,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { ResourceOf } from "../resource_store.ts";
 import { sameJson } from "../same_json.ts";

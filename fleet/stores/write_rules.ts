@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { type AnnotationEdits, annotationEdits, withEdits } from "../../contracts/annotation_edits.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { labels as labelsFormat } from "../../contracts/formats.ts";
-import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resource.ts";
+import { type AnnotationEdits, annotationEdits, withEdits } from "../../contracts/resources/annotation_edits.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { labels as labelsFormat } from "../../contracts/core/formats.ts";
+import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import type { Labels } from "../kind.ts";
 import { KINDS } from "../kinds/registry.ts";
 import type { ResourceInput, ResourceOf, SpecMembers } from "../resource_store.ts";

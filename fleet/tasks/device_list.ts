@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/system_upgrade.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
+import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/updater/system_upgrade.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { type Column, toned } from "../display/blocks.ts";
 import { ageOf } from "../display/format.ts";
 import { reportedValue, type TaskOnDevices, type TaskPlan, type TaskTargetDocuments } from "../fleet_access.ts";

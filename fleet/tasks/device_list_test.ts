@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { TaskRunStatus } from "../../contracts/task_run.ts";
+import type { TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { planDocuments } from "./plan.ts";
 import { taskRun } from "../../testing/samples/task_samples.ts";
 import { targetsOfRun } from "./device_list.ts";

@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import {
   TASK_PLAN_SCHEMA,
   type TaskHistoryRecord,
   type TaskPlanManifest,
   type TaskRun,
-} from "../../contracts/task_run.ts";
+} from "../../contracts/tasks/task_run.ts";
 import type { Tally } from "../rollout/tally.ts";
 import { isTimeout, runDeadlineMs, type WaveCounts } from "./run_state.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
+import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { planManifest } from "../../testing/samples/task_documents.ts";
 import { taskRun, waveCounts } from "../../testing/samples/task_samples.ts";
 import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord, lateFromMs } from "./history.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type LeftOutReason, TASK_RUN_IMMUTABLE, type TaskRun, taskRunStatus } from "../../contracts/task_run.ts";
+import { type LeftOutReason, TASK_RUN_IMMUTABLE, type TaskRun, taskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";

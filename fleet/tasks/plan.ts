@@ -4,10 +4,10 @@
  * @module
  */
 import { leftOutKey, planChunkKey, runKey } from "../../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/core/limits.ts";
 import {
   TASK_PLAN_SCHEMA,
   type TaskLeftOut,
@@ -17,7 +17,7 @@ import {
   type TaskPlanManifest,
   taskPlanManifest,
   type TaskRun,
-} from "../../contracts/task_run.ts";
+} from "../../contracts/tasks/task_run.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
 import { workloadOf } from "./registry.ts";

@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertLessOrEqual, assertThrows } from "@std/assert";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { FLEET_SIZE_MAX, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
-import { taskLeftOut, taskPlanManifest } from "../../contracts/task_run.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { FLEET_SIZE_MAX, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { taskLeftOut, taskPlanManifest } from "../../contracts/tasks/task_run.ts";
 import { runId } from "../../testing/samples/task_documents.ts";
 import { taskRun } from "../../testing/samples/task_samples.ts";
 import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";

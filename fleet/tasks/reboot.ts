@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt, UNKNOWN_BOOT } from "../../contracts/reboot.ts";
-import { SYSTEM_UPGRADE_SCHEMA, type SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { REBOOT_REQUEST, REBOOT_V1, type RebootAttempt, UNKNOWN_BOOT } from "../../contracts/updater/reboot.ts";
+import { SYSTEM_UPGRADE_SCHEMA, type SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import { activeHolds, holdText } from "../devices/holds.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import type { TaskWorkload } from "./workload.ts";

@@ -1,8 +1,8 @@
-import { decodeBytes, object } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { shortText } from "../../contracts/formats.ts";
-import { SYSTEM_ATTEMPT_MAX_BYTES } from "../../contracts/limits.ts";
-import type { TaskRunSpec } from "../../contracts/task_run.ts";
+import { decodeBytes, object } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { shortText } from "../../contracts/core/formats.ts";
+import { SYSTEM_ATTEMPT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import type { TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import { reboot } from "./reboot.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import type { TaskWorkload } from "./workload.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { TaskRun, TaskRunStatus } from "../../contracts/task_run.ts";
-import { SCHEDULE_UID_LABEL } from "../../contracts/task_schedule.ts";
+import type { TaskRun, TaskRunStatus } from "../../contracts/tasks/task_run.ts";
+import { SCHEDULE_UID_LABEL } from "../../contracts/tasks/task_schedule.ts";
 
 /** Velero, and the tools built on it, put it on everything that they restore. */
 const RESTORE_LABEL = "velero.io/restore-name";

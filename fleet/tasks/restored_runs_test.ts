@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import type { TaskRun, TaskRunStatus } from "../../contracts/task_run.ts";
-import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
+import type { TaskRun, TaskRunStatus } from "../../contracts/tasks/task_run.ts";
+import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { endedStatus, runSpec, taskRun } from "../../testing/samples/task_samples.ts";
 import { openRunName, runName } from "../schedules/schedule_plan.ts";
 import { taskAdvice } from "./kind.ts";

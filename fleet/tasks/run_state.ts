@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { bounded } from "../../contracts/formats.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import {
   isTerminalRun,
   TASK_RUN_REASONS,
@@ -14,7 +14,7 @@ import {
   type TaskRunReason,
   type TaskRunSpec,
   type TaskRunStatus,
-} from "../../contracts/task_run.ts";
+} from "../../contracts/tasks/task_run.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
 
 /** Canaries are released first. */

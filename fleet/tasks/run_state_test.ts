@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { type TaskRunPhase, taskRunStatus } from "../../contracts/task_run.ts";
+import { type TaskRunPhase, taskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { taskRun, waveCounts } from "../../testing/samples/task_samples.ts";
 import { planManifest } from "../../testing/samples/task_documents.ts";
 import {

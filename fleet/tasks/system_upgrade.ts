@@ -4,9 +4,9 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { SYSTEM_INTENT_MAX_AGE_S } from "../../contracts/limits.ts";
-import { isReboot } from "../../contracts/reboot.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { SYSTEM_INTENT_MAX_AGE_S } from "../../contracts/core/limits.ts";
+import { isReboot } from "../../contracts/updater/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
   isPartialUpgrade,
@@ -14,7 +14,7 @@ import {
   type SystemUpgradeAttempt,
   type SystemUpgradeStatus,
   systemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/system_upgrade.ts";
 import type { TaskWorkload } from "./workload.ts";
 
 export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {

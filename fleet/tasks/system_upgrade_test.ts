@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { SYSTEM_UPGRADE_PHASES, type SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import { SYSTEM_UPGRADE_PHASES, type SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import { runId, systemFailed, systemSucceeded } from "../../testing/samples/task_documents.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import { readResult } from "./workload.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { place } from "../../contracts/placement.ts";
-import type { LeftOutReason, TaskRunSpec } from "../../contracts/task_run.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { place } from "../../contracts/resources/placement.ts";
+import type { LeftOutReason, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import { whyLeftAlone } from "../devices/holds.ts";
 import type { LeftOutDevice } from "../fleet_access.ts";
 import { isCanary } from "../rollout/target.ts";

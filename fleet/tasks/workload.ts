@@ -5,11 +5,11 @@
  * @module
  */
 import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
-import type { LeftOutReason, TaskPlanManifest, TaskRunSpec } from "../../contracts/task_run.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/core/limits.ts";
+import type { LeftOutReason, TaskPlanManifest, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 
 // Every workload keys its intents and statuses the way the first one does: `<device>.<run>`.

@@ -14,11 +14,11 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceEntry, StagedEntry } from "../../contracts/deployment_rollout.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { EXPIRED_START_BY } from "../../contracts/fleet_deployment.ts";
-import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceEntry, StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { EXPIRED_START_BY } from "../../contracts/deployments/fleet_deployment.ts";
+import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import { assignEntry, type Assignment } from "../deployments/assignment.ts";
 import { isSuspectUnstable, suspectOf } from "../deployments/blame.ts";
 import { entryContent } from "../deployments/entries.ts";

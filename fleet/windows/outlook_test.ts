@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { openingAt } from "../../lib/window_times.ts";
 import { forecast, nextDownloads } from "./outlook.ts";
 import type { Wait } from "./waiting.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
-import { valuesDigest } from "../../contracts/secrets.ts";
+import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import type { StagedDeployment, WorkloadView } from "../deployments/rollout.ts";
 import { valuesFor } from "../deployments/values.ts";
 import { changesBetween, memberOf, type ValueSource } from "../secrets/device_values.ts";

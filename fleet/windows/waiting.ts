@@ -7,9 +7,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { EXPIRED_START_BY, type FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { valuesDigest } from "../../contracts/secrets.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { EXPIRED_START_BY, type FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import { isBrokenByChange, suspectOf } from "../deployments/blame.ts";
 import { recover } from "../deployments/recovery.ts";
 import { isBroken, type Report, reportedVersion } from "../deployments/reports.ts";

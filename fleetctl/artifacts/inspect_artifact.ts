@@ -4,23 +4,23 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
-import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/core/formats.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import {
   agentLayer,
   archesOfIndex,
   OCI_ARCH_ANNOTATION,
   OCI_VERSION_ANNOTATION,
   type OciManifest,
-} from "../../contracts/oci_artifact.ts";
+} from "../../contracts/releases/oci_artifact.ts";
 import {
   type OciReference,
   ociReferenceText,
   ociTargetName,
   parseOciReference,
-} from "../../contracts/oci_reference.ts";
+} from "../../contracts/releases/oci_reference.ts";
 import { byteSize } from "../../fleet/display/format.ts";
 import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { type Fetcher, httpsFetcher, ociFetcher } from "../../lib/fetch/fetcher.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { defined } from "../../contracts/defined.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { type OciReference, ociReferenceText } from "../../contracts/oci_reference.ts";
+import type { ReleaseArtifact } from "../../contracts/releases/agent_release.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { type OciReference, ociReferenceText } from "../../contracts/releases/oci_reference.ts";
 import { note, type Report, withProgress } from "../render/terminal.ts";
 import type { FleetctlWorld } from "../runner.ts";
 import { inspectArtifact, type Inspection } from "./inspect_artifact.ts";

@@ -6,10 +6,10 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
-import { OCI_MANIFEST_MAX_BYTES } from "../../contracts/limits.ts";
-import { type OciReference, ociReferenceText, ociTargetName } from "../../contracts/oci_reference.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
+import { OCI_MANIFEST_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { type OciReference, ociReferenceText, ociTargetName } from "../../contracts/releases/oci_reference.ts";
 import { byteSize } from "../../fleet/display/format.ts";
 import { BusyError, fetchError, statusError } from "../../lib/http/fetch_error.ts";
 import {

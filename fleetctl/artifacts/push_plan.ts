@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
-import { ARTIFACT_MAX_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
+import type { ReleaseArtifact } from "../../contracts/releases/agent_release.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/core/formats.ts";
+import { ARTIFACT_MAX_BYTES, DELTA_MIN_BYTES } from "../../contracts/core/limits.ts";
 import {
   AGENT_ARTIFACT_TYPE,
   AGENT_LAYER_TYPE,
@@ -19,8 +19,8 @@ import {
   OCI_MANIFEST_TYPE,
   type OciDescriptor,
   ociDocument,
-} from "../../contracts/oci_artifact.ts";
-import { type OciReference, ociReferenceText } from "../../contracts/oci_reference.ts";
+} from "../../contracts/releases/oci_artifact.ts";
+import { type OciReference, ociReferenceText } from "../../contracts/releases/oci_reference.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../lib/fetch/block_index.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
-import { agentLayer, manifestFor, ociDocument } from "../../contracts/oci_artifact.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { agentLayer, manifestFor, ociDocument } from "../../contracts/releases/oci_artifact.ts";
 import type { ArtifactKind } from "./inspect_artifact.ts";
 import { type PushDocument, type PushFile, pushPlan } from "./push_plan.ts";
 

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { readToEnd } from "../../lib/byte_io.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { writtenSecret, writtenText } from "../../lib/config/written_text.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { registryAccess } from "./registry_access.ts";
 
 Deno.test("registryAccess() reads a password saved on Windows, and names a file that is not text", async () => {

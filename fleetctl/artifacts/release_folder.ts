@@ -4,10 +4,17 @@
  * @module
  */
 import { join } from "node:path";
-import { list, object, text } from "../../contracts/codec.ts";
-import { sha256Hex as digestOf } from "../../contracts/digest.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { architecture, ARCHITECTURES, binaryForm, sha256Hex, shortText, version } from "../../contracts/formats.ts";
+import { list, object, text } from "../../contracts/core/codec.ts";
+import { sha256Hex as digestOf } from "../../contracts/core/digest.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import {
+  architecture,
+  ARCHITECTURES,
+  binaryForm,
+  sha256Hex,
+  shortText,
+  version,
+} from "../../contracts/core/formats.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { inputError } from "../../lib/program.ts";
 import { type PushFile, type PushPlan, pushPlan, readPushFile } from "./push_plan.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
+import type { ReleaseArtifact } from "../../contracts/releases/agent_release.ts";
 import type { Column, Field } from "../../fleet/display/blocks.ts";
 import { byteSize } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";

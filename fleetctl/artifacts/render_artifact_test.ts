@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { OCI_INDEX_TYPE } from "../../contracts/oci_artifact.ts";
+import { OCI_INDEX_TYPE } from "../../contracts/releases/oci_artifact.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { assertFits } from "../../testing/assert/fits.ts";
 import { plainPaint } from "../render/terminal.ts";

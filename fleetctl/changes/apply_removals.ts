@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { EMPTY_GROUP_DELAY_V1 } from "../../contracts/operator_info.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { EMPTY_GROUP_DELAY_V1 } from "../../contracts/resources/operator_info.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { counted } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";

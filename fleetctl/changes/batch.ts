@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { note, withProgress } from "../render/terminal.ts";

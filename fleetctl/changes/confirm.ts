@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
-import type { TaskRunSpec } from "../../contracts/task_run.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
+import type { TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import { counted, partialList } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { rebootWarning, windowWarning } from "../../fleet/old_operator.ts";

@@ -1,8 +1,8 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";

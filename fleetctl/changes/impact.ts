@@ -4,11 +4,11 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { Unfitness } from "../../contracts/device_fitness.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
-import type { RolloutStatus } from "../../contracts/rollout.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Unfitness } from "../../contracts/deployments/device_fitness.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
+import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
 import { isPlacedOn } from "../../fleet/placement.ts";

@@ -1,8 +1,8 @@
 import { assertEquals, assertStringIncludes, assertThrows } from "@std/assert";
-import { type AgentRelease, releaseIdentity } from "../../contracts/agent_release.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import { type AgentRelease, releaseIdentity } from "../../contracts/releases/agent_release.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT, deployment, release } from "../../testing/samples/operator_samples.ts";
 import type { InputOf, ManifestInput, ReleaseInput } from "../manifest/decode_manifest.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { joined, someNames } from "../../fleet/display/format.ts";
 
 /** Compares only the specs, so it also works for a login that may not read devices. */

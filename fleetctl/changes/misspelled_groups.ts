@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import type { PlacementRule } from "../../contracts/placement.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { PlacementRule } from "../../contracts/resources/placement.ts";
 import { nearestName } from "../../lib/manifest/nearest_name.ts";
 import { suggestion } from "../arguments.ts";
 

@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { sameContainers } from "../../contracts/container_content.ts";
-import { defined } from "../../contracts/defined.ts";
-import { missingLabel, type Unfitness, whyUnfit } from "../../contracts/device_fitness.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import { DESIRED_ENTRY_SCHEMA, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { sameContainers } from "../../contracts/containers/container_content.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { missingLabel, type Unfitness, whyUnfit } from "../../contracts/deployments/device_fitness.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { DESIRED_ENTRY_SCHEMA, type FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { whyLeftAlone } from "../../fleet/devices/holds.ts";
 import { isPlacedOn, placementSubject } from "../../fleet/placement.ts";
 import {

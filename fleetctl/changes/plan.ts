@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { storableEdits, withEdits } from "../../contracts/annotation_edits.ts";
-import { accepts } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { RESOURCE_KINDS, type ResourceKind, type StoredMetadata } from "../../contracts/resource.ts";
+import { storableEdits, withEdits } from "../../contracts/resources/annotation_edits.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { RESOURCE_KINDS, type ResourceKind, type StoredMetadata } from "../../contracts/resources/resource.ts";
 import { type FieldChange, fieldChanges } from "../../fleet/display/field_changes.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";

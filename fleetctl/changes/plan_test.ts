@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import type { InputOf, ReleaseInput } from "../manifest/decode_manifest.ts";
 import { fieldChangeText } from "../../fleet/display/field_changes.ts";

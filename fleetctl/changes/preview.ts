@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { AgentRelease, ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
+import type { AgentRelease, ReleaseArtifact } from "../../contracts/releases/agent_release.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { API_VERSION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { type FieldChange, fieldChangeText } from "../../fleet/display/field_changes.ts";
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";

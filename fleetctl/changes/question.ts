@@ -5,7 +5,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { inputError } from "../../lib/program.ts";
 import { indentedLines } from "../render/description.ts";
 import { say, sayAside, type Terminal } from "../render/terminal.ts";

@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { isUnreadable } from "../../fleet/stores/unreadable.ts";

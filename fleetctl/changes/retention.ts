@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isPlacedOn, isSamePlacement, placementSubject } from "../../fleet/placement.ts";
 import { decideRemoval, recordedPlacement, type RemovalVerdict, retains } from "../../fleet/removal.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { releaseTarget } from "../../fleet/releases/desired_release.ts";
 import { releaseChange } from "../../fleet/releases/rollout.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";

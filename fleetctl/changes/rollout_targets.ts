@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
-import type { StableVersion } from "../../contracts/stable_versions.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { foundReport } from "../../fleet/deployments/reports.ts";
 import {
   deploymentChange,

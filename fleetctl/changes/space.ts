@@ -4,12 +4,12 @@
  * @module
  */
 import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
-import { place } from "../../contracts/placement.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
+import { place } from "../../contracts/resources/placement.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { DEPLOYMENT_BUCKETS, deploymentNeeds, fleetSizeFor, isLarger, jsonBytes } from "../../fleet/space/budgets.ts";
 import { byteSize, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";

@@ -1,8 +1,8 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
-import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../contracts/history/stable_versions.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";

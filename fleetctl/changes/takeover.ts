@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { sameContainers } from "../../contracts/container_content.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { sameContainers } from "../../contracts/containers/container_content.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/fleet_access.ts";

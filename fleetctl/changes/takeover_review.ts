@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import { staleAtMs } from "../../fleet/liveness.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess, Listing } from "../../fleet/fleet_access.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { ago, MemoryFleet, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";

@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { ORPHAN_SETTLE_MS } from "../../contracts/limits.ts";
-import { labelsMatch } from "../../contracts/placement.ts";
-import type { TaskRunSpec } from "../../contracts/task_run.ts";
-import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { ORPHAN_SETTLE_MS } from "../../contracts/core/limits.ts";
+import { labelsMatch } from "../../contracts/resources/placement.ts";
+import type { TaskRunSpec } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { type CellValue, type Field, toned } from "../../fleet/display/blocks.ts";
 import { age, counted, joined, partialList } from "../../fleet/display/format.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { isPlacedOn } from "../../fleet/placement.ts";

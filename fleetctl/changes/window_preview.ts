@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { WindowStatus } from "../../contracts/change_window.ts";
-import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import type { WindowStatus } from "../../contracts/deployments/change_window.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { deploymentChange } from "../../fleet/deployments/rollout.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { openingLines, windowAdvice } from "../../fleet/display/window_text.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import {
   CONFLICT_RETRIES_MAX,
   type ResourceOf,

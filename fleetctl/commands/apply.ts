@@ -4,9 +4,9 @@
  * @module
  */
 import type { Command } from "commander";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { API_VERSION, RESOURCE_KINDS } from "../../contracts/resource.ts";
-import type { TaskRunSpec } from "../../contracts/task_run.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { API_VERSION, RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
+import type { TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import { counted, joined, withDetail } from "../../fleet/display/format.ts";
 import { waitingText } from "../../fleet/display/waiting_text.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";

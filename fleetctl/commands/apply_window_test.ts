@@ -1,7 +1,7 @@
 import { assertEquals, assertMatch, assertNotMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";

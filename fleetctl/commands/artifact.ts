@@ -4,8 +4,8 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { type Architecture, ARCHITECTURES, version } from "../../contracts/formats.ts";
-import { type OciReference, ociReferenceText, parseOciReference } from "../../contracts/oci_reference.ts";
+import { type Architecture, ARCHITECTURES, version } from "../../contracts/core/formats.ts";
+import { type OciReference, ociReferenceText, parseOciReference } from "../../contracts/releases/oci_reference.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { inspectAsDevice, pushAgents, type RegistryOptions } from "../artifacts/publish.ts";
 import { pinnedUrl, plannedArtifacts, pushPlan, readPushFile } from "../artifacts/push_plan.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { Argument, type Command, type Option } from "commander";
-import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
-import type { Schema } from "../../contracts/schema.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
+import type { Schema } from "../../contracts/core/schema.ts";
 import { CONDITION_REASONS } from "../../fleet/conditions.ts";
 import { labelPairs } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import { CONTAINER_COLUMNS, containersOf, type DeviceContainer } from "../../fleet/devices/containers.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import type { TableOptions } from "../arguments.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch, assertNotMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { memoryWorld, parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";

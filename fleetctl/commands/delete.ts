@@ -4,9 +4,9 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { type Device, DEVICE_ID_LABEL } from "../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../fleet/resource_store.ts";
 import { shell } from "../../lib/shell_command.ts";

@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import type { Command } from "commander";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { onAbort } from "../../lib/async.ts";
 import { StopRequest } from "../../lib/program.ts";
 import { EXIT, type ExitCode } from "../errors.ts";

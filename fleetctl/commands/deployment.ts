@@ -4,9 +4,9 @@
  * @module
  */
 import type { Command } from "commander";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import {
   DEPLOYMENT_PHASE_NAMES,
   deploymentDeviceColumns,

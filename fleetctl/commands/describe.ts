@@ -4,10 +4,10 @@
  * @module
  */
 import type { Command } from "commander";
-import { accepts } from "../../contracts/codec.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { describeUnreadable, getOrSalvage, isUnreadable } from "../../fleet/stores/unreadable.ts";

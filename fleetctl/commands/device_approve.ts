@@ -4,8 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
-import { defined } from "../../contracts/defined.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { hostColumn, machineColumns } from "../../fleet/devices/inventory.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";

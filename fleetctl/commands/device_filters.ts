@@ -4,9 +4,9 @@
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
-import type { Device } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { version } from "../../contracts/formats.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { version } from "../../contracts/core/formats.ts";
 import { tooOldForInventory } from "../../fleet/devices/inventory.ts";
 import { isUnpatchedSince } from "../../fleet/devices/patching.ts";
 import { deviceSearch, imageUsers } from "../../fleet/devices/search.ts";

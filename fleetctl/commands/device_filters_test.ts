@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { TILL_INVENTORY } from "../../testing/samples/inventory.ts";

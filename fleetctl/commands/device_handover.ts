@@ -7,7 +7,7 @@
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
+import { type Device, DEVICE_ID_LABEL } from "../../contracts/membership/device_resource.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { overdueLiveness, staleAtMs } from "../../fleet/liveness.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 import type { Command } from "commander";
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import { reasonText } from "../../contracts/device.ts";
-import { type Device, type DeviceSpec } from "../../contracts/device_resource.ts";
-import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
+import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { reasonText } from "../../contracts/devices/device.ts";
+import { type Device, type DeviceSpec } from "../../contracts/membership/device_resource.ts";
+import { isTerminalSystemPhase } from "../../contracts/updater/system_upgrade.ts";
 import { activeHolds, holdText } from "../../fleet/devices/holds.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";

@@ -6,13 +6,13 @@
  */
 import { type Command, InvalidArgumentError } from "commander";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { accepts } from "../../contracts/codec.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { deviceId } from "../../contracts/formats.ts";
-import type { ContainerPath } from "../../contracts/logs.ts";
-import { containerName } from "../../contracts/podman_workload.ts";
-import type { RestartTarget } from "../../contracts/restart.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { deviceId } from "../../contracts/core/formats.ts";
+import type { ContainerPath } from "../../contracts/containers/logs.ts";
+import { containerName } from "../../contracts/containers/podman_workload.ts";
+import type { RestartTarget } from "../../contracts/history/restart.ts";
 import { hostNameHint, withHostName } from "../../fleet/devices/search.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";

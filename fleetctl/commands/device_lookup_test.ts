@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { selectedTargetOf, type Selection, selectorOption, type Target } from "../arguments.ts";
 import type { ExitCode } from "../errors.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";

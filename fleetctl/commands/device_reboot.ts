@@ -4,9 +4,9 @@
  * @module
  */
 import type { Command } from "commander";
-import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
-import { allowedGroups } from "../../contracts/placement.ts";
-import type { TaskRunSpec } from "../../contracts/task_run.ts";
+import { type Device, DEVICE_ID_LABEL } from "../../contracts/membership/device_resource.ts";
+import { allowedGroups } from "../../contracts/resources/placement.ts";
+import type { TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { REBOOT_DEADLINE_S, rebootObstacle } from "../../fleet/tasks/reboot.ts";

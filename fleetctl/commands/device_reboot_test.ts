@@ -1,7 +1,7 @@
 import { assertEquals, assertMatch, assertNotMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
-import { defined } from "../../contracts/defined.ts";
-import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type Device, DEVICE_ID_LABEL } from "../../contracts/membership/device_resource.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import { joined } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";

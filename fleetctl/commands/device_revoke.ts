@@ -4,10 +4,10 @@
  * @module
  */
 import type { Command } from "commander";
-import { defined } from "../../contracts/defined.ts";
-import { reasonText } from "../../contracts/device.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { reasonText } from "../../contracts/devices/device.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import type { Column } from "../../fleet/display/blocks.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
-import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
-import type { Schema } from "../../contracts/schema.ts";
+import { API_VERSION, type ResourceKind } from "../../contracts/resources/resource.ts";
+import type { Schema } from "../../contracts/core/schema.ts";
 import { constraintsOf, resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { kindOf, suggestion, withoutApiGroup } from "../arguments.ts";

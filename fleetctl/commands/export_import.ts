@@ -4,11 +4,11 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { defined } from "../../contracts/defined.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { API_VERSION, IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resource.ts";
-import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
-import { isTerminalRun } from "../../contracts/task_run.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { API_VERSION, IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resources/resource.ts";
+import { identityAnnotations, resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import { isTerminalRun } from "../../contracts/tasks/task_run.ts";
 import { storeName } from "../../fleet/access/open_store.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { activateStore } from "../../fleet/access/open_store.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";

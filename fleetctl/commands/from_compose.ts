@@ -4,7 +4,7 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";
 import { checkedName, collect, collectGroups } from "../arguments.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { randomBytes } from "node:crypto";
 import { dirname } from "node:path";
-import { FILE_MAX_CHARS, GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
+import { FILE_MAX_CHARS, GZIP_FILE_MAX_BYTES } from "../../contracts/containers/container_settings.ts";
 import { bytesOf, unpackFiles } from "../../lib/packed_files.ts";
 import { fleetctl } from "../../testing/fleetctl/run_command.ts";
 import { inTempDir } from "../../testing/temp_files.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
 import { KINDS, kindsText, qualifiedName } from "../../fleet/kinds/registry.ts";

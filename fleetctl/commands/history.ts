@@ -4,9 +4,9 @@
  * @module
  */
 import type { Command } from "commander";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { History } from "../../fleet/fleet_access.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind } from "../../fleet/resource_store.ts";

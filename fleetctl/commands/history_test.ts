@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { historyFilter, rolloutHistoryKey } from "../../contracts/history.ts";
+import { historyFilter, rolloutHistoryKey } from "../../contracts/history/history.ts";
 import { recordOf } from "../../fleet/rollout/history.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import type { Command } from "commander";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { labels as labelsFormat } from "../../contracts/formats.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { labels as labelsFormat } from "../../contracts/core/formats.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { labelPairs, type Labels } from "../../fleet/kind.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";

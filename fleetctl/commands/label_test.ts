@@ -1,5 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { LABELS_MAX } from "../../contracts/limits.ts";
+import { LABELS_MAX } from "../../contracts/core/limits.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";

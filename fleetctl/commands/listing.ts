@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { labelsMatch } from "../../contracts/placement.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { labelsMatch } from "../../contracts/resources/placement.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { livenessColumns, loadLiveness } from "../../fleet/devices/kind.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import type { Column } from "../../fleet/display/blocks.ts";

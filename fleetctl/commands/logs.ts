@@ -4,9 +4,9 @@
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { defined } from "../../contracts/defined.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { HOST_LOG_TIMEOUT_MS } from "../../contracts/host_logs.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { HOST_LOG_TIMEOUT_MS } from "../../contracts/updater/host_logs.ts";
 import {
   type ContainerPath,
   HOST_LOGS,
@@ -17,9 +17,9 @@ import {
   type LogLine,
   type LogRequest,
   LOGS_SCHEMA,
-} from "../../contracts/logs.ts";
-import type { RestartTarget } from "../../contracts/restart.ts";
-import { writtenTime } from "../../contracts/spec_fields.ts";
+} from "../../contracts/containers/logs.ts";
+import type { RestartTarget } from "../../contracts/history/restart.ts";
+import { writtenTime } from "../../contracts/resources/spec_fields.ts";
 import { age } from "../../fleet/display/format.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { printableLogLine } from "../../lib/printable.ts";

@@ -6,8 +6,8 @@
  */
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, runKey } from "../../contracts/buckets.ts";
-import { tickKey } from "../../contracts/history.ts";
-import { restartKey } from "../../contracts/restart.ts";
+import { tickKey } from "../../contracts/history/history.ts";
+import { restartKey } from "../../contracts/history/restart.ts";
 import { assertFits } from "../../testing/assert/fits.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";

@@ -6,10 +6,10 @@
 import type { Command } from "commander";
 import { join } from "node:path";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { NATS_CONNECT_TIMEOUT_MS } from "../../contracts/limits.ts";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { NATS_CONNECT_TIMEOUT_MS } from "../../contracts/core/limits.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
+import { isWebSocketUrl } from "../../contracts/devices/server_url.ts";
 import { readActiveStore } from "../../fleet/access/open_store.ts";
 import { recordRestore } from "../../fleet/schedules/past_ticks.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";

@@ -6,11 +6,11 @@
 import { X509Certificate } from "node:crypto";
 import { type Command, Option } from "commander";
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
-import { BLOCKED_CAUSES } from "../../contracts/device_blockers.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { MOVE_AUTHORITIES_MAX, type ServerMove, serverMove } from "../../contracts/server_move.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import { BLOCKED_CAUSES } from "../../contracts/devices/device_blockers.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { MOVE_AUTHORITIES_MAX, type ServerMove, serverMove } from "../../contracts/devices/server_move.ts";
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
 import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { API_VERSION } from "../../contracts/resource.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { procBindWarning } from "../../fleet/proc_bind.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";

@@ -5,11 +5,11 @@
  */
 import { relative } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
-import type { AgentRelease, ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { SOAK_MAX_S } from "../../contracts/limits.ts";
-import { ociTag } from "../../contracts/oci_artifact.ts";
-import { type OciReference, ociReferenceText, parseOciReference } from "../../contracts/oci_reference.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import type { AgentRelease, ReleaseArtifact } from "../../contracts/releases/agent_release.ts";
+import { SOAK_MAX_S } from "../../contracts/core/limits.ts";
+import { ociTag } from "../../contracts/releases/oci_artifact.ts";
+import { type OciReference, ociReferenceText, parseOciReference } from "../../contracts/releases/oci_reference.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { counted } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
-import { type Device, type DeviceStatus, LIVENESS } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import { type Device, type DeviceStatus, LIVENESS } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../fleet/releases/device_list.ts";

@@ -5,11 +5,11 @@
  */
 import type { Command } from "commander";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { type ChangeAuthor, HISTORY_SCHEMA } from "../../contracts/history.ts";
-import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { type ChangeAuthor, HISTORY_SCHEMA } from "../../contracts/history/history.ts";
+import { CONTAINER_STOP_MAX_S } from "../../contracts/core/limits.ts";
 import {
   RESTART_ANSWER_MAX_BYTES,
   RESTART_BEGINS_WITHIN_MS,
@@ -18,7 +18,7 @@ import {
   restartKey,
   type RestartRecord,
   type RestartTarget,
-} from "../../contracts/restart.ts";
+} from "../../contracts/history/restart.ts";
 import { restartSubject } from "../../contracts/subjects.ts";
 import { restartTargetText } from "../../fleet/history/restarts.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
-import type { RetainedDevices } from "../../contracts/removal.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { RetainedDevices } from "../../contracts/deployments/removal.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { progressOf, STAGED, targetCounts } from "../../fleet/kinds/staged.ts";

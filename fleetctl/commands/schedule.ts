@@ -4,9 +4,9 @@
  * @module
  */
 import type { Command } from "commander";
-import { API_VERSION } from "../../contracts/resource.ts";
-import { isTerminalRun } from "../../contracts/task_run.ts";
-import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
+import { isTerminalRun } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { age } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { placementWarnings } from "../../fleet/kind.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { defined } from "../../contracts/defined.ts";
-import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { deviceId, groupName } from "../../contracts/formats.ts";
-import { registryHost, registryOf, registryUser, secretName } from "../../contracts/secrets.ts";
-import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/stored_secret.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { deviceId, groupName } from "../../contracts/core/formats.ts";
+import { registryHost, registryOf, registryUser, secretName } from "../../contracts/containers/secrets.ts";
+import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/history/stored_secret.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import { type Column, numberColumn, optional } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";

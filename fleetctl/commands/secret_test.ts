@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { SECRET_VALUE_MAX_BYTES } from "../../contracts/secrets.ts";
+import { SECRET_VALUE_MAX_BYTES } from "../../contracts/containers/secrets.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../errors.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { checkedName } from "../arguments.ts";

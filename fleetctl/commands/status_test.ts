@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { FINDING_CODES } from "../../fleet/status/finding.ts";
 import { MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";

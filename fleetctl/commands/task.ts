@@ -4,11 +4,11 @@
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { defined } from "../../contracts/defined.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { reason } from "../../contracts/formats.ts";
-import { TASK_DEADLINE_MAX_S, TASK_DEADLINE_MIN_S } from "../../contracts/limits.ts";
-import { type TaskHistoryRecord, type TaskRunSpec, taskRunSpec } from "../../contracts/task_run.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { reason } from "../../contracts/core/formats.ts";
+import { TASK_DEADLINE_MAX_S, TASK_DEADLINE_MIN_S } from "../../contracts/core/limits.ts";
+import { type TaskHistoryRecord, type TaskRunSpec, taskRunSpec } from "../../contracts/tasks/task_run.ts";
 import { type Column, numberColumn, optional, toned } from "../../fleet/display/blocks.ts";
 import { ageOf, counted } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/fleet_access.ts";

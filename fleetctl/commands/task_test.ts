@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS, planChunkKey, runKey, systemUpgradeKey } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import type { TaskRunSpec, TaskRunStatus } from "../../contracts/task_run.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import type { TaskRunSpec, TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { leftOutDocuments, planDocuments } from "../../fleet/tasks/plan.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";

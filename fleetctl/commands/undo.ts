@@ -4,9 +4,9 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { FleetError } from "../../contracts/errors.ts";
-import type { AppliedPlacement } from "../../contracts/removal.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { AppliedPlacement } from "../../contracts/deployments/removal.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { fieldChanges } from "../../fleet/display/field_changes.ts";
 import { counted, joined } from "../../fleet/display/format.ts";

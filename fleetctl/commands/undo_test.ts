@@ -1,9 +1,9 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
+import type { AgentReleaseSpec } from "../../contracts/releases/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployment_rollout.ts";
-import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../contracts/history.ts";
-import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
+import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployments/deployment_rollout.ts";
+import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../contracts/history/stable_versions.ts";
 import { contentOf, versionOf } from "../../fleet/history/content.ts";
 import { offersUndo } from "../../fleet/history/way_back.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";

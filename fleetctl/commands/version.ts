@@ -4,8 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
-import { BUILD_FORM, BUILD_VERSION } from "../../contracts/build_info.ts";
-import type { OperatorInfo } from "../../contracts/operator_info.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../../contracts/core/build_info.ts";
+import type { OperatorInfo } from "../../contracts/resources/operator_info.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { JSONPATH, jsonPrinter, yamlText } from "../render/output.ts";

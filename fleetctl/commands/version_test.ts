@@ -1,7 +1,7 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../errors.ts";

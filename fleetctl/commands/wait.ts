@@ -4,10 +4,10 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { FleetError } from "../../contracts/errors.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { isTerminalRun } from "../../contracts/task_run.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import { isTerminalRun } from "../../contracts/tasks/task_run.ts";
 import { CONDITION_REASONS, conditionOf, CONDITIONS_OF_KIND } from "../../fleet/conditions.ts";
 import { targetsOfDeployment } from "../../fleet/deployments/device_list.ts";
 import { applicationField, deploymentState } from "../../fleet/deployments/kind.ts";

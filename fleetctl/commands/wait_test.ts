@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../contracts/buckets.ts";
-import type { Condition } from "../../contracts/resource.ts";
+import type { Condition } from "../../contracts/resources/resource.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { addGoodRollout, heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";

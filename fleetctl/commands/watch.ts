@@ -4,8 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
 import { watchResources } from "../../fleet/stores/store_source.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 
 /** For a Compose file, or one of variables. */
 export const FILE_MAX_BYTES = 1_024 * 1_024;

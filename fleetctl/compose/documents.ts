@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { readInput } from "../manifest/read_input.ts";
 import { readYamlDocuments, type YamlDocument } from "../manifest/yaml_documents.ts";
 import { FILE_MAX_BYTES, unreadable } from "./budget.ts";

@@ -5,9 +5,9 @@
  */
 import { Buffer, isUtf8 } from "node:buffer";
 import { join, posix, relative } from "node:path";
-import { FILE_MAX_CHARS, FILES_MAX, GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { FILE_MAX_CHARS, FILES_MAX, GZIP_FILE_MAX_BYTES } from "../../contracts/containers/container_settings.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { type ContainerFile, gzipText } from "../../lib/packed_files.ts";
 import { inputError } from "../../lib/program.ts";
 import { readInput } from "../manifest/read_input.ts";

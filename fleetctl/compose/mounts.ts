@@ -7,9 +7,9 @@
  * @module
  */
 import { posix, relative, resolve } from "node:path";
-import { defined } from "../../contracts/defined.ts";
-import type { Volume, WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { exposedPath, exposureText } from "../../contracts/workload_rules.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Volume, WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import { exposedPath, exposureText } from "../../contracts/containers/workload_rules.ts";
 import { bytesOf, type ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { holdsPassword } from "./environment.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { PORTS_MAX } from "../../contracts/limits.ts";
+import { PORTS_MAX } from "../../contracts/core/limits.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Field } from "./field.ts";
 import { truth } from "./units.ts";

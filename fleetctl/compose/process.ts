@@ -4,14 +4,14 @@
  * @module
  */
 import { posix } from "node:path";
-import { ADDABLE_CAPABILITIES, STOP_SIGNALS } from "../../contracts/container_settings.ts";
+import { ADDABLE_CAPABILITIES, STOP_SIGNALS } from "../../contracts/containers/container_settings.ts";
 import {
   CONTAINER_STOP_MAX_S,
   HEALTH_INTERVAL_MAX_S,
   HEALTH_RETRIES_MAX,
   HEALTH_START_MAX_S,
   HEALTH_TIMEOUT_MAX_S,
-} from "../../contracts/limits.ts";
+} from "../../contracts/core/limits.ts";
 import type { Field } from "./field.ts";
 import { decimal, mebibytes, seconds, shellWords, truth } from "./units.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { dirname, resolve } from "node:path";
-import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/limits.ts";
+import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import { Budget, unreadable } from "./budget.ts";
 import { type ComposeDocument, readDocuments } from "./documents.ts";
 import { readVariables } from "./env_files.ts";

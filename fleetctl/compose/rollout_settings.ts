@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { SOAK_MAX_S } from "../../contracts/limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { SOAK_MAX_S } from "../../contracts/core/limits.ts";
 import { nearestName } from "../../lib/manifest/nearest_name.ts";
 import { inputError } from "../../lib/program.ts";
 import type { Field } from "./field.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { type DeviceInfo, deviceInfo } from "../../contracts/devices/device.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { answerPrefix, ANSWERS_PROBE_SUBJECT, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import { heardIn } from "../../fleet/access/read_buckets.ts";
 import { CLOCK_STEP_KEY } from "../../fleet/clock_step.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { LOG_LINES_MAX, type LogAnswer, type LogLine, type LogRequest } from "../../contracts/logs.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { LOG_LINES_MAX, type LogAnswer, type LogLine, type LogRequest } from "../../contracts/containers/logs.ts";
 
 /** How much is collected at most, in characters. The lines arrive newest first, so all of them wait in memory. */
 const COLLECTED_MAX_CHARS = 256 * 1_024 * 1_024;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import type { OnMalformed } from "../../fleet/resource_store.ts";

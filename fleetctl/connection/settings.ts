@@ -5,16 +5,16 @@
  * @module
  */
 import { dirname, resolve } from "node:path";
-import { type Decoded, list, object, optional, text } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { type Decoded, list, object, optional, text } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import {
   ARTIFACT_URL_MAX_CHARS,
   NATS_CONNECT_TIMEOUT_MS,
   PATH_MAX_CHARS,
   SHORT_TEXT_MAX_CHARS,
-} from "../../contracts/limits.ts";
-import { described } from "../../contracts/schema.ts";
+} from "../../contracts/core/limits.ts";
+import { described } from "../../contracts/core/schema.ts";
 import { type ClusterAccess, defaultKubeconfigs, readKubeconfig } from "../../fleet/stores/kubernetes/kubeconfig.ts";
 import { type BusAuth, NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { readConfig } from "../../lib/config/read_config.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { configFileOf, type ConnectionConfig, type ConnectionFlags, connectionSettings } from "./settings.ts";
 
 function settings(

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import type { AnnotationEdits } from "../../contracts/annotation_edits.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { AgentReleaseSpec } from "../../contracts/releases/agent_release.ts";
+import type { AnnotationEdits } from "../../contracts/resources/annotation_edits.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { Labels } from "../../fleet/kind.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { checkManifest, type Manifest, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";

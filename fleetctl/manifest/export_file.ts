@@ -3,17 +3,17 @@
  *
  * @module
  */
-import { accepts, decodeError, list, object, oneOf, optional } from "../../contracts/codec.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
-import { detail, labels, resourceName } from "../../contracts/formats.ts";
+import { accepts, decodeError, list, object, oneOf, optional } from "../../contracts/core/codec.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
+import { detail, labels, resourceName } from "../../contracts/core/formats.ts";
 import {
   type Annotations,
   annotations,
   API_VERSION,
   RESOURCE_KINDS,
   type ResourceKind,
-} from "../../contracts/resource.ts";
-import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
+} from "../../contracts/resources/resource.ts";
+import { identityAnnotations, resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";

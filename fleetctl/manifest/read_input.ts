@@ -4,7 +4,7 @@
  * @module
  */
 import { join } from "node:path";
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { inputError } from "../../lib/program.ts";
 
 /**

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { checkManifest, listItems, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
 import { replaceAt } from "../../lib/manifest/member_at.ts";
 import { validateManifestAt } from "../../lib/manifest/validate_manifest.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { Buffer } from "node:buffer";
-import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { MANIFEST_MAX_BYTES } from "./read_input.ts";
 import { FLEETCTL_PROBLEMS_MAX, MANIFEST_DOCUMENTS_MAX, readManifest, repeatedInputs } from "./read_manifest.ts";
 

@@ -19,9 +19,9 @@ import {
   visit,
   YAMLMap,
 } from "yaml";
-import { decodeError } from "../../contracts/codec.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { decodeError } from "../../contracts/core/codec.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { JSON_DEPTH_MAX } from "../../contracts/core/limits.ts";
 import { AliasExpander } from "../../fleet/stores/kubernetes/yaml_aliases.ts";
 import { CODE_FENCE_PROBLEM, INVISIBLE, invisibleName, textEncoding } from "../../lib/config/written_text.ts";
 

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { readYamlDocuments } from "./yaml_documents.ts";
 
 const BOUNDS = { maxBytes: 1_000, maxDocuments: 3 };

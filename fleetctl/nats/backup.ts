@@ -8,10 +8,10 @@ import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { join } from "node:path";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import { type Decoded, list, map, object, oneOf, optional } from "../../contracts/codec.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
-import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
+import { type Decoded, list, map, object, oneOf, optional } from "../../contracts/core/codec.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { instant, sha256Hex, shortText } from "../../contracts/core/formats.ts";
+import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
 import {

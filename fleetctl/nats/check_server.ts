@@ -4,7 +4,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import type { EncryptionKey } from "../../lib/bus/callout_keys.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";

@@ -5,9 +5,9 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
-import { accepts } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
 import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/callout_settings.ts";
 import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/callout_keys.ts";
 import { viewerUser } from "../../lib/bus/read_only.ts";

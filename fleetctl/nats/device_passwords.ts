@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { note } from "../render/terminal.ts";
 import { passwordOf, readPlan, savedSecrets, writeServerConfigs } from "./control_files.ts";

@@ -6,8 +6,8 @@
  */
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import type { Decoder } from "../../contracts/codec.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
 import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
 import { syncDirectory } from "../../lib/durable/fsync.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";

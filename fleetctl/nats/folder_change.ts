@@ -5,7 +5,7 @@
  * @module
  */
 import { dirname, join } from "node:path";
-import { decodeError } from "../../contracts/codec.ts";
+import { decodeError } from "../../contracts/core/codec.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { existsSync, statSync } from "node:fs";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { authorityDigest, type ServerTrust } from "../../contracts/server_move.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { authorityDigest, type ServerTrust } from "../../contracts/devices/server_move.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import { certificatesIn, trustedAuthorities } from "../../lib/http/trusted_authorities.ts";
 import { shell } from "../../lib/shell_command.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/defined.ts";
-import { type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type DeviceInfo, deviceInfo } from "../../contracts/devices/device.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
 import type { Bus } from "../../lib/bus/port.ts";

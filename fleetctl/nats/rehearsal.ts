@@ -5,7 +5,7 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { API_PREFIX, RESTORE_HOLD_STREAM } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { BACKUP_CHUNK_BYTES, BACKUP_STALL_MS, type StreamFacts, writeArchive } from "../../lib/bus/stream_archive.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS, bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
-import { LOGIN_TIMEOUT_MS, NATS_CONTROL_LINE_BYTES } from "../../contracts/limits.ts";
+import { LOGIN_TIMEOUT_MS, NATS_CONTROL_LINE_BYTES } from "../../contracts/core/limits.ts";
 import {
   ACCOUNTS,
   EVICTOR_PERMISSIONS,

@@ -4,7 +4,7 @@
  * @module
  */
 import { Document, Scalar, visit } from "yaml";
-import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
+import { API_VERSION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { printableJson, withControlsEscaped } from "../../lib/printable.ts";
 import { parseTemplate } from "./jsonpath.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import type { Tone } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";

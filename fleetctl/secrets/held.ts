@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { SecretRef } from "../../contracts/stored_secret.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import type { DesiredDeployment, FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { SecretRef } from "../../contracts/history/stored_secret.ts";
 import { foundReport, hasWorkload } from "../../fleet/deployments/reports.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { isPlacedOn } from "../../fleet/placement.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS, desiredEntryKey } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { ago, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { containerOf, entryDocument } from "../../testing/samples/workload_samples.ts";

@@ -4,10 +4,10 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { SECRET_VERSION_CHARS } from "../../contracts/secrets.ts";
-import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/stored_secret.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { SECRET_VERSION_CHARS } from "../../contracts/containers/secrets.ts";
+import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/history/stored_secret.ts";
 import { type KnownSecret, secretText } from "../../fleet/secrets/catalog.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { note } from "../render/terminal.ts";

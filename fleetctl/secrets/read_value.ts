@@ -4,8 +4,8 @@
  * @module
  */
 import { Buffer, isUtf8 } from "node:buffer";
-import { registryPassword, SECRET_VALUE_MAX_BYTES } from "../../contracts/secrets.ts";
-import type { SecretValue } from "../../contracts/stored_secret.ts";
+import { registryPassword, SECRET_VALUE_MAX_BYTES } from "../../contracts/containers/secrets.ts";
+import type { SecretValue } from "../../contracts/history/stored_secret.ts";
 import { inputError } from "../../lib/program.ts";
 import { note } from "../render/terminal.ts";
 import type { FleetctlWorld } from "../runner.ts";

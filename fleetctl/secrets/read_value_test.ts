@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { SECRET_VALUE_MAX_BYTES } from "../../contracts/secrets.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { SECRET_VALUE_MAX_BYTES } from "../../contracts/containers/secrets.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { readValue, type ValueOptions } from "./read_value.ts";
 

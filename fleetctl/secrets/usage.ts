@@ -4,11 +4,11 @@
  *
  * @module
  */
-import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { SecretRef } from "../../contracts/stored_secret.ts";
+import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { SecretRef } from "../../contracts/history/stored_secret.ts";
 import { entryState, foundReport } from "../../fleet/deployments/reports.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
 import { type DeploymentOnDevice, type FleetAccess } from "../../fleet/fleet_access.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
-import { askerId, type JoinAnswer, readAnswer } from "../../contracts/joining.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { askerId, type JoinAnswer, readAnswer } from "../../contracts/membership/joining.ts";
 import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import { BusConnectError } from "./bus_error.ts";
 import { connectBus } from "./connect.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import type { Authenticator, NatsConnection } from "@nats-io/nats-core";
-import { errorText } from "../../contracts/errors.ts";
-import { NATS_SERVER_VERSION_MIN } from "../../contracts/limits.ts";
-import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { NATS_SERVER_VERSION_MIN } from "../../contracts/core/limits.ts";
+import { isWebSocketUrl } from "../../contracts/devices/server_url.ts";
 import { onAbort, untilAborted } from "../async.ts";
 import { BusConnectError, type ConnectStep, SERVER_FULL_REGEXP, ServerFullError } from "./bus_error.ts";
 import { Connection } from "./connection.ts";

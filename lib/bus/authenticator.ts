@@ -4,7 +4,7 @@
  * @module
  */
 import type { Auth, Authenticator } from "@nats-io/nats-core";
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { SECRET_FILE_MAX_BYTES } from "../config/read_config.ts";
 import { writtenSecret } from "../config/written_text.ts";
 import { BusConnectError } from "./bus_error.ts";

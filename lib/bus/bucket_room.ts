@@ -7,7 +7,7 @@
  * @module
  */
 import type { BucketName } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { BucketFullError } from "./bus_error.ts";
 import type { BucketSpace, KvBucket } from "./port.ts";
 

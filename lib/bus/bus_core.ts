@@ -6,8 +6,8 @@
  */
 import type { Msg, NatsConnection, ServerInfo } from "@nats-io/nats-core";
 import { type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { isWebSocketUrl } from "../../contracts/devices/server_url.ts";
 import { API_PREFIX, DEVICE_API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { withDeadline } from "../deadline.ts";
 import { type ApiError, apiError, busError } from "./bus_error.ts";

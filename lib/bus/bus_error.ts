@@ -4,7 +4,7 @@
  * @module
  */
 import type { BucketName } from "../../contracts/buckets.ts";
-import { FleetError, type RetryClass } from "../../contracts/errors.ts";
+import { FleetError, type RetryClass } from "../../contracts/core/errors.ts";
 
 /** Explained in `port.ts`. */
 type BusErrorCode =

@@ -1,11 +1,11 @@
 /**
- * A device's own key, a user nkey, and the signed logins of `contracts/joining.ts`.
+ * A device's own key, a user nkey, and the signed logins of `contracts/membership/joining.ts`.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
 import { type KeyObject, sign, verify } from "node:crypto";
-import { type Credential, credentialText, signedText } from "../../contracts/joining.ts";
+import { type Credential, credentialText, signedText } from "../../contracts/membership/joining.ts";
 import { nkeys } from "./nats_core.ts";
 import { privateKeyOf, publicKeyOf, publicNkeyOf } from "./nkey.ts";
 

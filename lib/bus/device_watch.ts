@@ -6,7 +6,7 @@
  */
 import type { Msg } from "@nats-io/nats-core";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { keySubject, noticeSubject } from "../../contracts/subjects.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
 import { backoffMs, systemClock } from "../deadline.ts";

@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { onAbort, untilAborted } from "../async.ts";
 import { environment, type Proxy, proxyFor } from "../http/proxy.ts";
 import { trustedAuthorities } from "../http/trusted_authorities.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { systemClock } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { HEARTBEAT_INTERVAL_MS, HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
+import { HEARTBEAT_INTERVAL_MS, HEARTBEAT_JITTER_MS } from "../../contracts/core/limits.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { Keepalive } from "./keepalive.ts";
 import { NATS_MAX_PINGS_OUT, NATS_PING_INTERVAL_MS } from "./nats_settings.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { BUCKET_KEY_MAX_CHARS } from "../../contracts/limits.ts";
+import { BUCKET_KEY_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { busError } from "./bus_error.ts";
 
 const KEY_REGEXP = /^[A-Za-z0-9_=/-]+(?:\.[A-Za-z0-9_=/-]+)*$/;

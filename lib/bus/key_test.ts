@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { checkFilter, checkKey, matchesFilter } from "./key.ts";
 
 function isRefused(check: (text: string) => void, text: string): boolean {

@@ -6,7 +6,7 @@
  */
 import type { MsgHdrs } from "@nats-io/nats-core";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { keySubject } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
 import { API_ERROR, apiError, busError, CONFLICT_CODES, storeError } from "./bus_error.ts";

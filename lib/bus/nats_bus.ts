@@ -4,7 +4,7 @@
  * @module
  */
 import { type BucketName, BUCKETS, deviceKey, generationKey, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { keySubject, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";

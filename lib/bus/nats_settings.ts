@@ -14,13 +14,13 @@ import {
   object,
   optional,
   refined,
-} from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { absolutePath, shortText } from "../../contracts/formats.ts";
-import type { Credential } from "../../contracts/joining.ts";
-import { NATS_CONNECT_TIMEOUT_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
-import { described } from "../../contracts/schema.ts";
-import { serverUrl } from "../../contracts/server_url.ts";
+} from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { absolutePath, shortText } from "../../contracts/core/formats.ts";
+import type { Credential } from "../../contracts/membership/joining.ts";
+import { NATS_CONNECT_TIMEOUT_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
+import { described } from "../../contracts/core/schema.ts";
+import { serverUrl } from "../../contracts/devices/server_url.ts";
 import {
   consumerNamePrefix,
   deliveryPrefix,

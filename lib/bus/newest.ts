@@ -6,7 +6,7 @@
  */
 import { Buffer } from "node:buffer";
 import type { BucketName } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer, searchSubject } from "./bus_core.ts";
 import { API_ERROR, apiError, busError, NO_LEADER_CODES } from "./bus_error.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { pause, WakeUp } from "../async.ts";
 import type { Clock } from "../deadline.ts";
 import type { BusEntry } from "./port.ts";

@@ -12,7 +12,7 @@
  */
 import type { Msg, Subscription } from "@nats-io/nats-core";
 import type { BucketName } from "../../contracts/buckets.ts";
-import { type FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { API_PREFIX, READ_ONLY_USER, streamName } from "../../contracts/subjects.ts";
 
 const READ_REGEXP =

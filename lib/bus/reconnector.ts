@@ -6,7 +6,7 @@
  * @module
  */
 import type { Authenticator } from "@nats-io/nats-core";
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { onAbort, pause } from "../async.ts";
 import { systemClock } from "../deadline.ts";
 import { attemptConnection, causeOfEnd, causeOfFailure, isLoginRefusal } from "./attempt.ts";

@@ -7,8 +7,8 @@
 import { once } from "node:events";
 import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls, type DetailedPeerCertificate } from "node:tls";
-import { errorText } from "../../contracts/errors.ts";
-import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { isWebSocketUrl } from "../../contracts/devices/server_url.ts";
 import { environment, proxyFor } from "../http/proxy.ts";
 import { busError } from "./bus_error.ts";
 import { hostOf, NATS_DEFAULT_PORT, NATS_INFO_MAX_BYTES } from "./dial.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { isWebSocketUrl } from "../../contracts/server_url.ts";
+import { isWebSocketUrl } from "../../contracts/devices/server_url.ts";
 import type { LastRoute, Route } from "./nats_settings.ts";
 
 export interface PoolServer {

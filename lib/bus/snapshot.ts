@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
 import type { BusEntry } from "./port.ts";

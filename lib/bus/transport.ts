@@ -9,7 +9,7 @@
  */
 import { Buffer } from "node:buffer";
 import { nextTick } from "node:process";
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { writeAll } from "../byte_io.ts";
 import { systemClock } from "../deadline.ts";
 import { closeQuietly, type Dialed } from "./dial.ts";

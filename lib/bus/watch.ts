@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { Backoff, onAbort } from "../async.ts";
 import { systemClock } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";

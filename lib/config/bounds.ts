@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type Decoder, integer, object, optional } from "../../contracts/codec.ts";
-import { described } from "../../contracts/schema.ts";
+import { type Decoder, integer, object, optional } from "../../contracts/core/codec.ts";
+import { described } from "../../contracts/core/schema.ts";
 
 /** The bounds in effect for a table of limits. */
 export type Bounds<Limits> = { readonly [Name in keyof Limits]: number };

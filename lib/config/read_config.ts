@@ -4,9 +4,9 @@
  *
  * @module
  */
-import type { Decoder } from "../../contracts/codec.ts";
-import { knownProblems, unknownProblems } from "../../contracts/decode_problems.ts";
-import { errorText, type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { knownProblems, unknownProblems } from "../../contracts/core/decode_problems.ts";
+import { errorText, type FailureClass, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { readToEnd } from "../byte_io.ts";
 import { fileSystemError } from "../durable/file_system.ts";
 import {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { decodeError } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { decodeError } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { errnoError, fileSystemError, tooLargeError } from "../durable/file_system.ts";
 import { guardedFileFault } from "./read_config.ts";
 

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
-import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { JSON_DEPTH_MAX } from "../../contracts/core/limits.ts";
 
 /** Maximum number of configuration problems listed; the rest are only counted. */
 export const CONFIG_PROBLEMS_MAX = 32;

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { parseJson } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { parseJson } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { JSON_DEPTH_MAX } from "../../contracts/core/limits.ts";
 import { freshSeed, seededRandom } from "../../testing/seeded_random.ts";
 import { CONFIG_MAX_BYTES } from "./read_config.ts";
 import { CONFIG_PROBLEMS_MAX, parseWrittenJson, writtenSecret, writtenText } from "./written_text.ts";

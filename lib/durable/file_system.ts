@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { FleetError, type RetryClass } from "../../contracts/errors.ts";
+import { FleetError, type RetryClass } from "../../contracts/core/errors.ts";
 import { errnoOf } from "../runtime.ts";
 
 /** Chunk of a streaming digest, in bytes: the fastest size measured that keeps the event loop free. */

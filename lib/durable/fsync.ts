@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import type { FileSystem, WritableFile } from "./file_system.ts";
 import { splitPath } from "./path.ts";
 

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import type { WritableFile } from "./file_system.ts";
 import { SyncBehindFile, syncFile } from "./fsync.ts";
 

@@ -18,12 +18,12 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { type Decoder, integer, object, parseJson } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { sha256Hex as sha256Format } from "../../contracts/formats.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { type Decoder, integer, object, parseJson } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { sha256Hex as sha256Format } from "../../contracts/core/formats.ts";
 
 /** The checks that a journal must pass, in order. */
 export const JOURNAL_CHECKS = ["size", "truncated", "json", "schema", "frame", "checksum", "form", "body"] as const;

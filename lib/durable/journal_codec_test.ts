@@ -1,10 +1,10 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { type Decoder, integer, list, object, text } from "../../contracts/codec.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { JOURNAL_MAX_BYTES } from "../../contracts/journal.ts";
-import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { type Decoder, integer, list, object, text } from "../../contracts/core/codec.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { JOURNAL_MAX_BYTES } from "../../contracts/updater/journal.ts";
+import { JSON_DEPTH_MAX } from "../../contracts/core/limits.ts";
 import { decodeJournal, encodeJournal, type JournalCheck, JournalCorruptError } from "./journal_codec.ts";
 
 const SCHEMA = 3;

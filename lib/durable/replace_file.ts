@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import type { FileSystem, WritableFile } from "./file_system.ts";
 import { SyncBehindFile, syncDirectory, syncFile } from "./fsync.ts";
 import { joinPath, splitPath } from "./path.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertMatch, assertNotEquals, assertRejects } from "@std/assert";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { joinPath, splitPath } from "./path.ts";
 import {

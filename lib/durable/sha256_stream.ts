@@ -4,7 +4,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import type { FileSystem } from "./file_system.ts";
 
 /**

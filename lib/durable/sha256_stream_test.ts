@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { Sha256Stream } from "./sha256_stream.ts";
 
 Deno.test("the digest of a stream does not depend on its chunking", () => {

@@ -6,8 +6,8 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { FleetError } from "../../contracts/errors.ts";
-import { ARTIFACT_MAX_BYTES, DELTA_BLOCK_BYTES } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { ARTIFACT_MAX_BYTES, DELTA_BLOCK_BYTES } from "../../contracts/core/limits.ts";
 
 /** Appended to a binary's path or URL path. */
 export const BLOCK_INDEX_SUFFIX = ".blocks";

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { DELTA_BLOCK_BYTES } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { DELTA_BLOCK_BYTES } from "../../contracts/core/limits.ts";
 import { BLOCK_INDEX_MAX_BYTES, decodeBlockIndex, encodeBlockIndex, indexBlocks } from "./block_index.ts";
 
 const sha256 = "ab".repeat(32);

@@ -4,11 +4,11 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { Architecture } from "../../contracts/formats.ts";
-import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
-import { agentLayer, manifestFor, type OciDescriptor } from "../../contracts/oci_artifact.ts";
-import { ociTargetName, parseOciReference } from "../../contracts/oci_reference.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { Architecture } from "../../contracts/core/formats.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { agentLayer, manifestFor, type OciDescriptor } from "../../contracts/releases/oci_artifact.ts";
+import { ociTargetName, parseOciReference } from "../../contracts/releases/oci_reference.ts";
 import { withDeadline } from "../deadline.ts";
 import { fetchError, type FetchSubject, isRetryable, shownUrl } from "../http/fetch_error.ts";
 import { type FetchOptions, type FetchRun, openFetchRun, withRetries } from "../http/fetch_run.ts";

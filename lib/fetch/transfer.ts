@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { onAbort } from "../async.ts";
 import { IdleLimit } from "../deadline.ts";
 import { DIGEST_CHUNK_BYTES } from "../durable/file_system.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertRejects, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { openFetchRun } from "../http/fetch_run.ts";
 import { type BodyPlan, type BodyRequest, planBody, transfer } from "./transfer.ts";
 

@@ -20,7 +20,7 @@
  *
  * @module
  */
-import { type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type FailureClass, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { backoffMs, type BackoffOptions } from "../deadline.ts";
 
 /** What an error is about: "Cannot <action> <shownUrl>". */

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
-import { HTTPS_CONNECT_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { HTTPS_CONNECT_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS } from "../../contracts/core/limits.ts";
 import { onAbort } from "../async.ts";
 import { loweredBound } from "../config/bounds.ts";
 import { backoffMs, type Clock, IdleLimit, systemClock } from "../deadline.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { canonicalIp } from "../../contracts/workload_rules.ts";
+import { canonicalIp } from "../../contracts/containers/workload_rules.ts";
 import { onAbort } from "../async.ts";
 
 export type Environment = (name: string) => string | undefined;

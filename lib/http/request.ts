@@ -4,7 +4,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { type FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { onAbort } from "../async.ts";
 import { withDeadline } from "../deadline.ts";
 import { tryConnection } from "./proxy.ts";

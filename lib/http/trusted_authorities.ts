@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 
 /** Maximum size of a CA bundle, in bytes: four times a distribution's full bundle. */
 export const CA_BUNDLE_MAX_BYTES = 1_024 * 1_024;

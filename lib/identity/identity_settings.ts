@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { type Decoded, decodeError, list, object, oneOf, optional, refined } from "../../contracts/codec.ts";
-import { absolutePath } from "../../contracts/formats.ts";
-import { described } from "../../contracts/schema.ts";
+import { type Decoded, decodeError, list, object, oneOf, optional, refined } from "../../contracts/core/codec.ts";
+import { absolutePath } from "../../contracts/core/formats.ts";
+import { described } from "../../contracts/core/schema.ts";
 import { identityWord, issuerUrl } from "./issuer.ts";
 
 /** Maximum number of scopes that an agent requests: each makes its token longer. */

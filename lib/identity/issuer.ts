@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type Decoder, object, parseJson, text } from "../../contracts/codec.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { type Decoder, object, parseJson, text } from "../../contracts/core/codec.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { withDeadline } from "../deadline.ts";
 import { retryAfterMs } from "../http/fetch_error.ts";
 import { createClient } from "../http/proxy.ts";

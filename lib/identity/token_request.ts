@@ -6,10 +6,10 @@
  */
 import { Buffer } from "node:buffer";
 import { createPrivateKey, type KeyObject, sign } from "node:crypto";
-import { decodeBytes, decodeError, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
-import { detail, shortText } from "../../contracts/formats.ts";
-import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
+import { decodeBytes, decodeError, integer, object, oneOf, optional, text } from "../../contracts/core/codec.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
+import { detail, shortText } from "../../contracts/core/formats.ts";
+import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { readSecretFile, SECRET_FILE_MAX_BYTES } from "../config/read_config.ts";
 import { parseWrittenJson } from "../config/written_text.ts";
 import { type IdentitySettings, tokenScopes } from "./identity_settings.ts";

@@ -4,17 +4,17 @@
  *
  * @module
  */
-import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import { manifestAnnotations } from "../../contracts/annotation_edits.ts";
-import { accepts, type Decoder, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
-import { knownProblems, unknownMembers } from "../../contracts/decode_problems.ts";
-import type { DeviceSpec } from "../../contracts/device_resource.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { labels, namespaceName, shortText, uuid } from "../../contracts/formats.ts";
-import type { TaskRunSpec, TaskScheduleSpec } from "../../contracts/library_tasks.ts";
-import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/limits.ts";
-import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import type { AgentReleaseSpec } from "../../contracts/releases/agent_release.ts";
+import { manifestAnnotations } from "../../contracts/resources/annotation_edits.ts";
+import { accepts, type Decoder, integer, object, oneOf, optional, text } from "../../contracts/core/codec.ts";
+import { knownProblems, unknownMembers } from "../../contracts/core/decode_problems.ts";
+import type { DeviceSpec } from "../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import { labels, namespaceName, shortText, uuid } from "../../contracts/core/formats.ts";
+import type { TaskRunSpec, TaskScheduleSpec } from "../../contracts/tasks/library_tasks.ts";
+import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/core/limits.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { KIND_RULES } from "./kind_rules.ts";
 import { nearestName } from "./nearest_name.ts";
 

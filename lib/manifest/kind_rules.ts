@@ -3,18 +3,18 @@
  *
  * @module
  */
-import { type AgentReleaseSpec, agentReleaseSpec, artifactProblems } from "../../contracts/agent_release.ts";
-import type { Decoder } from "../../contracts/codec.ts";
-import { cronValues } from "../../contracts/cron.ts";
-import { defined } from "../../contracts/defined.ts";
-import { DEVICE_ID_LABEL, type DeviceSpec, deviceSpec } from "../../contracts/device_resource.ts";
-import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type FleetDeploymentSpec, fleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { deviceId, resourceName } from "../../contracts/formats.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
-import { type TaskRunSpec, taskRunSpec } from "../../contracts/task_run.ts";
-import { type Recurrence, type TaskScheduleSpec, taskScheduleSpec } from "../../contracts/task_schedule.ts";
-import { workloadProblems } from "../../contracts/workload_rules.ts";
+import { type AgentReleaseSpec, agentReleaseSpec, artifactProblems } from "../../contracts/releases/agent_release.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { cronValues } from "../../contracts/tasks/cron.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { DEVICE_ID_LABEL, type DeviceSpec, deviceSpec } from "../../contracts/membership/device_resource.ts";
+import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { type FleetDeploymentSpec, fleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import { deviceId, resourceName } from "../../contracts/core/formats.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
+import { type TaskRunSpec, taskRunSpec } from "../../contracts/tasks/task_run.ts";
+import { type Recurrence, type TaskScheduleSpec, taskScheduleSpec } from "../../contracts/tasks/task_schedule.ts";
+import { workloadProblems } from "../../contracts/containers/workload_rules.ts";
 import { packedFileProblems } from "../packed_files.ts";
 import { timeZoneProblems } from "../window_times.ts";
 

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { hiddenCause } from "../config/written_text.ts";
 import { checkManifest, type ManifestProblem, type ManifestResult } from "./check_manifest.ts";
 import { memberAt, replaceAt } from "./member_at.ts";

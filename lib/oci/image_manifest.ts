@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { decodeError, type Decoder, list, object, text } from "../../contracts/codec.ts";
-import { OCI_INDEX_MANIFESTS_MAX, OCI_LAYERS_MAX } from "../../contracts/limits.ts";
+import { decodeError, type Decoder, list, object, text } from "../../contracts/core/codec.ts";
+import { OCI_INDEX_MANIFESTS_MAX, OCI_LAYERS_MAX } from "../../contracts/core/limits.ts";
 import {
   OCI_INDEX_TYPE,
   OCI_MANIFEST_TYPE,
@@ -12,8 +12,8 @@ import {
   ociDescriptor,
   type OciIndexEntry,
   ociIndexEntry,
-} from "../../contracts/oci_artifact.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+} from "../../contracts/releases/oci_artifact.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { fetchError, type FetchSubject } from "../http/fetch_error.ts";
 import type { RegistrySession } from "./registry_session.ts";
 

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
 import { parseWrittenJson, type WrittenJson } from "../config/written_text.ts";
 
 /** Maximum length of a `WWW-Authenticate` header, in characters. */

@@ -6,10 +6,10 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { Architecture } from "../../contracts/formats.ts";
-import { OCI_MANIFEST_MAX_BYTES } from "../../contracts/limits.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { Architecture } from "../../contracts/core/formats.ts";
+import { OCI_MANIFEST_MAX_BYTES } from "../../contracts/core/limits.ts";
 import {
   manifestFor,
   OCI_INDEX_TYPE,
@@ -18,8 +18,8 @@ import {
   type OciDocument,
   ociDocument,
   type OciManifest,
-} from "../../contracts/oci_artifact.ts";
-import type { OciReference } from "../../contracts/oci_reference.ts";
+} from "../../contracts/releases/oci_artifact.ts";
+import type { OciReference } from "../../contracts/releases/oci_reference.ts";
 import { BusyError, fetchError, isRetryable, statusError } from "../http/fetch_error.ts";
 import type { FetchRun } from "../http/fetch_run.ts";
 import { encodingOf, openResponse, requestWhole, type ServerRequest, type WholeResponse } from "../http/request.ts";

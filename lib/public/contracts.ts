@@ -18,7 +18,7 @@ export {
   type ReleaseIdentityInput,
   type ReleaseSpecShape,
   releaseSpecShape,
-} from "../../contracts/agent_release.ts";
+} from "../../contracts/releases/agent_release.ts";
 export {
   AGENT_UPGRADE_SCHEMA,
   type AgentUpgradeAttempt,
@@ -43,7 +43,7 @@ export {
   TERMINAL_UPGRADE_PHASES,
   UPGRADE_PHASES,
   type UpgradePhase,
-} from "../../contracts/agent_upgrade.ts";
+} from "../../contracts/releases/agent_upgrade.ts";
 export {
   BUCKET_SPECS,
   bucketMaxBytes,
@@ -67,7 +67,7 @@ export {
   systemUpgradeFilter,
   systemUpgradeKey,
 } from "../../contracts/buckets.ts";
-export { canonicalJson } from "../../contracts/canonical_json.ts";
+export { canonicalJson } from "../../contracts/core/canonical_json.ts";
 export {
   accepts,
   boundedJson,
@@ -98,14 +98,14 @@ export {
   type Structure,
   structureOf,
   text,
-} from "../../contracts/codec.ts";
+} from "../../contracts/core/codec.ts";
 export {
   decodeProblems,
   knownProblems,
   type UnknownMember,
   unknownMembers,
   unknownProblems,
-} from "../../contracts/decode_problems.ts";
+} from "../../contracts/core/decode_problems.ts";
 export {
   CONTAINER_STATES,
   type ContainerState,
@@ -130,7 +130,7 @@ export {
   type FleetDeploymentStatus,
   fleetDeploymentStatus,
   GENERATION_TOKEN,
-} from "../../contracts/fleet_deployment.ts";
+} from "../../contracts/deployments/fleet_deployment.ts";
 export {
   CAPABILITY_HTTPS,
   CAPABILITY_OCI,
@@ -152,7 +152,7 @@ export {
   reasonText,
   type WorkloadSupport,
   workloadSupport,
-} from "../../contracts/device.ts";
+} from "../../contracts/devices/device.ts";
 export {
   answerPrefix,
   ANSWERS_PROBE_SUBJECT,
@@ -188,8 +188,8 @@ export {
   earlierFailure,
   LIVENESS,
   type Liveness,
-} from "../../contracts/device_resource.ts";
-export { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
+} from "../../contracts/membership/device_resource.ts";
+export { canonicalDigest, sha256Hex } from "../../contracts/core/digest.ts";
 export {
   errorText,
   FAILURE_CLASSES,
@@ -198,7 +198,7 @@ export {
   type FleetErrorOptions,
   isFleetError,
   type RetryClass,
-} from "../../contracts/errors.ts";
+} from "../../contracts/core/errors.ts";
 export {
   absolutePath,
   type Architecture,
@@ -221,7 +221,7 @@ export {
   shortText,
   uuid,
   version,
-} from "../../contracts/formats.ts";
+} from "../../contracts/core/formats.ts";
 export {
   type ChangeAuthor,
   changeAuthor,
@@ -247,7 +247,7 @@ export {
   tickKey,
   type TickRecord,
   tickRecord,
-} from "../../contracts/history.ts";
+} from "../../contracts/history/history.ts";
 export {
   ACCESS_TOKEN_MAX_CHARS,
   ARTIFACT_MAX_BYTES,
@@ -402,8 +402,8 @@ export {
   VOLUME_PATH_MAX_CHARS,
   VOLUMES_MAX,
   WORKLOAD_MAX_BYTES,
-} from "../../contracts/limits.ts";
-export { binaryPath, type ManagedPaths, managedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+} from "../../contracts/core/limits.ts";
+export { binaryPath, type ManagedPaths, managedPaths, versionOfBinary } from "../../contracts/core/managed_paths.ts";
 export {
   AGENT_ARTIFACT_TYPE,
   AGENT_LAYER_TYPE,
@@ -430,7 +430,7 @@ export {
   type OciManifest,
   ociManifestShape,
   ociTag,
-} from "../../contracts/oci_artifact.ts";
+} from "../../contracts/releases/oci_artifact.ts";
 export {
   isOciDigest,
   OCI_REFERENCE_PATTERN,
@@ -439,7 +439,7 @@ export {
   ociReferenceText,
   ociTargetName,
   parseOciReference,
-} from "../../contracts/oci_reference.ts";
+} from "../../contracts/releases/oci_reference.ts";
 export {
   allowedGroups,
   labelsMatch,
@@ -449,7 +449,7 @@ export {
   type PlacementSubject,
   type TargetSelector,
   targetSelector,
-} from "../../contracts/placement.ts";
+} from "../../contracts/resources/placement.ts";
 export {
   containerName,
   image,
@@ -466,7 +466,7 @@ export {
   volume,
   type WorkloadContainer,
   workloadContainer,
-} from "../../contracts/podman_workload.ts";
+} from "../../contracts/containers/podman_workload.ts";
 export {
   ENVIRONMENT_STEPS,
   EXIT_ENVIRONMENT,
@@ -474,7 +474,7 @@ export {
   READINESS_STEPS,
   type ReadinessStep,
   readinessStepOf,
-} from "../../contracts/readiness.ts";
+} from "../../contracts/devices/readiness.ts";
 export {
   type Annotations,
   annotations,
@@ -489,7 +489,7 @@ export {
   type StoredMetadata,
   storedMetadata,
   type StoredResource,
-} from "../../contracts/resource.ts";
+} from "../../contracts/resources/resource.ts";
 export {
   type Canary,
   type Cohort,
@@ -502,10 +502,10 @@ export {
   type RolloutStatus,
   rolloutStatus,
   type WaveStatus,
-} from "../../contracts/rollout.ts";
-export type { Inventory } from "../../contracts/inventory.ts";
-export type { DiskUse } from "../../contracts/machine_health.ts";
-export type { DeviceValues } from "../../contracts/secrets.ts";
+} from "../../contracts/rollouts/rollout.ts";
+export type { Inventory } from "../../contracts/devices/inventory.ts";
+export type { DiskUse } from "../../contracts/devices/machine_health.ts";
+export type { DeviceValues } from "../../contracts/containers/secrets.ts";
 export {
   APT_FULL_UPGRADE_V1,
   type CommandReport,
@@ -531,7 +531,7 @@ export {
   systemUpgradeSummary,
   type SystemUpgradeTransition,
   systemUpgradeTransition,
-} from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/system_upgrade.ts";
 export {
   CANARY_LABEL,
   CANARY_VALUE,
@@ -552,7 +552,7 @@ export {
   type TaskRunReason,
   type TaskRunStatus,
   taskRunStatus,
-} from "../../contracts/task_run.ts";
+} from "../../contracts/tasks/task_run.ts";
 export {
   type Recurrence,
   recurrence,
@@ -561,8 +561,8 @@ export {
   type SkipReason,
   type TaskScheduleStatus,
   taskScheduleStatus,
-} from "../../contracts/task_schedule.ts";
-export { WEEKDAYS } from "../../contracts/weekdays.ts";
+} from "../../contracts/tasks/task_schedule.ts";
+export { WEEKDAYS } from "../../contracts/core/weekdays.ts";
 export {
   type TaskHistoryRecord,
   taskHistoryRecord,
@@ -575,7 +575,7 @@ export {
   type TaskSchedule,
   type TaskScheduleSpec,
   taskScheduleSpec,
-} from "../../contracts/library_tasks.ts";
+} from "../../contracts/tasks/library_tasks.ts";
 export {
   type AttemptOutcome,
   attemptOutcome,
@@ -596,10 +596,10 @@ export {
   updaterResponse,
   type UpdaterState,
   updaterState,
-} from "../../contracts/updater_protocol.ts";
-export type { AppliedPlacement, RetainedDevices } from "../../contracts/removal.ts";
-export type { SecretProblem, ValueChange } from "../../contracts/value_change.ts";
-export { workloadProblems } from "../../contracts/workload_rules.ts";
-export { JOURNAL_MAX_BYTES } from "../../contracts/journal.ts";
-export { LEDGER_MAX_BYTES, type LedgerEntry } from "../../contracts/ledger.ts";
+} from "../../contracts/updater/updater_protocol.ts";
+export type { AppliedPlacement, RetainedDevices } from "../../contracts/deployments/removal.ts";
+export type { SecretProblem, ValueChange } from "../../contracts/rollouts/value_change.ts";
+export { workloadProblems } from "../../contracts/containers/workload_rules.ts";
+export { JOURNAL_MAX_BYTES } from "../../contracts/updater/journal.ts";
+export { LEDGER_MAX_BYTES, type LedgerEntry } from "../../contracts/updater/ledger.ts";
 export * from "./deprecated.ts";

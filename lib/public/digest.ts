@@ -3,6 +3,6 @@
  *
  * @module
  */
-export { canonicalJson } from "../../contracts/canonical_json.ts";
-export { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
+export { canonicalJson } from "../../contracts/core/canonical_json.ts";
+export { canonicalDigest, sha256Hex } from "../../contracts/core/digest.ts";
 export { type DigestBounds, digestFile, type FileDigest, Sha256Stream } from "../durable/sha256_stream.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { isFleetError } from "../../contracts/errors.ts";
-import { NOTIFY_MESSAGE_MAX_BYTES, STATUS_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { NOTIFY_MESSAGE_MAX_BYTES, STATUS_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { decodeNotification, encodeNotification, type Notification, notifySocketPath } from "./notification.ts";
 
 const ENCODER = new TextEncoder();

@@ -6,8 +6,8 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
-import { NOTIFY_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { NOTIFY_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
 import { requireDeno } from "../runtime.ts";

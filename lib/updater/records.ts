@@ -4,9 +4,15 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { EMPTY_RECORD, JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordOfAnyRoot, viewOf } from "../../contracts/journal.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import {
+  EMPTY_RECORD,
+  JOURNAL_MAX_BYTES,
+  RECORD_SCHEMA,
+  recordOfAnyRoot,
+  viewOf,
+} from "../../contracts/updater/journal.ts";
 import {
   EMPTY_LEDGER,
   LEDGER_MAX_BYTES,
@@ -14,10 +20,10 @@ import {
   ledgerDecoder,
   type LedgerEntry,
   statusOfRun,
-} from "../../contracts/ledger.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
-import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import type { AttemptOutcome, TransactionView } from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/ledger.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
+import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import type { AttemptOutcome, TransactionView } from "../../contracts/updater/updater_protocol.ts";
 import { errnoError, type FileSystem } from "../durable/file_system.ts";
 import { decodeJournal, type JournalReader } from "../durable/journal_codec.ts";
 import { osFileSystem } from "../durable/os_file_system.ts";

@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { JOURNAL_MAX_BYTES } from "../../contracts/journal.ts";
-import { EMPTY_LEDGER, LEDGER_MAX_BYTES } from "../../contracts/ledger.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { JOURNAL_MAX_BYTES } from "../../contracts/updater/journal.ts";
+import { EMPTY_LEDGER, LEDGER_MAX_BYTES } from "../../contracts/updater/ledger.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { SAMPLE_RECORDS } from "../../testing/samples/upgrade_samples.ts";
 import { encodeJournal } from "../durable/journal_codec.ts";
 import { readJournal, readLedger } from "./records.ts";

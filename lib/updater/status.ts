@@ -3,16 +3,16 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { SOCKET_MESSAGE_MAX_BYTES, SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { SOCKET_MESSAGE_MAX_BYTES, SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/core/limits.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import {
   UPDATER_PROTOCOL,
   type UpdaterRefusal,
   updaterResponse,
   type UpdaterState,
-} from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/updater_protocol.ts";
 import { exchange } from "../unix_exchange.ts";
 
 /**

@@ -1,5 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { readToEnd, writeAll } from "../byte_io.ts";
 import { readUpdaterStatus } from "./status.ts";
 

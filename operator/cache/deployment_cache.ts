@@ -4,13 +4,17 @@
  *
  * @module
  */
-import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
-import { type DesiredDeployment, type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
-import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
-import { place, type PlacementSubject } from "../../contracts/placement.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
-import type { StoredMetadata } from "../../contracts/resource.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import {
+  type DesiredDeployment,
+  type FleetDeployment,
+  GENERATION_TOKEN,
+} from "../../contracts/deployments/fleet_deployment.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
+import { place, type PlacementSubject } from "../../contracts/resources/placement.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import type { StoredMetadata } from "../../contracts/resources/resource.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type {
   DeploymentFacts,
   GenerationFacts,

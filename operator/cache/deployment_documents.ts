@@ -4,12 +4,12 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, decodeError } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { EntryContent } from "../../contracts/deployment_rollout.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { deploymentStatus, desiredEntry, desiredGeneration } from "../../contracts/fleet_deployment.ts";
-import { bounded } from "../../contracts/formats.ts";
+import { decodeBytes, decodeError } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { deploymentStatus, desiredEntry, desiredGeneration } from "../../contracts/deployments/fleet_deployment.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import { type Report, reportOf } from "../../fleet/deployments/reports.ts";
 import type { EntryFacts, GenerationFacts } from "../../fleet/deployments/desired_plan.ts";
 import { readEntryContent } from "../../fleet/deployments/entries.ts";

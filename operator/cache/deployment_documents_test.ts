@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
+import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { Interner } from "../runtime/documents.ts";
 import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS, readEntry, readGeneration, readReport } from "./deployment_documents.ts";

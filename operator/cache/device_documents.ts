@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, decodeError, type Decoder } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { deviceInfo, heartbeat } from "../../contracts/device.ts";
-import type { Device } from "../../contracts/device_resource.ts";
+import { decodeBytes, decodeError, type Decoder } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { deviceInfo, heartbeat } from "../../contracts/devices/device.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
 import { type Beat, bootNumber } from "../../fleet/devices/shared_id.ts";
 import { bootMark, heartbeatFacts, type HeartbeatReport, processNumber } from "../../fleet/devices/vitals.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { StagedEntry } from "../../contracts/deployment_rollout.ts";
-import type { StableVersion } from "../../contracts/stable_versions.ts";
+import type { StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { isLarger } from "../../fleet/space/budgets.ts";
 import type { DeploymentCache } from "./deployment_cache.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import { entryContent, workloadEntry } from "../../fleet/deployments/entries.ts";
 import { deployment, workloadOfSize } from "../../testing/samples/operator_samples.ts";
 import { DeploymentCache } from "./deployment_cache.ts";

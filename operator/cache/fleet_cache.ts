@@ -4,10 +4,10 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { type Beat, type BeatHistory, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
 import { nextRestarts } from "../../fleet/devices/vitals.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";

@@ -5,10 +5,10 @@
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { readDeviceGroups } from "../../contracts/device.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
+import { readDeviceGroups } from "../../contracts/devices/device.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
 import { grantedGroups } from "../../fleet/placement.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { onAbort, pause } from "../../lib/async.ts";

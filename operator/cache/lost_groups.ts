@@ -4,8 +4,8 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { isAsRegistered } from "../../fleet/placement.ts";
 import type { DeploymentCache } from "./deployment_cache.ts";
 import type { FleetCache } from "./fleet_cache.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { type FleetCache, isSameSpec } from "./fleet_cache.ts";
 import type { GroupSource } from "./group_source.ts";

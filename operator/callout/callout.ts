@@ -7,7 +7,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { pause } from "../../lib/async.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";

@@ -5,10 +5,10 @@
  */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { type Decoded, object, oneOf, optional } from "../../contracts/codec.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { absolutePath } from "../../contracts/formats.ts";
-import { described } from "../../contracts/schema.ts";
+import { type Decoded, object, oneOf, optional } from "../../contracts/core/codec.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { absolutePath } from "../../contracts/core/formats.ts";
+import { described } from "../../contracts/core/schema.ts";
 import { REGISTRY_SETTINGS_FILE, registrySettings, tokenSettings } from "../../fleet/callout_settings.ts";
 import { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import { natsSecretFiles, type NatsSettings, natsSettings } from "../../lib/bus/nats_settings.ts";

@@ -1,5 +1,5 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import { connectBusWithin } from "../../lib/bus/connect.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
 import { type Eviction, type RevocationRecord, REVOCATIONS } from "../../fleet/logins/records.ts";
 import type { NatsSettings } from "../../lib/bus/nats_settings.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { CALLOUT_HEARTBEAT_KEY, CALLOUT_HEARTBEAT_MS } from "../../fleet/logins/records.ts";
 import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
 import {
   claimedInventory,
   type JoinAnswer,
@@ -13,7 +13,7 @@ import {
   parseCredential,
   publicKey,
   signedText,
-} from "../../contracts/joining.ts";
+} from "../../contracts/membership/joining.ts";
 import {
   type KeyRecord,
   KEYS,

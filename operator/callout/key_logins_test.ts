@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import type { Credential, JoinAnswer } from "../../contracts/joining.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { Credential, JoinAnswer } from "../../contracts/membership/joining.ts";
 import { approve } from "../../fleet/logins/admission.ts";
 import { KEYS, REVOCATIONS, TOKENS } from "../../fleet/logins/records.ts";
 import { createToken, revokeToken, type TokenTerms } from "../../fleet/logins/tokens.ts";

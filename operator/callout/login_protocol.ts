@@ -4,10 +4,10 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes, object, oneOf, optional, text } from "../../contracts/codec.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { answerPermissions, type JoinAnswer } from "../../contracts/joining.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { decodeBytes, object, oneOf, optional, text } from "../../contracts/core/codec.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { answerPermissions, type JoinAnswer } from "../../contracts/membership/joining.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { devicePermissions, type SubjectPermissions } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
 import type { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";

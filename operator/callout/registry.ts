@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import {
   CALLOUT_FILTER,
   type KeyRecord,

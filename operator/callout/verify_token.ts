@@ -4,9 +4,9 @@
  * @module
  */
 import { errors, type JWTPayload, jwtVerify, type JWTVerifyGetKey } from "jose";
-import { accepts } from "../../contracts/codec.ts";
-import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
-import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
+import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { TokenSettings } from "../../fleet/callout_settings.ts";
 
 /** How far a token's `nbf` may lie ahead, in ms: the issuer's clock may differ from the callout's. */

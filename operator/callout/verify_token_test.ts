@@ -1,6 +1,6 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { generateKeyPair, SignJWT } from "jose";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { tokenSettings } from "../../fleet/callout_settings.ts";
 import { verifyToken } from "./verify_token.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { type BucketName, BUCKETS, runKey } from "../../contracts/buckets.ts";
-import { isTerminalRun } from "../../contracts/task_run.ts";
+import { isTerminalRun } from "../../contracts/tasks/task_run.ts";
 import { LEDGER_PREFIX } from "../../fleet/stores/kubernetes/deletion_ledger.ts";
 import { keyPrefix, nameOfKey } from "../../fleet/stores/resource_document.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";

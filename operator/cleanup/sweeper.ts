@@ -5,9 +5,9 @@
  * @module
  */
 import type { BucketName, BucketSpec } from "../../contracts/buckets.ts";
-import { accepts } from "../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { deviceId } from "../../contracts/formats.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { deviceId } from "../../contracts/core/formats.ts";
 import { pause } from "../../lib/async.ts";
 import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
 import type { BucketSpace, BucketUsage } from "../../lib/bus/port.ts";

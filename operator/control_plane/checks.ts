@@ -5,9 +5,9 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { isLost } from "../../fleet/access/control_plane.ts";
 import { ALARM_NAMES_MAX, type AlarmOf, type Missing } from "../../fleet/alarms.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../fleet/devices/advice.ts";

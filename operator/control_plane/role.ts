@@ -6,7 +6,7 @@
  * @module
  */
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { claimStore, holderOfFleet, readActiveStore, type StoreId, storeName } from "../../fleet/access/open_store.ts";
 import type { Bus, BusAdmin, RestoreHold } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";

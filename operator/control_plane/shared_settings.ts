@@ -5,10 +5,10 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { type Decoded, integer, object } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { shortText } from "../../contracts/formats.ts";
-import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
+import { type Decoded, integer, object } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { shortText } from "../../contracts/core/formats.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { LivenessBounds } from "../../fleet/liveness.ts";
 import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";
 import type { Bus } from "../../lib/bus/port.ts";

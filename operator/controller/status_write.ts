@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { type Condition, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
-import { isTerminalRun, type TaskRunStatus } from "../../contracts/task_run.ts";
+import { type Condition, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
+import { isTerminalRun, type TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { type ConditionInput, isRefusal, nextConditions } from "../../fleet/conditions.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";

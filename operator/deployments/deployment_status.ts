@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { workloadProblems } from "../../contracts/workload_rules.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { workloadProblems } from "../../contracts/containers/workload_rules.ts";
 import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { nextOutageSince } from "../../fleet/deployments/health.ts";

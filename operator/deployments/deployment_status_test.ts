@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { type FleetDeploymentStatus, fleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
+import { type FleetDeploymentStatus, fleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { DETAIL_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "./deployment_status.ts";

@@ -5,11 +5,11 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { decodeError } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
-import { deviceId, uuid } from "../../contracts/formats.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { decodeError } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.ts";
+import { deviceId, uuid } from "../../contracts/core/formats.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
 import { wasPlaced } from "../../fleet/removal.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";

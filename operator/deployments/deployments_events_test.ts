@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { surveyOf } from "../../fleet/deployments/figures.ts";
 import { workloadStanding } from "../../fleet/deployments/standing.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";

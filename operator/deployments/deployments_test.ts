@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../contracts/buckets.ts";
-import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { workloadEntry } from "../../fleet/deployments/entries.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { bytesOf } from "../../testing/bytes.ts";

@@ -15,12 +15,12 @@ import {
   desiredStateFilter,
   generationKey,
 } from "../../contracts/buckets.ts";
-import { type StagedEntry, workloadVersion } from "../../contracts/deployment_rollout.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { DesiredDeployment, DesiredGeneration } from "../../contracts/fleet_deployment.ts";
-import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
-import type { PlacementSubject } from "../../contracts/placement.ts";
+import { type StagedEntry, workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { DesiredDeployment, DesiredGeneration } from "../../contracts/deployments/fleet_deployment.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
+import type { PlacementSubject } from "../../contracts/resources/placement.ts";
 import {
   type DesiredPlan as Plan,
   firstGeneration,

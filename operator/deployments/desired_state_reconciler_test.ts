@@ -6,8 +6,8 @@ import {
   deploymentStatusKey,
   desiredStateFilter,
 } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus } from "../../lib/bus/port.ts";

@@ -5,11 +5,15 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/defined.ts";
-import { GOOD_WORKLOADS_PREFIX, type GoodWorkloads, goodWorkloads } from "../../contracts/deployment_rollout.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import {
+  GOOD_WORKLOADS_PREFIX,
+  type GoodWorkloads,
+  goodWorkloads,
+} from "../../contracts/deployments/deployment_rollout.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { deploymentChange, type Part, stableVersionOf } from "../../fleet/deployments/rollout.ts";
 import { valuesChange } from "../../fleet/deployments/values.ts";
 import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";

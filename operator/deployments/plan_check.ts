@@ -7,8 +7,8 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DesiredPlan } from "../../fleet/deployments/desired_plan.ts";
 import { getOrSalvage, isUnreadable } from "../../fleet/stores/unreadable.ts";
 import type { DeploymentCache, KnownDeployment } from "../cache/deployment_cache.ts";

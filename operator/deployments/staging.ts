@@ -9,10 +9,10 @@ import {
   DEPLOYMENT_ROLLOUT_PREFIX,
   type ValueRound,
   VALUES_ROLLOUT_PREFIX,
-} from "../../contracts/deployment_rollout.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
+} from "../../contracts/deployments/deployment_rollout.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../contracts/history/stable_versions.ts";
 import { receivedByMs } from "../../fleet/clock_step.ts";
 import { getHeartbeat } from "../../fleet/heartbeat_copies.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";

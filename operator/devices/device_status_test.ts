@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { type DeviceStatus, deviceStatus } from "../../contracts/device_resource.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { type DeviceStatus, deviceStatus } from "../../contracts/membership/device_resource.ts";
 import {
   type DeviceStatusFacts,
   nextDeviceStatus,

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { DeviceView } from "../../fleet/releases/rollout.ts";
 import type { DeviceRecord } from "../cache/fleet_cache.ts";
 

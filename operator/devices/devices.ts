@@ -10,10 +10,10 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { bounded, deviceId } from "../../contracts/formats.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { bounded, deviceId } from "../../contracts/core/formats.ts";
 import { steppedAtMs } from "../../fleet/clock_step.ts";
 import {
   type DeviceFacts,

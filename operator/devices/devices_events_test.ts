@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";

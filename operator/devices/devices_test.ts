@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { SHARED_ID_ALTERNATIONS } from "../../fleet/devices/shared_id.ts";
 import { releaseTarget } from "../../fleet/releases/desired_release.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
 import type { HeldDocument } from "../cache/device_documents.ts";

@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceSpec, DeviceStatus } from "../../contracts/device_resource.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceSpec, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { ALARM_NAMES_MAX, type AlarmOf, type RefusingToken } from "../../fleet/alarms.ts";
 import {
   ID_SUFFIX_CHARS,

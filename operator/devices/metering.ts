@@ -8,8 +8,8 @@
  */
 import { Buffer } from "node:buffer";
 import { BUCKETS, meteringKey } from "../../contracts/buckets.ts";
-import { DEVICE_SCHEMA, type MeteringOrder } from "../../contracts/device.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import { DEVICE_SCHEMA, type MeteringOrder } from "../../contracts/devices/device.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";

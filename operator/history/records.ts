@@ -5,7 +5,7 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { OperatorContext } from "../controller/context.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { readWorkloads, storeWorkload } from "../../fleet/history/workloads.ts";
 import { trimHistory } from "../cleanup/trim_history.ts";
 import type { OperatorContext } from "../controller/context.ts";

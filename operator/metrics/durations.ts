@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { agentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import { agentUpgradeStatus, isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
 import type { TaskResult } from "../../fleet/tasks/workload.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../../fleet/devices/health.ts";
 import { UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import type { Timeline } from "../../fleet/rollout/timeline.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { isIP } from "node:net";
-import { type Decoded, integer, object, optional, text } from "../../contracts/codec.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
-import { described } from "../../contracts/schema.ts";
+import { type Decoded, integer, object, optional, text } from "../../contracts/core/codec.ts";
+import { errorText, FleetError } from "../../contracts/core/errors.ts";
+import { described } from "../../contracts/core/schema.ts";
 import type { Logger } from "../../lib/log.ts";
 
 export const listenHost = text({

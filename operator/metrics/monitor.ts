@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { BUILD_VERSION } from "../../contracts/build_info.ts";
+import { BUILD_VERSION } from "../../contracts/core/build_info.ts";
 import type { Alarms } from "../../fleet/alarms.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { WorkQueue } from "../runtime/work_queue.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { place, type PlacementSubject } from "../../contracts/placement.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { place, type PlacementSubject } from "../../contracts/resources/placement.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { decideRemoval, recordedPlacement } from "../../fleet/removal.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";

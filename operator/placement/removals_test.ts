@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { REMOVAL_DELAY_MS } from "../../fleet/removal.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";

@@ -4,10 +4,14 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { STABLE_VERSIONS_MAX, STABLE_VERSIONS_PREFIX, type StableVersion } from "../../contracts/stable_versions.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import {
+  STABLE_VERSIONS_MAX,
+  STABLE_VERSIONS_PREFIX,
+  type StableVersion,
+} from "../../contracts/history/stable_versions.ts";
 import { conditionOf } from "../../fleet/conditions.ts";
 import { releaseRolloutCounts } from "../../fleet/releases/history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";

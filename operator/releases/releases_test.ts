@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
-import { agentReleaseStatus } from "../../contracts/agent_release.ts";
+import { agentReleaseStatus } from "../../contracts/releases/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { DETAIL_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";

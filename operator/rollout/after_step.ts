@@ -4,8 +4,8 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { Canary, RolloutRecord } from "../../contracts/rollout.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Canary, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { isAhead, steppedAtMs } from "../../fleet/clock_step.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";

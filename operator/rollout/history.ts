@@ -4,14 +4,14 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import {
   deploymentRolloutRecord,
   historyFilter,
   rolloutHistoryKey,
   type RolloutHistoryRecord,
   rolloutHistoryRecord,
-} from "../../contracts/history.ts";
+} from "../../contracts/history/history.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { changeRecords, storedChange } from "../../fleet/history/changes.ts";
 import { withoutWorkload } from "../../fleet/history/workloads.ts";

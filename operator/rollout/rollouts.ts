@@ -6,17 +6,17 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { type RolloutRecord, rolloutRecord, type RolloutStatus } from "../../contracts/rollout.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import { type RolloutRecord, rolloutRecord, type RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import {
   STABLE_VERSIONS_SCHEMA,
   type StableVersion,
   type StableVersions,
   stableVersions,
-} from "../../contracts/stable_versions.ts";
-import { FIRST_WAVE_SIZE } from "../../contracts/wave_limits.ts";
+} from "../../contracts/history/stable_versions.ts";
+import { FIRST_WAVE_SIZE } from "../../contracts/rollouts/wave_limits.ts";
 import { takenUpgrade } from "../../fleet/releases/rollout.ts";
 import type { StagedResource } from "../../fleet/resource_store.ts";
 import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";

@@ -7,7 +7,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import type { Bus } from "../../lib/bus/port.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { createLogger } from "../../lib/log.ts";
 import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";

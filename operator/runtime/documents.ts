@@ -5,10 +5,10 @@
  * @module
  */
 import type { BucketName } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { DOCUMENT_PROBLEM_MAX_CHARS, FLEET_SIZE_DEFAULT } from "../../contracts/limits.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { DOCUMENT_PROBLEM_MAX_CHARS, FLEET_SIZE_DEFAULT } from "../../contracts/core/limits.ts";
 import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { LOG_STATES_MAX, type Logger } from "../../lib/log.ts";

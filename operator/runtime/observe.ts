@@ -5,10 +5,10 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS, leftOutKey } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
-import { FLEET_SIZE_DEFAULT } from "../../contracts/limits.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.ts";
+import { FLEET_SIZE_DEFAULT } from "../../contracts/core/limits.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { aborted } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";

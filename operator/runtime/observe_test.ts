@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import { FLEET_SIZE_DEFAULT } from "../../contracts/limits.ts";
+import { FLEET_SIZE_DEFAULT } from "../../contracts/core/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE, observing, wasObserved } from "./observe.ts";

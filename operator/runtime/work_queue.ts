@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { EventLoopSlice, onAbort, pause } from "../../lib/async.ts";
 import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
 

@@ -5,10 +5,10 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { tickKey } from "../../contracts/history.ts";
-import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/limits.ts";
-import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
+import { tickKey } from "../../contracts/history/history.ts";
+import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/core/limits.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
+import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { pastTicksIn, readAndPlan, tickRecords } from "../../fleet/schedules/past_ticks.ts";
 import { RUN_CLAIM_MS } from "../../fleet/schedules/schedule_plan.ts";

@@ -7,12 +7,12 @@
  * @module
  */
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, decodeError } from "../../contracts/codec.ts";
-import type { DesiredDeployment } from "../../contracts/fleet_deployment.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
-import { deviceSecretKey, SECRET_SCHEMA } from "../../contracts/secrets.ts";
-import { secretKey, type SecretRef, type StoredSecret, storedSecret } from "../../contracts/stored_secret.ts";
+import { decodeBytes, decodeError } from "../../contracts/core/codec.ts";
+import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { deviceSecretKey, SECRET_SCHEMA } from "../../contracts/containers/secrets.ts";
+import { secretKey, type SecretRef, type StoredSecret, storedSecret } from "../../contracts/history/stored_secret.ts";
 import { REVOCATIONS } from "../../fleet/logins/records.ts";
 import { type Recipient, SecretCatalog, withoutValues } from "../../fleet/secrets/catalog.ts";
 import { namedBy, versionsOf } from "../../fleet/secrets/device_values.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { type BucketName, meteringKey } from "../../contracts/buckets.ts";
-import { accepts } from "../../contracts/codec.ts";
-import { deviceId as deviceIdFormat, uuid } from "../../contracts/formats.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { deviceId as deviceIdFormat, uuid } from "../../contracts/core/formats.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { workloadOfIntent } from "../../fleet/tasks/registry.ts";
 import { type AttemptKey, attemptKey, splitAttemptKey, type TaskWorkload } from "../../fleet/tasks/workload.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { SYSTEM_INTENT_MAX_AGE_S } from "../../contracts/limits.ts";
+import { SYSTEM_INTENT_MAX_AGE_S } from "../../contracts/core/limits.ts";
 import { systemUpgrade } from "../../fleet/tasks/system_upgrade.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
 import { historyRecord, lateFromMs } from "../../fleet/tasks/history.ts";
 import { loadManifest } from "../../fleet/tasks/plan.ts";
 import type { AttemptKey, TaskWorkload } from "../../fleet/tasks/workload.ts";

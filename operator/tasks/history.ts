@@ -5,8 +5,8 @@
  * @module
  */
 import { BUCKETS, runKey } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import {
   deletedUnplanned,
   deletedWhileRunning,

@@ -5,8 +5,8 @@
  * @module
  */
 import { BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts";
-import { deviceInfo } from "../../contracts/device.ts";
-import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import { deviceInfo } from "../../contracts/devices/device.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import { activeHolds, holdText, holdWaitMs, isOnHold } from "../../fleet/devices/holds.ts";
 import { decodeEntry, reportedValue, type TaskPlan } from "../../fleet/fleet_access.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";

@@ -7,10 +7,10 @@
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { labelsMatch, place } from "../../contracts/placement.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
+import { type Device, DEVICE_ID_LABEL } from "../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { labelsMatch, place } from "../../contracts/resources/placement.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { isAuthorized } from "../../fleet/tasks/run_state.ts";

@@ -7,11 +7,11 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes, runKey } from "../../contracts/buckets.ts";
-import { object, optional } from "../../contracts/codec.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { instant, resourceName, uuid } from "../../contracts/formats.ts";
-import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
-import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
+import { object, optional } from "../../contracts/core/codec.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { instant, resourceName, uuid } from "../../contracts/core/formats.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
+import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/tasks/task_run.ts";
 import { someNames } from "../../fleet/display/format.ts";
 import { decodeEntry, type LeftOutDevice, reportedValue, type TaskPlan } from "../../fleet/fleet_access.ts";
 import { openRunName } from "../../fleet/schedules/schedule_plan.ts";

@@ -6,8 +6,8 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/task_run.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { joined, someNames } from "../../fleet/display/format.ts";
 import type { TaskPlan } from "../../fleet/fleet_access.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { REBOOT_OVERDUE_MS } from "../../fleet/status/run_tally.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
 import { absenceOf } from "../../fleet/tasks/targets.ts";

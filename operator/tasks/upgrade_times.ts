@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import { reboot } from "../../fleet/tasks/reboot.ts";
 import { systemUpgrade } from "../../fleet/tasks/system_upgrade.ts";
 import { readResult, splitAttemptKey, type TaskResult, type TaskWorkload } from "../../fleet/tasks/workload.ts";

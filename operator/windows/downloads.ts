@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { WindowStatus } from "../../contracts/change_window.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { WindowStatus } from "../../contracts/deployments/change_window.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { nextDownloads, waitsOf, windowStatusOf } from "../../fleet/windows/outlook.ts";
 import type { WindowStanding } from "../../fleet/windows/waiting.ts";
 

@@ -4,12 +4,12 @@
  * @module
  */
 import { PROGRAMS } from "../../build/programs.ts";
-import { agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { agentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
+import { deviceInfo, heartbeat } from "../../contracts/devices/device.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { BusAdmin } from "../../lib/bus/port.ts";
 import type { Notification } from "../../lib/systemd/notification.ts";
 import { listenNotifications, type NotifyReceiver } from "../../lib/systemd/notify.ts";

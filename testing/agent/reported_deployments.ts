@@ -4,10 +4,10 @@
  * @module
  */
 import { BUCKETS, deploymentStatusFilter } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { type DeploymentStatus, deploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { type DeploymentStatus, deploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { waitUntil } from "../wait_until.ts";

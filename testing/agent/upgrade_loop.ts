@@ -15,11 +15,11 @@ import {
   type AgentUpgradeAttempt,
   type AgentUpgradeStatus,
   agentUpgradeStatus,
-} from "../../contracts/agent_upgrade.ts";
+} from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKET_SPECS, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytesOf } from "../bytes.ts";

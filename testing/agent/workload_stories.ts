@@ -7,7 +7,7 @@ import { assert, assertEquals } from "@std/assert";
 import { LABELS } from "../../agent/workloads/container_labels.ts";
 import { type HeldEntry, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
 import { keptWorkloads } from "../../agent/workloads/kept_workloads.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { containerOf, entryOf } from "../samples/workload_samples.ts";
 import { WorkloadWorld } from "./workload_world.ts";
 

@@ -13,7 +13,7 @@ import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_wor
 import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
 import { plainState } from "../../agent/workloads/plain_workload.ts";
 import { WorkloadLoop } from "../../agent/workloads/workload_loop.ts";
-import { defined } from "../../contracts/defined.ts";
+import { defined } from "../../contracts/core/defined.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../fakes/fake_clock.ts";
 import { FakeEngine } from "../fakes/fake_engine.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 
 /** Asserts that work fails with a {@link FleetError}, and returns it. */
 export async function errorOf(work: () => Promise<unknown>): Promise<FleetError> {

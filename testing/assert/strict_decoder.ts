@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type Decoder, isOptional, structureOf } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { type Decoder, isOptional, structureOf } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { assert, assertEquals, fail } from "./mod.ts";
 
 /** One value of every JSON type. */

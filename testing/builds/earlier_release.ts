@@ -6,8 +6,8 @@
 import { basename, dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { errorText } from "../../contracts/core/errors.ts";
 import type { ProgramName } from "../../build/programs.ts";
 import type { BuiltScript } from "../../build/script_form.ts";
 import { runProgram } from "../run_program.ts";

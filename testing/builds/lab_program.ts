@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { compileProgram, type Compiler } from "../../build/compiled_form.ts";
 import type { ProgramName } from "../../build/programs.ts";
 import { buildScript } from "../../build/script_form.ts";
-import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
+import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/core/formats.ts";
 import { LAB_PRELUDE_PATH, labToolchain } from "./lab_toolchain.ts";
 
 /** Which program. */

@@ -15,7 +15,7 @@ import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
-import { type Architecture, ARCHITECTURES } from "../../contracts/formats.ts";
+import { type Architecture, ARCHITECTURES } from "../../contracts/core/formats.ts";
 import { runProgram, shellQuote } from "../run_program.ts";
 
 /** The deno of the base runtimes. */

@@ -5,7 +5,7 @@
  */
 import { assert } from "@std/assert";
 import { type BucketName, BUCKETS, type BucketSpec } from "../../contracts/buckets.ts";
-import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
+import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { Bus, BusAdmin, BusEntry, KvBucket, WatchEvent } from "../../lib/bus/port.ts";
 
 /** A broker with one connection, and the faults that both adapters can be put to. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
-import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
+import { type ManagedPaths, managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { spawn } from "node:child_process";
-import { decodeBytes } from "../../contracts/codec.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
 import { encodeNotification, openDatagram } from "../../lib/systemd/notification.ts";
 import { type ServiceProgram, serviceProgram } from "../fakes/service_program.ts";
 

@@ -5,7 +5,7 @@
  */
 import { assert } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { ResourceStore, StoreWrite } from "../../fleet/resource_store.ts";
 import { resourceKey } from "../../fleet/stores/resource_document.ts";

@@ -5,7 +5,7 @@
  */
 import { dirname } from "node:path";
 import type { ContainerSpec, EngineContainer } from "../../agent/podman/port.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import type { FakeEngine } from "./fake_engine.ts";
 
 type LogFileOf = (containerId: string) => string;

@@ -15,7 +15,7 @@ import type {
   SecretStore,
 } from "../../agent/podman/port.ts";
 import { engineReference, mountedVolumes } from "../../agent/podman/spec_generator.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
 import { FakeNetworking } from "./fake_networking.ts";
 
 interface Made {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import type { Fetcher, FetchRequest } from "../../lib/fetch/fetcher.ts";
 
 /** What is behind a URL: bytes, or the error that ends the fetch after them. */

@@ -3,20 +3,20 @@
  *
  * @module
  */
-import { canonicalDigest } from "../../contracts/digest.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
 import {
   APT_FULL_UPGRADE_V1,
   isTerminalSystemPhase,
   type SystemUpgradePhase,
   type SystemUpgradeReason,
   type SystemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/system_upgrade.ts";
 import {
   encodeUpdaterResponse,
   type UpdaterErrorCode,
   updaterRequest,
   type UpdaterState,
-} from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/updater_protocol.ts";
 import { updaterStateOf } from "../samples/agent_samples.ts";
 
 /** An updater that has apt, and whose runs a test moves by hand. */

@@ -4,7 +4,7 @@
  * @module
  */
 import type { BucketName } from "../../contracts/buckets.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { ResourceStore, StoreEvent } from "../../fleet/resource_store.ts";
 import { sourceEvent } from "../../fleet/stores/store_source.ts";
 import type { WatchEvent } from "../../lib/bus/port.ts";

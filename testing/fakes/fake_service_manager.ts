@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { SERVICE_START_TIMEOUT_MS } from "../../contracts/limits.ts";
+import { SERVICE_START_TIMEOUT_MS } from "../../contracts/core/limits.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import {
   SERVICE_RESTART_DELAY_MS,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { readToEnd, writeAll } from "../../lib/byte_io.ts";
 import { ScriptedUpdater } from "../scripted/scripted_updater.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { AbortableQueue } from "../../lib/bus/watch.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { checkFilter, checkKey, matchesFilter } from "../../lib/bus/key.ts";

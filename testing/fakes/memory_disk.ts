@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
 import { tornContents } from "./torn_content.ts";
 
 /** Size of a block: space is allocated in these. */

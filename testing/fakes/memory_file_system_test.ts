@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { BLOCK_BYTES } from "./memory_disk.ts";
 import { MemoryFileSystem } from "./memory_file_system.ts";

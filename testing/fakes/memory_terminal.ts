@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { type Paint, plainPaint, type Terminal } from "../../fleetctl/render/terminal.ts";
 
 /** A terminal for tests: a pipe without colours unless it is told otherwise. */

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { flag, integer, list, object, oneOf, optional, text } from "../../contracts/codec.ts";
-import type { Decoded } from "../../contracts/codec.ts";
+import { flag, integer, list, object, oneOf, optional, text } from "../../contracts/core/codec.ts";
+import type { Decoded } from "../../contracts/core/codec.ts";
 
 const anyText = text({ what: "text", maxChars: 1_024, minChars: 0 });
 

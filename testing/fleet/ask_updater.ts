@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
-import { updaterResponse, type UpdaterState } from "../../contracts/updater_protocol.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { updaterResponse, type UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { exchange } from "../../lib/unix_exchange.ts";
 
 const STATUS_TIMEOUT_MS = 5_000;

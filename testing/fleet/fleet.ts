@@ -8,11 +8,11 @@ import {
   type AgentUpgradeAttempt,
   type AgentUpgradeStatus,
   agentUpgradeStatus,
-} from "../../contracts/agent_upgrade.ts";
+} from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKET_SPECS, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { buildScript, type BuiltScript } from "../../build/script_form.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
 import { fleetAccountsConfig } from "../servers/nats/server_config.ts";

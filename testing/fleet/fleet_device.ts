@@ -5,8 +5,8 @@
  * @module
  */
 import type { AgentConfig } from "../../agent/config.ts";
-import { binaryPath, type ManagedPaths, managedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import { binaryPath, type ManagedPaths, managedPaths, versionOfBinary } from "../../contracts/core/managed_paths.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { waitUntil } from "../wait_until.ts";
 import { askUpdater } from "./ask_updater.ts";
 import { type Child, startChild } from "../child_process.ts";

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
+import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import type { Heartbeat } from "../../contracts/device.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { Heartbeat } from "../../contracts/devices/device.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../../fleet/stores/embedded.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import type { FleetctlWorld } from "../../fleetctl/runner.ts";
 import { EXIT } from "../../fleetctl/errors.ts";
 import type { Terminal } from "../../fleetctl/render/terminal.ts";

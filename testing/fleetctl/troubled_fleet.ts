@@ -4,17 +4,17 @@
  * @module
  */
 import { BUCKETS, runKey, systemUpgradeKey } from "../../contracts/buckets.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import type { Condition } from "../../contracts/resource.ts";
-import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
-import type { SystemUpgradePhase } from "../../contracts/system_upgrade.ts";
-import type { TaskRunStatus } from "../../contracts/task_run.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { Condition } from "../../contracts/resources/resource.ts";
+import type { HoldReason, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { SystemUpgradePhase } from "../../contracts/updater/system_upgrade.ts";
+import type { TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { leftOutDocuments, planDocuments } from "../../fleet/tasks/plan.ts";
 import { ago, FLEET_NOW_MS, type MemoryFleet, sampleDeviceStatus } from "./memory_fleet.ts";
 import { FIRST_HEARTBEAT, systemStatus } from "../scripted/scripted_system.ts";
 import { digest } from "../samples/operator_samples.ts";
 import { RUN_ID, runSpec } from "../samples/task_samples.ts";
-import { rolloutHistoryKey } from "../../contracts/history.ts";
+import { rolloutHistoryKey } from "../../contracts/history/history.ts";
 import type { StagedKind } from "../../fleet/resource_store.ts";
 import { recordOf } from "../../fleet/rollout/history.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
+import { API_VERSION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { claimStore, openStore } from "../../fleet/access/open_store.ts";
 import { collectionPath } from "../../fleet/stores/kubernetes/objects.ts";
 import { KubernetesStore } from "../../fleet/stores/kubernetes/store.ts";

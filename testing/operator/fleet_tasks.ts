@@ -4,14 +4,14 @@
  * @module
  */
 import { BUCKETS, runFilter, runKey, splitSystemUpgradeKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
 import {
   type TaskHistoryRecord,
   taskHistoryRecord,
   type TaskRun,
   type TaskRunSpec,
   type TaskRunStatus,
-} from "../../contracts/task_run.ts";
+} from "../../contracts/tasks/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { ScriptedSystem, type SystemScript } from "../scripted/scripted_system.ts";
 import { runSpec } from "../samples/task_samples.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 
 /** Small enough to fill at once. */

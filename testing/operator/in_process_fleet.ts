@@ -3,14 +3,14 @@
  *
  * @module
  */
-import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
-import { type AgentUpgradeAttempt, agentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
+import { type AgentUpgradeAttempt, agentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, desiredStateFilter, generationKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus, BusAdmin } from "../../lib/bus/port.ts";

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt, AgentUpgradeStatus, UpgradePhase } from "../../contracts/agent_upgrade.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { binaryPath, managedPaths } from "../../contracts/managed_paths.ts";
-import type { DurablePhase, TransactionView, UpdaterState } from "../../contracts/updater_protocol.ts";
+import type { AgentUpgradeAttempt, AgentUpgradeStatus, UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { binaryPath, managedPaths } from "../../contracts/core/managed_paths.ts";
+import type { DurablePhase, TransactionView, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 
 /** Device of the samples. */
 export const DEVICE_ID = "device-1";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
-import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/core/limits.ts";
 import { encodeBlockIndex } from "../../lib/fetch/block_index.ts";
 import { programBytes } from "./artifact_bytes.ts";
 

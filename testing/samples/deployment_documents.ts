@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { API_VERSION } from "../../contracts/resource.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { uid } from "./fleet_documents.ts";
 
 /** A workload with every member up to entry schema 3. */

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { API_VERSION } from "../../contracts/resource.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { artifact, attempt, candidate, identity } from "./upgrade_documents.ts";
 
 /** Identity of a resource. */

@@ -1,4 +1,4 @@
-import type { Inventory } from "../../contracts/inventory.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
 
 /** An inventory with every value. */
 export const TILL_INVENTORY: Inventory = {

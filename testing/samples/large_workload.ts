@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PodmanV0 } from "../../contracts/podman_workload.ts";
+import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 
 /** Enough for the largest workload, because an argument may have 4,096 characters. */
 const ARGUMENTS = 32;

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFailure } from "../../contracts/ledger.ts";
-import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFailure } from "../../contracts/updater/ledger.ts";
+import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../contracts/updater/system_upgrade.ts";
 import type { BootFallback } from "../../updater/system_upgrade/ports.ts";
 import { beginRun, moveRun, type RunMove, type SystemEvent } from "../../updater/system_upgrade/transitions.ts";
 

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import type { AgentRelease, AgentReleaseSpec, ReleaseArtifact } from "../../contracts/agent_release.ts";
-import type { FleetDeployment, FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { AgentRelease, AgentReleaseSpec, ReleaseArtifact } from "../../contracts/releases/agent_release.ts";
+import type { FleetDeployment, FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 
 /** A SHA-256 of one repeated digit. */
 export const digest = (digit: string): string => digit.repeat(64);

@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { FILE_MAX_CHARS } from "../../contracts/container_settings.ts";
-import { LABELS_MAX } from "../../contracts/limits.ts";
-import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
-import type { Schema } from "../../contracts/schema.ts";
+import { FILE_MAX_CHARS } from "../../contracts/containers/container_settings.ts";
+import { LABELS_MAX } from "../../contracts/core/limits.ts";
+import { API_VERSION, type ResourceKind } from "../../contracts/resources/resource.ts";
+import type { Schema } from "../../contracts/core/schema.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { STACK_CONTAINER } from "./stack_container.ts";
 

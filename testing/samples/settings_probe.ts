@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { GZIP_FILE_MAX_BYTES } from "../../contracts/container_settings.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { GZIP_FILE_MAX_BYTES } from "../../contracts/containers/container_settings.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { gzipText, packFiles } from "../../lib/packed_files.ts";
 
 /** Each command, and the line that it must print. */

@@ -1,4 +1,4 @@
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { gzipText, packFiles } from "../../lib/packed_files.ts";
 import { workload } from "./deployment_documents.ts";
 

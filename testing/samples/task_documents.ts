@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
-import { SYSTEM_UPGRADE_PHASES, type SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
+import { canonicalDigest, sha256Hex } from "../../contracts/core/digest.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
+import { SYSTEM_UPGRADE_PHASES, type SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 
 /** UID of the run. */
 export const runId = "7d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";

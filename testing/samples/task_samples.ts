@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { API_VERSION } from "../../contracts/resource.ts";
-import type { TaskRun, TaskRunSpec, TaskRunStatus } from "../../contracts/task_run.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
+import type { TaskRun, TaskRunSpec, TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import type { WaveCounts } from "../../fleet/tasks/run_state.ts";
 
 /** UID of the run of most tests. */

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { candidateIdentity, releaseIdentity } from "../../contracts/agent_release.ts";
+import type { AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { candidateIdentity, releaseIdentity } from "../../contracts/releases/agent_release.ts";
 
 const url = "https://artifacts.example/fleet-agent-v1.4.0-x86_64";
 const sha256 = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";

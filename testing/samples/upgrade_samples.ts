@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
-import { EMPTY_RECORD, type Failure, type Transaction, type UpdaterRecord } from "../../contracts/journal.ts";
-import { binaryPath, managedPaths } from "../../contracts/managed_paths.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { canonicalDigest, sha256Hex } from "../../contracts/core/digest.ts";
+import { EMPTY_RECORD, type Failure, type Transaction, type UpdaterRecord } from "../../contracts/updater/journal.ts";
+import { binaryPath, managedPaths } from "../../contracts/core/managed_paths.ts";
 import { type AgentEvent, transition } from "../../updater/agent_upgrade/transitions.ts";
 
 /** Paths of the samples. */

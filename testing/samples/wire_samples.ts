@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { agentReleaseSpec, agentReleaseStatus } from "../../contracts/agent_release.ts";
-import { agentUpgradeAttempt, agentUpgradeStatus, selfTestReport } from "../../contracts/agent_upgrade.ts";
-import { type Decoder, object, oneOf, optional } from "../../contracts/codec.ts";
-import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
+import { agentReleaseSpec, agentReleaseStatus } from "../../contracts/releases/agent_release.ts";
+import { agentUpgradeAttempt, agentUpgradeStatus, selfTestReport } from "../../contracts/releases/agent_upgrade.ts";
+import { type Decoder, object, oneOf, optional } from "../../contracts/core/codec.ts";
+import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/devices/device.ts";
+import { deviceSpec, deviceStatus } from "../../contracts/membership/device_resource.ts";
 import {
   deploymentStatus,
   desiredDeployment,
@@ -16,7 +16,7 @@ import {
   desiredGeneration,
   fleetDeploymentSpec,
   fleetDeploymentStatus,
-} from "../../contracts/fleet_deployment.ts";
+} from "../../contracts/deployments/fleet_deployment.ts";
 import {
   ATTEMPT_MAX_BYTES,
   DEPLOYMENT_STATUS_MAX_BYTES,
@@ -31,9 +31,9 @@ import {
   SYSTEM_STATUS_MAX_BYTES,
   TASK_HISTORY_MAX_BYTES,
   TASK_PLAN_MAX_BYTES,
-} from "../../contracts/limits.ts";
-import { API_VERSION, type ResourceKind, storedMetadata } from "../../contracts/resource.ts";
-import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+} from "../../contracts/core/limits.ts";
+import { API_VERSION, type ResourceKind, storedMetadata } from "../../contracts/resources/resource.ts";
+import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import {
   taskHistoryRecord,
   taskLeftOut,
@@ -41,8 +41,8 @@ import {
   taskPlanManifest,
   taskRunSpec,
   taskRunStatus,
-} from "../../contracts/task_run.ts";
-import { updaterRequest, updaterResponse } from "../../contracts/updater_protocol.ts";
+} from "../../contracts/tasks/task_run.ts";
+import { updaterRequest, updaterResponse } from "../../contracts/updater/updater_protocol.ts";
 import { deployment, deploymentFailed, desiredWeb } from "./deployment_documents.ts";
 import { beat, capabilities, device, info, minimalReleaseSpec, release, uid } from "./fleet_documents.ts";
 import {

@@ -6,7 +6,7 @@
 import type { EngineContainer } from "../../agent/podman/port.ts";
 import { containerSpec, type Ownership, podmanName, specDigests } from "../../agent/workloads/container_labels.ts";
 import { type HeldEntry, type HeldState, readWorkload } from "../../agent/workloads/desired_state.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { DEVICE_ID, uuidOf } from "./agent_samples.ts";
 
 /** Image of the samples. */

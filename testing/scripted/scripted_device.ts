@@ -8,11 +8,11 @@ import {
   type AgentUpgradeAttempt,
   agentUpgradeAttempt,
   type AgentUpgradeStatus,
-} from "../../contracts/agent_upgrade.ts";
-import type { UpgradePhase } from "../../contracts/agent_upgrade.ts";
+} from "../../contracts/releases/agent_upgrade.ts";
+import type { UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import type { DeviceInfo, Heartbeat } from "../../contracts/device.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import type { DeviceInfo, Heartbeat } from "../../contracts/devices/device.ts";
 import type { Bus, BusEntry } from "../../lib/bus/port.ts";
 import { bytesOf } from "../bytes.ts";
 

@@ -5,14 +5,14 @@
  * @module
  */
 import { BUCKETS, systemUpgradeFilter, systemUpgradeKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
 import {
   type SystemUpgradeAttempt,
   systemUpgradeAttempt,
   type SystemUpgradePhase,
   type SystemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/system_upgrade.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 
 /** How an attempt ends: `hang` never does, `silent` succeeds and sends no heartbeat, `ignored` is never accepted. */

@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { type AgentUpgradeAttempt, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { binaryPath, managedPaths } from "../../contracts/managed_paths.ts";
+import { type AgentUpgradeAttempt, isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { binaryPath, managedPaths } from "../../contracts/core/managed_paths.ts";
 import {
   type AttemptOutcome,
   type DurablePhase,
@@ -17,7 +17,7 @@ import {
   updaterRequest,
   type UpdaterResponse,
   type UpdaterState,
-} from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/updater_protocol.ts";
 import { updaterStateOf, viewOf } from "../samples/agent_samples.ts";
 
 const PATHS = managedPaths("");

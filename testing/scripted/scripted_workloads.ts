@@ -13,8 +13,8 @@ import {
   readSnapshot,
 } from "../../agent/workloads/desired_state.ts";
 import { BUCKETS, deploymentStatusKey, desiredStateFilter } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
-import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
+import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 

@@ -4,12 +4,12 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { isActive } from "../../contracts/journal.ts";
-import { binaryPath, type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
-import type { UpdaterResponse } from "../../contracts/updater_protocol.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { isActive } from "../../contracts/updater/journal.ts";
+import { binaryPath, type ManagedPaths, managedPaths } from "../../contracts/core/managed_paths.ts";
+import type { UpdaterResponse } from "../../contracts/updater/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile, selectLink } from "../../lib/durable/replace_file.ts";

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
+import { type ManagedPaths, managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { Mutex } from "../../updater/machine/mutex.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
-import { EXIT_ENVIRONMENT } from "../../contracts/readiness.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { EXIT_ENVIRONMENT } from "../../contracts/devices/readiness.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type {
   ServiceManager,

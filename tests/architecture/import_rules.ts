@@ -17,7 +17,7 @@ import {
 
 /** The contracts are pure; these files alone may use the named part of the runtime, for a pure computation. */
 const CONTRACTS_BUILTINS: Readonly<Record<string, readonly string[]>> = {
-  "contracts/digest.ts": ["node:crypto"],
+  "contracts/core/digest.ts": ["node:crypto"],
 };
 
 /** The packages that each part of the product may import; a part that is not listed may import none. */

@@ -47,7 +47,7 @@ import {
   TRANSITIONS_MAX,
   UPDATER_START_BOUND_MS,
   UPDATER_STOP_BOUND_MS,
-} from "../../contracts/limits.ts";
+} from "../../contracts/core/limits.ts";
 import {
   NATS_MAX_PINGS_OUT,
   NATS_PING_INTERVAL_MS,

@@ -6,7 +6,7 @@ const PRODUCT_OF_NUMBERS = /^(?:export )?const ([A-Z][A-Z0-9_]+)(?:: number)? = 
 
 /** The limits of the wire, and every constant of the product that is written as a product of numbers, private or not. */
 export async function productNumbers(): Promise<[name: string, value: number][]> {
-  const found = Object.entries(await import("../../contracts/limits.ts"))
+  const found = Object.entries(await import("../../contracts/core/limits.ts"))
     .flatMap(([name, value]): [string, number][] => typeof value === "number" ? [[name, value]] : []);
   for (const folder of PRODUCT) {
     for (const file of await readdir(new URL(folder, ROOT), { recursive: true })) {

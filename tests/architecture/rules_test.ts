@@ -24,11 +24,11 @@ const CASES: readonly Case[] = [
       file("contracts/a.ts", ["lib/log.ts"]),
       file("contracts/a.ts", ["node:crypto"]),
       file("contracts/a.ts", ["npm:yaml"]),
-      file("contracts/digest.ts", ["node:fs"]),
+      file("contracts/core/digest.ts", ["node:fs"]),
     ],
     good: [
       file("contracts/a.ts", ["contracts/b.ts"]),
-      file("contracts/digest.ts", ["node:crypto"]),
+      file("contracts/core/digest.ts", ["node:crypto"]),
       file("contracts/a_test.ts", ["testing/assert/mod.ts", "node:fs"]),
     ],
   },
@@ -42,7 +42,7 @@ const CASES: readonly Case[] = [
       file("lib/bus/kv.ts", ["testing/fakes/memory_bus.ts"]),
     ],
     good: [
-      file("lib/log.ts", ["contracts/limits.ts", "lib/deadline.ts", "node:fs"]),
+      file("lib/log.ts", ["contracts/core/limits.ts", "lib/deadline.ts", "node:fs"]),
       file("lib/bus/kv.ts", ["npm:@nats-io/kv", "lib/bus/port.ts", "lib/log.ts"]),
     ],
   },

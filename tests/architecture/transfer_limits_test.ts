@@ -1,6 +1,6 @@
 /** How the limits of downloads, uploads and system upgrades relate. */
 import { assert, assertEquals, assertGreater, assertLess } from "@std/assert";
-import { LEDGER_MAX_BYTES } from "../../contracts/ledger.ts";
+import { LEDGER_MAX_BYTES } from "../../contracts/updater/ledger.ts";
 import {
   ARTIFACT_MAX_BYTES,
   ARTIFACT_URL_MAX_CHARS,
@@ -11,7 +11,7 @@ import {
   SYSTEM_STATUS_MAX_BYTES,
   TASK_DEADLINE_MAX_S,
   UPGRADE_VAR_RESERVE_BYTES,
-} from "../../contracts/limits.ts";
+} from "../../contracts/core/limits.ts";
 import {
   FLEETCTL_REPEAT_MAX_MS,
   PUSH_PIECE_BYTES,

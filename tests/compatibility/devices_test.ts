@@ -1,7 +1,7 @@
 /** Devices as the earlier release has left them, under today's operator; a person still has its `fleetctl`. */
 import { assertEquals, assertGreater, assertObjectMatch } from "@std/assert";
 import { buildScript } from "../../build/script_form.ts";
-import { binaryPath } from "../../contracts/managed_paths.ts";
+import { binaryPath } from "../../contracts/core/managed_paths.ts";
 import { startChild } from "../../testing/child_process.ts";
 import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { tempFolder } from "../../testing/temp_files.ts";

@@ -2,7 +2,7 @@
  * During an upgrade the CRDs come first, so earlier programs meet the statuses that exist for GitOps tools.
  */
 import { assertEquals, assertObjectMatch } from "@std/assert";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { collectionPath, INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { refusedStatus } from "../../operator/controller/unreadable_resources.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";

@@ -7,9 +7,9 @@
 import { dirname } from "node:path";
 import type { ContainerSpec, EngineContainer } from "../../agent/podman/port.ts";
 import { BUCKET_SPECS, BUCKETS, deploymentStatusKey } from "../../contracts/buckets.ts";
-import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import { joinFile } from "../../contracts/joining.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import { joinFile } from "../../contracts/membership/joining.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { reportedDeployments } from "../../testing/agent/reported_deployments.ts";
 import { ownCache } from "../../testing/builds/own_cache.ts";

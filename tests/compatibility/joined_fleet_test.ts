@@ -3,9 +3,9 @@
  * of both. `fixtures/README.md` describes that fleet.
  */
 import { assertEquals, assertNotEquals, assertObjectMatch } from "@std/assert";
-import { agentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import { agentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { deviceInfo } from "../../contracts/device.ts";
+import { deviceInfo } from "../../contracts/devices/device.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { reportedDeployments, untilReported } from "../../testing/agent/reported_deployments.ts";
 import { keptScript } from "../../testing/builds/kept_script.ts";

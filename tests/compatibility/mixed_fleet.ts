@@ -7,9 +7,9 @@
 import type { BuiltScript } from "../../build/script_form.ts";
 import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
-import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
+import type { AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import { serveEngine } from "../../testing/fakes/engine_socket.ts";
 import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";

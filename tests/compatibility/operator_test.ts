@@ -2,7 +2,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/task_run.ts";
+import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/tasks/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { republishes } from "../../lib/bus/republish.ts";
 import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";

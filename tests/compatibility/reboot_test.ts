@@ -1,7 +1,7 @@
 /** A reboot task through real programs and a real server, on the demo's simulated machines. */
 import { assertEquals, assertMatch, assertStringIncludes, assertThrows } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
+import { OPERATOR_INFO_KEY } from "../../contracts/resources/operator_info.ts";
 import { SimulatedMachines } from "../../demo/simulation/simulated_machines.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
@@ -59,9 +59,9 @@ testWithRelease("today's device reboots and stays unpatched, and earlier program
 testWithRelease(
   "an earlier operator cannot read a reboot task, and so never takes it for an upgrade",
   async (release) => {
-    const { taskRunSpec }: typeof import("../../contracts/task_run.ts") = await importFrom(
+    const { taskRunSpec }: typeof import("../../contracts/tasks/task_run.ts") = await importFrom(
       release,
-      "contracts/task_run.ts",
+      "contracts/tasks/task_run.ts",
     );
     const spec = { allowedGroups: ["edge"], targetSelector: {}, deadlineSeconds: 900, rebootV1: {} };
     assertThrows(() => taskRunSpec(spec, ""), Error, "systemUpgradeV1: is missing");

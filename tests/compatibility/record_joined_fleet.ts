@@ -6,8 +6,8 @@
  */
 import { globSync } from "node:fs";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
-import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
+import type { DeviceInfo } from "../../contracts/devices/device.ts";
+import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/tasks/task_run.ts";
 import { reportedDeployments } from "../../testing/agent/reported_deployments.ts";
 import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
 import type { Child } from "../../testing/child_process.ts";

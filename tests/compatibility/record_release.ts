@@ -11,9 +11,9 @@
  */
 import { gzipSync } from "node:zlib";
 import { BUCKETS, deviceKey, runKey, systemUpgradeFilter } from "../../contracts/buckets.ts";
-import { REBOOT_V1 } from "../../contracts/reboot.ts";
-import { STABLE_VERSIONS_PREFIX } from "../../contracts/stable_versions.ts";
-import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
+import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../contracts/history/stable_versions.ts";
+import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/tasks/task_run.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { buildRelease } from "../../testing/builds/earlier_release.ts";

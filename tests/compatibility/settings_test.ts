@@ -1,9 +1,9 @@
 /** Every setting of the earlier release is read: files of all programs with each member in them, and the environment. */
 import { assertEquals, assertObjectMatch } from "@std/assert";
 import { agentConfig } from "../../agent/config.ts";
-import type { Decoder } from "../../contracts/codec.ts";
-import { decodeProblems } from "../../contracts/decode_problems.ts";
-import { type Schema, schemaOf } from "../../contracts/schema.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { decodeProblems } from "../../contracts/core/decode_problems.ts";
+import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
 import { registryAccess } from "../../fleetctl/artifacts/registry_access.ts";
 import { configFileOf, connectionConfig, connectionSettings } from "../../fleetctl/connection/settings.ts";
 import { plan } from "../../fleetctl/nats/plan.ts";
@@ -59,7 +59,7 @@ function* narrowed(earlier: Schema, today: Schema | undefined, path: string): It
 }
 
 testWithRelease("no setting is removed, newly required or more restricted", async (release) => {
-  const earlierSchemas = await importFrom(release, "contracts/schema.ts");
+  const earlierSchemas = await importFrom(release, "contracts/core/schema.ts");
   for (
     const [decoder, module, name] of [
       [agentConfig, "agent/config.ts", "agentConfig"],

@@ -1,6 +1,6 @@
 /** Earlier programs read what today's updater writes about an upgrade that has skipped an apt source. */
 import { assert, assertEquals } from "@std/assert";
-import { statusOfRun } from "../../contracts/ledger.ts";
+import { statusOfRun } from "../../contracts/updater/ledger.ts";
 import { importFrom } from "../../testing/builds/earlier_release.ts";
 import { LEDGER_START_MS, NEXT_BOOT, SAMPLE_LEDGERS, SKIPPED_SOURCE } from "../../testing/samples/ledger_samples.ts";
 import { FIRST_HEARTBEAT } from "../../testing/scripted/scripted_system.ts";
@@ -15,7 +15,7 @@ testWithRelease("its updater and operator take an upgrade that has skipped a sou
   assert(record.run !== null);
   const error = `upgraded without ${SKIPPED_SOURCE}`;
 
-  const updater = await importFrom(release, "contracts/ledger.ts");
+  const updater = await importFrom(release, "contracts/updater/ledger.ts");
   const stored = updater.statusOfRun(updater.ledgerDecoder(record, "").run);
   assertEquals([stored.phase, stored.reason, stored.error], ["failed", "IndexRefreshFailed", error]);
 

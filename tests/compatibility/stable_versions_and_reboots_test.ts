@@ -1,7 +1,7 @@
 /** Today's programs work with what the fourth release was the first to store. `fixtures/README.md` describes it. */
 import { assertArrayIncludes, assertEquals, assertObjectMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { isTerminalRun } from "../../contracts/task_run.ts";
+import { isTerminalRun } from "../../contracts/tasks/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { nameOf } from "../../testing/builds/earlier_release.ts";

@@ -1,32 +1,32 @@
 /** Every document that an earlier release has stored is read by today's programs, and nothing of it is lost. */
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
 import { readLastDrain } from "../../agent/lifecycle/drain.ts";
-import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { deploymentStatus, desiredGeneration, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
-import { GOOD_WORKLOADS_PREFIX, goodWorkloads, stagedEntry } from "../../contracts/deployment_rollout.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
+import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/devices/device.ts";
+import { deploymentStatus, desiredGeneration, GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.ts";
+import { GOOD_WORKLOADS_PREFIX, goodWorkloads, stagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import {
   deploymentChangeRecord,
   deploymentRolloutRecord,
   releaseChangeRecord,
   rolloutHistoryRecord,
   tickRecord,
-} from "../../contracts/history.ts";
-import { storedDeploymentChange, workloadKey } from "../../contracts/history_workloads.ts";
-import { podmanV0 } from "../../contracts/podman_workload.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
-import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
-import { taskAttempt } from "../../contracts/reboot.ts";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { rolloutRecord } from "../../contracts/rollout.ts";
-import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/stable_versions.ts";
-import { deliveredLogin, deliveredSecret } from "../../contracts/secrets.ts";
-import { serverMove } from "../../contracts/server_move.ts";
-import { storedSecret } from "../../contracts/stored_secret.ts";
-import { systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/task_run.ts";
+} from "../../contracts/history/history.ts";
+import { storedDeploymentChange, workloadKey } from "../../contracts/history/history_workloads.ts";
+import { podmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
+import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/resources/operator_info.ts";
+import { taskAttempt } from "../../contracts/updater/reboot.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
+import { rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/history/stable_versions.ts";
+import { deliveredLogin, deliveredSecret } from "../../contracts/containers/secrets.ts";
+import { serverMove } from "../../contracts/devices/server_move.ts";
+import { storedSecret } from "../../contracts/history/stored_secret.ts";
+import { systemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/tasks/task_run.ts";
 import { KEYS, REVOCATIONS, TOKENS } from "../../fleet/logins/records.ts";
 import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";

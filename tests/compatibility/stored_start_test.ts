@@ -1,10 +1,10 @@
 /** Today's programs go on from what an earlier release has left, and do nothing twice. */
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { JOURNAL_MAX_BYTES } from "../../contracts/journal.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
-import { isTerminalRun } from "../../contracts/task_run.ts";
-import { updaterResponse } from "../../contracts/updater_protocol.ts";
+import { JOURNAL_MAX_BYTES } from "../../contracts/updater/journal.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { isTerminalRun } from "../../contracts/tasks/task_run.ts";
+import { updaterResponse } from "../../contracts/updater/updater_protocol.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";

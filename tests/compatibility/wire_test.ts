@@ -2,7 +2,7 @@
 import { assert, assertObjectMatch } from "@std/assert";
 import { join } from "node:path";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
 import { WIRE_SAMPLES, type WireSample } from "../../testing/samples/wire_samples.ts";
 import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
 import { testWithRelease } from "./kept_releases.ts";

@@ -5,7 +5,7 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { BUCKET_KEY_MAX_CHARS } from "../../contracts/limits.ts";
+import { BUCKET_KEY_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { codeOf } from "../../testing/assert/rejection.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { bytes } from "../../testing/bytes.ts";
 import { text } from "../../testing/conformance/bus_subject.ts";

@@ -5,7 +5,7 @@
  */
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import type { ContainerEngine, ContainerSpec, EngineContainer } from "../../agent/podman/port.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 
 /** An engine to test, with an image on it whose command is a shell. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { DIGEST_CHUNK_BYTES, type LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import { bytes } from "../../testing/bytes.ts";
 

@@ -5,8 +5,8 @@
  */
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { DEVICE_GROUPS_MAX_BYTES, GROUPS_MAX } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { DEVICE_GROUPS_MAX_BYTES, GROUPS_MAX } from "../../contracts/core/limits.ts";
 import { createLogger } from "../../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "../../operator/cache/group_source.ts";
 import { bytes } from "../../testing/bytes.ts";

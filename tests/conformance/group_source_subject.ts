@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import type { Device } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus, BusAdmin, KvBucket } from "../../lib/bus/port.ts";
 import { createLogger, type Logger } from "../../lib/log.ts";

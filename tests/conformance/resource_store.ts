@@ -4,9 +4,9 @@
  * @module
  */
 import { assert, assertEquals, assertNotEquals, assertRejects } from "@std/assert";
-import { identityAnnotations } from "../../contracts/resource_identity.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { DEVICE_ID_MAX_CHARS, GROUPS_MAX, LABELS_MAX } from "../../contracts/limits.ts";
+import { identityAnnotations } from "../../contracts/resources/resource_identity.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { DEVICE_ID_MAX_CHARS, GROUPS_MAX, LABELS_MAX } from "../../contracts/core/limits.ts";
 import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";

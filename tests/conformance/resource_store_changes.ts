@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { device, EventTaker, made, type RegisterTest, SPEC } from "../../testing/conformance/store_subject.ts";
 
 export function testChanges(test: RegisterTest): void {

@@ -1,5 +1,5 @@
-import { LABELS_MAX } from "../../contracts/limits.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
+import { LABELS_MAX } from "../../contracts/core/limits.ts";
+import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { collectionPath } from "../../fleet/stores/kubernetes/objects.ts";
 import { KubernetesStore } from "../../fleet/stores/kubernetes/store.ts";
 import type { ApiServer } from "../../testing/servers/kubernetes/api_server.ts";

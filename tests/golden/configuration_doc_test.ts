@@ -5,9 +5,9 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { agentConfig } from "../../agent/config.ts";
-import { type Decoder, structureOf } from "../../contracts/codec.ts";
-import { JOIN_REFUSALS } from "../../contracts/joining.ts";
-import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { type Decoder, structureOf } from "../../contracts/core/codec.ts";
+import { JOIN_REFUSALS } from "../../contracts/membership/joining.ts";
+import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import { NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { calloutSettings } from "../../operator/callout/config.ts";
 import { KEY_REFUSAL_REASONS, REFUSAL_REASONS } from "../../operator/callout/verify_token.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";

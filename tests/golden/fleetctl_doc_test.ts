@@ -8,7 +8,7 @@ import { assert, assertEquals } from "@std/assert";
 import { join } from "node:path";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { sourcePaths } from "../../build/source_tree.ts";
-import { decodeProblems } from "../../contracts/decode_problems.ts";
+import { decodeProblems } from "../../contracts/core/decode_problems.ts";
 import { DEPLOYMENT_PHASE_NAMES } from "../../fleet/deployments/device_list.ts";
 import { RELEASE_PHASE_NAMES } from "../../fleet/releases/device_list.ts";
 import { TASK_PHASE_NAMES } from "../../fleet/tasks/device_list.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { DEPLOYMENT_REASONS } from "../../contracts/fleet_deployment.ts";
-import { UPDATER_FAILURES } from "../../contracts/ledger.ts";
-import { SYSTEM_UPGRADE_REASONS } from "../../contracts/system_upgrade.ts";
-import { TASK_RUN_REASONS } from "../../contracts/task_run.ts";
-import { UPGRADE_REASONS } from "../../contracts/upgrade_reasons.ts";
+import { DEPLOYMENT_REASONS } from "../../contracts/deployments/fleet_deployment.ts";
+import { UPDATER_FAILURES } from "../../contracts/updater/ledger.ts";
+import { SYSTEM_UPGRADE_REASONS } from "../../contracts/updater/system_upgrade.ts";
+import { TASK_RUN_REASONS } from "../../contracts/tasks/task_run.ts";
+import { UPGRADE_REASONS } from "../../contracts/releases/upgrade_reasons.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { CONDITION_REASONS } from "../../fleet/conditions.ts";
 import { readWirePages } from "./wire_pages.ts";

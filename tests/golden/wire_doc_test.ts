@@ -5,17 +5,17 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { agentReleaseSpec } from "../../contracts/agent_release.ts";
+import { agentReleaseSpec } from "../../contracts/releases/agent_release.ts";
 import {
   agentUpgradeAttempt,
   agentUpgradeStatus,
   selfTestReport,
   UPGRADE_PHASES,
-} from "../../contracts/agent_upgrade.ts";
+} from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
-import { type Decoder, isOptional, structureOf } from "../../contracts/codec.ts";
-import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { deviceSpec } from "../../contracts/device_resource.ts";
+import { type Decoder, isOptional, structureOf } from "../../contracts/core/codec.ts";
+import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/devices/device.ts";
+import { deviceSpec } from "../../contracts/membership/device_resource.ts";
 import {
   CONTAINER_STATES,
   DEPLOYMENT_PHASES,
@@ -23,46 +23,46 @@ import {
   desiredDeployment,
   desiredGeneration,
   fleetDeploymentSpec,
-} from "../../contracts/fleet_deployment.ts";
+} from "../../contracts/deployments/fleet_deployment.ts";
 import {
   failureReasons,
   progressCurve,
   releaseChangeRecord,
   rolloutHistoryRecord,
   tickRecord,
-} from "../../contracts/history.ts";
-import { joinFile } from "../../contracts/joining.ts";
-import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
-import { logAnswer, logRequest } from "../../contracts/logs.ts";
-import { podmanV0 } from "../../contracts/podman_workload.ts";
-import { READINESS_STEPS } from "../../contracts/readiness.ts";
-import { rebootAttempt } from "../../contracts/reboot.ts";
-import { storedMetadata } from "../../contracts/resource.ts";
-import { restartAnswer, restartRecord, restartRequest } from "../../contracts/restart.ts";
-import { rolloutRecord } from "../../contracts/rollout.ts";
-import { stableVersions } from "../../contracts/stable_versions.ts";
+} from "../../contracts/history/history.ts";
+import { joinFile } from "../../contracts/membership/joining.ts";
+import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { logAnswer, logRequest } from "../../contracts/containers/logs.ts";
+import { podmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { READINESS_STEPS } from "../../contracts/devices/readiness.ts";
+import { rebootAttempt } from "../../contracts/updater/reboot.ts";
+import { storedMetadata } from "../../contracts/resources/resource.ts";
+import { restartAnswer, restartRecord, restartRequest } from "../../contracts/history/restart.ts";
+import { rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { stableVersions } from "../../contracts/history/stable_versions.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
 import {
   SYSTEM_UPGRADE_PHASES,
   SYSTEM_UPGRADE_REASONS,
   systemUpgradeAttempt,
   systemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/system_upgrade.ts";
 import {
   taskHistoryRecord,
   taskLeftOut,
   taskPlanChunk,
   taskPlanManifest,
   taskRunSpec,
-} from "../../contracts/task_run.ts";
-import { taskScheduleSpec } from "../../contracts/task_schedule.ts";
+} from "../../contracts/tasks/task_run.ts";
+import { taskScheduleSpec } from "../../contracts/tasks/task_schedule.ts";
 import {
   attemptOutcome,
   DURABLE_PHASES,
   UPDATER_ERROR_CODES,
   updaterRefusal,
   updaterState,
-} from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/updater_protocol.ts";
 import { readWirePages } from "./wire_pages.ts";
 
 const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {

@@ -5,9 +5,9 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { WIRE_SAMPLES, type WireSample } from "../../testing/samples/wire_samples.ts";
 

@@ -5,14 +5,14 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import type { Architecture, BinaryForm } from "../../contracts/formats.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { Architecture, BinaryForm } from "../../contracts/core/formats.ts";
 import { encodeBlockIndex } from "../../lib/fetch/block_index.ts";
 import { createClientThrough } from "../../lib/http/proxy.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { askUpdater } from "../../testing/fleet/ask_updater.ts";
 import { type AgentBuild, defectPrelude } from "../../testing/builds/agent_builds.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";

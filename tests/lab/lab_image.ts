@@ -5,7 +5,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import type { Architecture } from "../../contracts/formats.ts";
+import type { Architecture } from "../../contracts/core/formats.ts";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { GATEWAY } from "./lab_network.ts";
 import { endingWithUs, labCache, makeRunFolder, removeRunFolder } from "./run_folder.ts";

@@ -7,7 +7,7 @@ import { assert } from "@std/assert";
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import { CONTAINER_UNIT_FILES } from "../../build/container_units.ts";
-import type { Architecture, BinaryForm } from "../../contracts/formats.ts";
+import type { Architecture, BinaryForm } from "../../contracts/core/formats.ts";
 import { labPrelude } from "./lab_agent.ts";
 import { buildLabProgram } from "../../testing/builds/lab_program.ts";
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { sha256Hex } from "../../contracts/digest.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { runProgram } from "../../testing/run_program.ts";
 import { RealRegistry } from "../../testing/servers/podman/real_registry.ts";

@@ -6,16 +6,16 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { SYSTEM_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import {
   APT_FULL_UPGRADE_V1,
   isTerminalSystemPhase,
   type SystemUpgradeAttempt,
   type SystemUpgradeStatus,
   systemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/system_upgrade.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { AptRepository, type LabPackage } from "./apt_repository.ts";
 import { DEVICE_ID, type LabFleet } from "./lab_fleet.ts";

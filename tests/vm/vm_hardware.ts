@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Architecture } from "../../contracts/formats.ts";
+import type { Architecture } from "../../contracts/core/formats.ts";
 
 /** What a boot loader would choose. */
 export interface VmBoot {

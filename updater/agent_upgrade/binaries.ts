@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
-import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { type ManagedPaths, versionOfBinary } from "../../contracts/core/managed_paths.ts";
 import type { FileSystem, LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import { joinPath, splitPath } from "../../lib/durable/path.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";

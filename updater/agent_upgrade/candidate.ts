@@ -8,14 +8,14 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import {
   ARTIFACT_MAX_BYTES,
   DELTA_MIN_BYTES,
   HTTPS_REQUEST_TIMEOUT_MS,
   INSTALL_RESERVE_BYTES,
-} from "../../contracts/limits.ts";
+} from "../../contracts/core/limits.ts";
 import { pause } from "../../lib/async.ts";
 import { backoffMs, type Clock } from "../../lib/deadline.ts";
 import type { FileSystem, WritableFile } from "../../lib/durable/file_system.ts";

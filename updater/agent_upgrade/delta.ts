@@ -6,8 +6,8 @@
  *
  * @module
  */
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
+import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/core/limits.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { joinPath } from "../../lib/durable/path.ts";
 import { type BlockIndex, indexBlocks } from "../../lib/fetch/block_index.ts";

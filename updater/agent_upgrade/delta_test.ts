@@ -1,6 +1,6 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/core/limits.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { DELTA_RANGES_MAX, findSeeds, planSegments } from "./delta.ts";

@@ -1,5 +1,5 @@
 /**
- * Where the updater keeps the journal, whose format is in `contracts/journal.ts`.
+ * Where the updater keeps the journal, whose format is in `contracts/updater/journal.ts`.
  *
  * @module
  */
@@ -9,8 +9,8 @@ import {
   RECORD_SCHEMA,
   recordDecoder,
   type UpdaterRecord,
-} from "../../contracts/journal.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+} from "../../contracts/updater/journal.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
 

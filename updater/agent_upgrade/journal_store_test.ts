@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import {
   differsOnlyInDetail,
   JOURNAL_HISTORY_MAX,
@@ -8,8 +8,8 @@ import {
   recordDecoder,
   type Transaction,
   type UpdaterRecord,
-} from "../../contracts/journal.ts";
-import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
+} from "../../contracts/updater/journal.ts";
+import { TRANSITIONS_MAX } from "../../contracts/core/limits.ts";
 import { encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS, sampleAttempt } from "../../testing/samples/upgrade_samples.ts";
 import { transition } from "./transitions.ts";

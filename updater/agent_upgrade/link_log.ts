@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { UpdaterRecord } from "../../contracts/journal.ts";
+import type { UpdaterRecord } from "../../contracts/updater/journal.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Selection } from "./binaries.ts";
 

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { EMPTY_RECORD } from "../../contracts/journal.ts";
-import { binaryPath } from "../../contracts/managed_paths.ts";
+import { EMPTY_RECORD } from "../../contracts/updater/journal.ts";
+import { binaryPath } from "../../contracts/core/managed_paths.ts";
 import { selectLink } from "../../lib/durable/replace_file.ts";
 import { createLogger } from "../../lib/log.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";

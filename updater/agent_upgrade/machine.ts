@@ -6,10 +6,10 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import {
   differsOnlyInDetail,
   type Failure,
@@ -18,9 +18,9 @@ import {
   publicPhase,
   statusOf,
   type UpdaterRecord,
-} from "../../contracts/journal.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
-import { reasonOfCode } from "../../contracts/upgrade_reasons.ts";
+} from "../../contracts/updater/journal.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
+import { reasonOfCode } from "../../contracts/releases/upgrade_reasons.ts";
 import { Backoff } from "../../lib/async.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import type { Clock } from "../../lib/deadline.ts";

@@ -4,15 +4,15 @@
  *
  * @module
  */
-import { type SelfTestCheck, type SelfTestReport, selfTestReport } from "../../contracts/agent_upgrade.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
-import { type Architecture, bounded } from "../../contracts/formats.ts";
-import type { Failure } from "../../contracts/journal.ts";
-import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS, SELF_TEST_REPORT_MAX_BYTES } from "../../contracts/limits.ts";
-import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, READINESS_STEPS } from "../../contracts/readiness.ts";
-import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+import { type SelfTestCheck, type SelfTestReport, selfTestReport } from "../../contracts/releases/agent_upgrade.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, type FailureClass, isFleetError } from "../../contracts/core/errors.ts";
+import { type Architecture, bounded } from "../../contracts/core/formats.ts";
+import type { Failure } from "../../contracts/updater/journal.ts";
+import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS, SELF_TEST_REPORT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, READINESS_STEPS } from "../../contracts/devices/readiness.ts";
+import type { UpgradeReason } from "../../contracts/releases/upgrade_reasons.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { agentCommand, type AgentSurroundings, executableProblem, newInvocationId } from "../services/agent_command.ts";

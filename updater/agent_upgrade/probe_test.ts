@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { postMortem, type SelfTestCheck } from "../../contracts/agent_upgrade.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { POST_MORTEM_MAX_BYTES, SELF_TEST_REPORT_MAX_BYTES } from "../../contracts/limits.ts";
+import { postMortem, type SelfTestCheck } from "../../contracts/releases/agent_upgrade.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { POST_MORTEM_MAX_BYTES, SELF_TEST_REPORT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { RunOutcome } from "../services/run_bounded.ts";
 import { judgeProbe } from "./probe.ts";
 

@@ -5,8 +5,8 @@
  *
  * @module
  */
-import { lastCommit, type UpdaterRecord } from "../../contracts/journal.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { lastCommit, type UpdaterRecord } from "../../contracts/updater/journal.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { installedAgents, type InstalledBinary, selectedBinary } from "./binaries.ts";

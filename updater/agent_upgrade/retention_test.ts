@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { EMPTY_RECORD, type UpdaterRecord } from "../../contracts/journal.ts";
-import { binaryPath } from "../../contracts/managed_paths.ts";
+import { EMPTY_RECORD, type UpdaterRecord } from "../../contracts/updater/journal.ts";
+import { binaryPath } from "../../contracts/core/managed_paths.ts";
 import { afterUpgrade, SAMPLE_PATHS } from "../../testing/samples/upgrade_samples.ts";
 import { byVersion } from "./binaries.ts";
 import { AGENTS_FREE_MIN_BYTES, AGENTS_MAX_BYTES, surplusAgents } from "./retention.ts";

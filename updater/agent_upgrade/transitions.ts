@@ -6,9 +6,9 @@
  *
  * @module
  */
-import { type AgentUpgradeAttempt, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import { bounded, instantAt } from "../../contracts/formats.ts";
+import { type AgentUpgradeAttempt, isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { bounded, instantAt } from "../../contracts/core/formats.ts";
 import {
   type Failure,
   JOURNAL_HISTORY_MAX,
@@ -17,10 +17,10 @@ import {
   type Step,
   type Transaction,
   type UpdaterRecord,
-} from "../../contracts/journal.ts";
-import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
-import type { AttemptOutcome, DurablePhase } from "../../contracts/updater_protocol.ts";
-import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+} from "../../contracts/updater/journal.ts";
+import { TRANSITIONS_MAX } from "../../contracts/core/limits.ts";
+import type { AttemptOutcome, DurablePhase } from "../../contracts/updater/updater_protocol.ts";
+import type { UpgradeReason } from "../../contracts/releases/upgrade_reasons.ts";
 import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
 
 /** Part of each event that ends a preparation, so that the count needs no journal write of its own. */

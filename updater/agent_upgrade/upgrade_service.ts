@@ -4,16 +4,16 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceHold } from "../../contracts/device.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { isActive, isQuarantined, type UpdaterRecord, viewOf } from "../../contracts/journal.ts";
-import type { Inventory } from "../../contracts/inventory.ts";
-import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
-import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
-import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater_protocol.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceHold } from "../../contracts/devices/device.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { isActive, isQuarantined, type UpdaterRecord, viewOf } from "../../contracts/updater/journal.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
+import { binaryPath, type ManagedPaths } from "../../contracts/core/managed_paths.ts";
+import type { SystemUpgradeAttempt } from "../../contracts/updater/system_upgrade.ts";
+import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Mutex } from "../machine/mutex.ts";

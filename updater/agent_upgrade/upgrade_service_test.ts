@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { EMPTY_RECORD, type UpdaterRecord } from "../../contracts/journal.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { EMPTY_RECORD, type UpdaterRecord } from "../../contracts/updater/journal.ts";
 import { SAMPLE_RECORDS, sampleAttempt } from "../../testing/samples/upgrade_samples.ts";
 import { type AdmissionFacts, admit } from "./upgrade_service.ts";
 

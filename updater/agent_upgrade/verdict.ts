@@ -4,10 +4,10 @@
  *
  * @module
  */
-import type { PostMortem } from "../../contracts/agent_upgrade.ts";
-import { defined } from "../../contracts/defined.ts";
-import { bounded } from "../../contracts/formats.ts";
-import type { Failure } from "../../contracts/journal.ts";
+import type { PostMortem } from "../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { Failure } from "../../contracts/updater/journal.ts";
 import {
   DETAIL_MAX_CHARS,
   POST_MORTEM_LINE_MAX_CHARS,
@@ -15,8 +15,8 @@ import {
   POST_MORTEM_MAX_BYTES,
   SHORT_TEXT_MAX_CHARS,
   STATUS_TEXT_MAX_CHARS,
-} from "../../contracts/limits.ts";
-import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, readinessStepOf } from "../../contracts/readiness.ts";
+} from "../../contracts/core/limits.ts";
+import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, readinessStepOf } from "../../contracts/devices/readiness.ts";
 import { withLastLines } from "../machine/record_store.ts";
 import type { StartOutcome, StopOutcome } from "../services/service_manager.ts";
 import type { AgentEvent } from "./transitions.ts";

@@ -1,12 +1,12 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { type PostMortem, postMortem } from "../../contracts/agent_upgrade.ts";
+import { type PostMortem, postMortem } from "../../contracts/releases/agent_upgrade.ts";
 import {
   POST_MORTEM_LINE_MAX_CHARS,
   POST_MORTEM_LINES_MAX,
   POST_MORTEM_MAX_BYTES,
   STATUS_TEXT_MAX_CHARS,
-} from "../../contracts/limits.ts";
-import { EXIT_ENVIRONMENT, formatReadinessStatus } from "../../contracts/readiness.ts";
+} from "../../contracts/core/limits.ts";
+import { EXIT_ENVIRONMENT, formatReadinessStatus } from "../../contracts/devices/readiness.ts";
 import type { StartOutcome } from "../services/service_manager.ts";
 import { boundedPostMortem, judgeStart, judgeStop } from "./verdict.ts";
 

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { decodeBytes } from "../../contracts/codec.ts";
-import { type DeviceHold, deviceHold } from "../../contracts/device.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { type DeviceHold, deviceHold } from "../../contracts/devices/device.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { CLOCK_EARLIEST_MS } from "../../contracts/core/limits.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";

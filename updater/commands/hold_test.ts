@@ -1,6 +1,6 @@
 import { assertEquals, assertRejects, assertThrows } from "@std/assert";
-import { FleetError } from "../../contracts/errors.ts";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { osFileSystem as fs } from "../../lib/durable/os_file_system.ts";
 import { silentLogger as log } from "../../lib/log.ts";
 import { parseCommandLine } from "../command_line.ts";

@@ -4,12 +4,12 @@
  *
  * @module
  */
-import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { isActive, isQuarantined, isRetrying, statusOf } from "../../contracts/journal.ts";
-import { isUpgrading } from "../../contracts/ledger.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
-import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
+import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { isActive, isQuarantined, isRetrying, statusOf } from "../../contracts/updater/journal.ts";
+import { isUpgrading } from "../../contracts/updater/ledger.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
+import { isTerminalSystemPhase } from "../../contracts/updater/system_upgrade.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";

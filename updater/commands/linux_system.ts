@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
+import { type ManagedPaths, managedPaths } from "../../contracts/core/managed_paths.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import type { Logger } from "../../lib/log.ts";

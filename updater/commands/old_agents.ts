@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";

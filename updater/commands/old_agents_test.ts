@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { managedPaths } from "../../contracts/managed_paths.ts";
+import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { isInstallerRunning } from "./old_agents.ts";
 

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { decodeBytes, object } from "../../contracts/codec.ts";
-import { FleetError } from "../../contracts/errors.ts";
-import { type Architecture, deviceId } from "../../contracts/formats.ts";
-import { isRetrying } from "../../contracts/journal.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { decodeBytes, object } from "../../contracts/core/codec.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { type Architecture, deviceId } from "../../contracts/core/formats.ts";
+import { isRetrying } from "../../contracts/updater/journal.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";

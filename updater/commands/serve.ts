@@ -4,13 +4,13 @@
  *
  * @module
  */
-import { BUILD_VERSION } from "../../contracts/build_info.ts";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { isActive, isQuarantined, type UpdaterRecord } from "../../contracts/journal.ts";
-import type { Inventory } from "../../contracts/inventory.ts";
-import type { MachineReadings } from "../../contracts/machine_health.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { BUILD_VERSION } from "../../contracts/core/build_info.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { isActive, isQuarantined, type UpdaterRecord } from "../../contracts/updater/journal.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
+import type { MachineReadings } from "../../contracts/devices/machine_health.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { aborted, pause, WakeUp } from "../../lib/async.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";

@@ -3,14 +3,14 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import {
   SOCKET_MESSAGE_MAX_BYTES,
   SOCKET_STATUS_TIMEOUT_MS,
   UPDATER_START_BOUND_MS,
   UPDATER_STOP_BOUND_MS,
-} from "../../contracts/limits.ts";
-import { UPDATER_PROTOCOL } from "../../contracts/updater_protocol.ts";
+} from "../../contracts/core/limits.ts";
+import { UPDATER_PROTOCOL } from "../../contracts/updater/updater_protocol.ts";
 import { exchange } from "../../lib/unix_exchange.ts";
 import { refusalError } from "../../lib/updater/status.ts";
 import { type RepairReport, type RepairRequest, repairResponse } from "../repair/repair_service.ts";

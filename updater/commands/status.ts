@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { type AgentUpgradeStatus, isTerminalPhase, type PostMortem } from "../../contracts/agent_upgrade.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { isRetrying } from "../../contracts/journal.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
-import { ENVIRONMENT_STEPS, readinessStepOf } from "../../contracts/readiness.ts";
-import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/system_upgrade.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import { type AgentUpgradeStatus, isTerminalPhase, type PostMortem } from "../../contracts/releases/agent_upgrade.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { isRetrying } from "../../contracts/updater/journal.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
+import { ENVIRONMENT_STEPS, readinessStepOf } from "../../contracts/devices/readiness.ts";
+import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/updater/system_upgrade.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { printable, printableJsonLine } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";

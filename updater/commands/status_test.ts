@@ -1,8 +1,8 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { EMPTY_RECORD } from "../../contracts/journal.ts";
-import { statusOfRun } from "../../contracts/ledger.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import type { AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
+import { EMPTY_RECORD } from "../../contracts/updater/journal.ts";
+import { statusOfRun } from "../../contracts/updater/ledger.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { SAMPLE_LEDGERS } from "../../testing/samples/ledger_samples.ts";
 import { SAMPLE_RECORDS } from "../../testing/samples/upgrade_samples.ts";
 import { updaterStateOf } from "../agent_upgrade/upgrade_service.ts";

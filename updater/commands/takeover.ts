@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { isActive } from "../../contracts/journal.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { isActive } from "../../contracts/updater/journal.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertMatch } from "@std/assert";
-import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
+import { type ManagedPaths, managedPaths } from "../../contracts/core/managed_paths.ts";
 import { osFileSystem as fs } from "../../lib/durable/os_file_system.ts";
 import { checkCommand, PACKAGE_PROBLEM_MAX_BYTES, readPackageProblem } from "./takeover.ts";
 

@@ -4,11 +4,11 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { defined } from "../../contracts/defined.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { HOST_LOG_TIMEOUT_MS, type HostLog, type HostLogRequest } from "../../contracts/host_logs.ts";
-import { LOG_ANSWER_MAX_BYTES } from "../../contracts/logs.ts";
-import type { UpdaterRefusal } from "../../contracts/updater_protocol.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { HOST_LOG_TIMEOUT_MS, type HostLog, type HostLogRequest } from "../../contracts/updater/host_logs.ts";
+import { LOG_ANSWER_MAX_BYTES } from "../../contracts/containers/logs.ts";
+import type { UpdaterRefusal } from "../../contracts/updater/updater_protocol.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import { refuse } from "../machine/refusal.ts";
 import { entryLines } from "./entry_lines.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
-import type { HostLogName } from "../../contracts/logs.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { HostLogName } from "../../contracts/containers/logs.ts";
 import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, type SystemTool, type ToolRun } from "../services/systemd/system_tool.ts";
 import type { JournalEnd, JournalEntry, SystemJournal } from "./system_journal.ts";
 

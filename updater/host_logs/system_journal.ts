@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { HostLogName } from "../../contracts/logs.ts";
+import type { HostLogName } from "../../contracts/containers/logs.ts";
 
 export interface JournalEntry {
   /** Names this entry and no other, in printable ASCII. */

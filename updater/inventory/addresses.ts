@@ -5,8 +5,8 @@
  * @module
  */
 import { existsSync, readdirSync } from "node:fs";
-import { accepts } from "../../contracts/codec.ts";
-import { ADDRESSES_MAX, macAddress } from "../../contracts/inventory.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { ADDRESSES_MAX, macAddress } from "../../contracts/devices/inventory.ts";
 import { systemFile } from "../../lib/system_files.ts";
 
 export interface Addresses {

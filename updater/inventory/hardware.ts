@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { Inventory } from "../../contracts/inventory.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
 import { shortLine, systemFile } from "../../lib/system_files.ts";
 
 /** What vendors leave in a field that they have not filled in. Thousands of machines share each of these. */

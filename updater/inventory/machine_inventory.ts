@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Inventory } from "../../contracts/inventory.ts";
+import type { Inventory } from "../../contracts/devices/inventory.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { type Addresses, readAddresses } from "./addresses.ts";
 import { readHardware } from "./hardware.ts";

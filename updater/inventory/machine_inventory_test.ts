@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
-import { inventory } from "../../contracts/inventory.ts";
+import { inventory } from "../../contracts/devices/inventory.ts";
 import { readAddresses } from "./addresses.ts";
 import { readHardware } from "./hardware.ts";
 import { machineInventory } from "./machine_inventory.ts";

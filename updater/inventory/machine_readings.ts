@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { MachineReadings } from "../../contracts/machine_health.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { MachineReadings } from "../../contracts/devices/machine_health.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { systemFile } from "../../lib/system_files.ts";
 

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { Mutex } from "./mutex.ts";

@@ -7,8 +7,8 @@
  *
  * @module
  */
-import type { Decoder } from "../../contracts/codec.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { errnoError, type FileSystem } from "../../lib/durable/file_system.ts";
 import { makeDirectoryDurably, syncDirectory, syncFile } from "../../lib/durable/fsync.ts";
 import { decodeJournal, encodeJournal } from "../../lib/durable/journal_codec.ts";

@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { DeviceHold } from "../../contracts/device.ts";
-import type { FailureClass } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import type { UpdaterErrorCode, UpdaterRefusal } from "../../contracts/updater_protocol.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { DeviceHold } from "../../contracts/devices/device.ts";
+import type { FailureClass } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { UpdaterErrorCode, UpdaterRefusal } from "../../contracts/updater/updater_protocol.ts";
 
 /** Builds a refusal. Every class but `policy` is retryable. `field` names the offending field of the request. */
 export function refuse(

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import type { DeviceHold } from "../../contracts/device.ts";
-import { errorText } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { REBOOT_REQUEST, type RebootRequest } from "../../contracts/reboot.ts";
-import type { UpdaterRefusal, UpdaterState } from "../../contracts/updater_protocol.ts";
+import type { DeviceHold } from "../../contracts/devices/device.ts";
+import { errorText } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { REBOOT_REQUEST, type RebootRequest } from "../../contracts/updater/reboot.ts";
+import type { UpdaterRefusal, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Mutex } from "../machine/mutex.ts";

@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { isActive, isQuarantined, lastCommit, type Transaction } from "../../contracts/journal.ts";
-import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
-import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { isActive, isQuarantined, lastCommit, type Transaction } from "../../contracts/updater/journal.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { type ManagedPaths, versionOfBinary } from "../../contracts/core/managed_paths.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { readableDigest, selectedBinary } from "../agent_upgrade/binaries.ts";

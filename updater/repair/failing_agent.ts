@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";

@@ -14,10 +14,10 @@ import {
   object,
   oneOf,
   optional,
-} from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+} from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import {
   absolutePath,
   type Architecture,
@@ -26,10 +26,10 @@ import {
   deviceId,
   shortText,
   version,
-} from "../../contracts/formats.ts";
-import { isActive, isRetrying, publicPhase, statusOf, type UpdaterRecord } from "../../contracts/journal.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
-import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+} from "../../contracts/core/formats.ts";
+import { isActive, isRetrying, publicPhase, statusOf, type UpdaterRecord } from "../../contracts/updater/journal.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/core/managed_paths.ts";
 import {
   UPDATER_PROTOCOL,
   type UpdaterErrorCode,
@@ -37,7 +37,7 @@ import {
   updaterRefusal,
   type UpdaterState,
   updaterState,
-} from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/updater_protocol.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { BINARIES_SHOWN_MAX, installedBinaries, installedDigest, selectedBinary } from "../agent_upgrade/binaries.ts";

@@ -3,15 +3,15 @@
  *
  * @module
  */
-import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type Architecture, bounded } from "../../contracts/formats.ts";
-import type { UpdaterRecord } from "../../contracts/journal.ts";
-import { EMPTY_LEDGER } from "../../contracts/ledger.ts";
-import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
-import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
-import { JOURNAL_CORRUPT } from "../../contracts/updater_protocol.ts";
+import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { type Architecture, bounded } from "../../contracts/core/formats.ts";
+import type { UpdaterRecord } from "../../contracts/updater/journal.ts";
+import { EMPTY_LEDGER } from "../../contracts/updater/ledger.ts";
+import { CLOCK_EARLIEST_MS } from "../../contracts/core/limits.ts";
+import { binaryPath, type ManagedPaths } from "../../contracts/core/managed_paths.ts";
+import { JOURNAL_CORRUPT } from "../../contracts/updater/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { makeDirectoryDurably } from "../../lib/durable/fsync.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import type { Architecture } from "../../contracts/formats.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { Architecture } from "../../contracts/core/formats.ts";
 import { currentBootId } from "./processes.ts";
 
 /** The account that an agent binary runs under. */

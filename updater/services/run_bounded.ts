@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contracts/limits.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contracts/core/limits.ts";
 import { onAbort, pause } from "../../lib/async.ts";
 import { type Clock, untilTimeout } from "../../lib/deadline.ts";
 import type { AgentCommand } from "./agent_command.ts";

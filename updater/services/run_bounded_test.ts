@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contracts/limits.ts";
+import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contracts/core/limits.ts";
 import { SkippingClock } from "../../testing/fakes/skipping_clock.ts";
 import { lastLines, runBounded } from "./run_bounded.ts";
 

@@ -8,7 +8,7 @@ import {
   SERVICE_STOP_TIMEOUT_MS,
   UPDATER_START_BOUND_MS,
   UPDATER_STOP_BOUND_MS,
-} from "../../contracts/limits.ts";
+} from "../../contracts/core/limits.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 
 /** Delay before a service is restarted (RestartSec), in ms. */

@@ -7,9 +7,9 @@
  *
  * @module
  */
-import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { SOCKET_HANDLERS_MAX, SOCKET_MESSAGE_MAX_BYTES, SOCKET_READ_TIMEOUT_MS } from "../../contracts/limits.ts";
-import type { UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { SOCKET_HANDLERS_MAX, SOCKET_MESSAGE_MAX_BYTES, SOCKET_READ_TIMEOUT_MS } from "../../contracts/core/limits.ts";
+import type { UpdaterErrorCode } from "../../contracts/updater/updater_protocol.ts";
 import { onAbort, pause } from "../../lib/async.ts";
 import { type ByteReader, readToEnd, writeAll } from "../../lib/byte_io.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertLessOrEqual } from "@std/assert";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { readRequest } from "./request_server.ts";
 

@@ -6,21 +6,21 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
-import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { type HostLogRequest, hostLogRequest } from "../../contracts/host_logs.ts";
+import type { AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
+import { decodeBytes } from "../../contracts/core/codec.ts";
+import { errorText, type FailureClass, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { type HostLogRequest, hostLogRequest } from "../../contracts/updater/host_logs.ts";
 import {
   SHORT_TEXT_MAX_CHARS,
   SOCKET_HANDLERS_MAX,
   SOCKET_MESSAGE_MAX_BYTES,
   SOCKET_STATUS_TIMEOUT_MS,
   SOCKET_UPGRADE_TIMEOUT_MS,
-} from "../../contracts/limits.ts";
-import type { MachineReadings } from "../../contracts/machine_health.ts";
-import { REBOOT_REQUEST, type RebootRequest, rebootRequest } from "../../contracts/reboot.ts";
-import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
+} from "../../contracts/core/limits.ts";
+import type { MachineReadings } from "../../contracts/devices/machine_health.ts";
+import { REBOOT_REQUEST, type RebootRequest, rebootRequest } from "../../contracts/updater/reboot.ts";
+import type { SystemUpgradeAttempt } from "../../contracts/updater/system_upgrade.ts";
 import {
   encodeUpdaterResponse,
   UPDATER_PROTOCOL,
@@ -29,7 +29,7 @@ import {
   updaterRequest,
   type UpdaterResponse,
   type UpdaterState,
-} from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/updater_protocol.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";

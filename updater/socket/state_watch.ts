@@ -6,9 +6,9 @@
  *
  * @module
  */
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { SOCKET_WATCH_MS } from "../../contracts/limits.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { SOCKET_WATCH_MS } from "../../contracts/core/limits.ts";
+import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 

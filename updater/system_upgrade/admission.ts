@@ -11,9 +11,9 @@ import {
   statusOfEntry,
   statusOfRun,
   unexpired,
-} from "../../contracts/ledger.ts";
-import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, TASK_DEADLINE_MAX_S } from "../../contracts/limits.ts";
-import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/ledger.ts";
+import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, TASK_DEADLINE_MAX_S } from "../../contracts/core/limits.ts";
+import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import {
   type Availability,
   type Refused,

@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { EMPTY_LEDGER, type Ledger, LEDGER_ENTRIES_MAX } from "../../contracts/ledger.ts";
-import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, TASK_DEADLINE_MAX_S } from "../../contracts/limits.ts";
-import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { EMPTY_LEDGER, type Ledger, LEDGER_ENTRIES_MAX } from "../../contracts/updater/ledger.ts";
+import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, TASK_DEADLINE_MAX_S } from "../../contracts/core/limits.ts";
+import type { SystemUpgradeAttempt } from "../../contracts/updater/system_upgrade.ts";
 import {
   LEDGER_START_MS as START,
   runUid,

@@ -1,10 +1,16 @@
 /**
- * Where the updater keeps the ledger, whose format is in `contracts/ledger.ts`.
+ * Where the updater keeps the ledger, whose format is in `contracts/updater/ledger.ts`.
  *
  * @module
  */
-import { EMPTY_LEDGER, type Ledger, LEDGER_MAX_BYTES, LEDGER_SCHEMA, ledgerDecoder } from "../../contracts/ledger.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import {
+  EMPTY_LEDGER,
+  type Ledger,
+  LEDGER_MAX_BYTES,
+  LEDGER_SCHEMA,
+  ledgerDecoder,
+} from "../../contracts/updater/ledger.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { withLedgerErrors } from "../../lib/updater/records.ts";
 import { type RecordFormat, RecordStore } from "../machine/record_store.ts";

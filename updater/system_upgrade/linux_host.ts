@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { upgradeFailure } from "../../contracts/ledger.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { upgradeFailure } from "../../contracts/updater/ledger.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { accepts } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type FailureReason, type Ledger, statusOfRun, upgradeFailure } from "../../contracts/ledger.ts";
-import { PACKAGES_NAMED_MAX } from "../../contracts/limits.ts";
-import { type PackageGroup, packageName } from "../../contracts/system_upgrade.ts";
+import { accepts } from "../../contracts/core/codec.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { type FailureReason, type Ledger, statusOfRun, upgradeFailure } from "../../contracts/updater/ledger.ts";
+import { PACKAGES_NAMED_MAX } from "../../contracts/core/limits.ts";
+import { type PackageGroup, packageName } from "../../contracts/updater/system_upgrade.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { UpgradeFailure } from "../../contracts/ledger.ts";
+import type { UpgradeFailure } from "../../contracts/updater/ledger.ts";
 import type { Space } from "./space_rule.ts";
 import type { UpgradePlan } from "./upgrade_plan.ts";
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { UPGRADE_ROOT_RESERVE_BYTES, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/limits.ts";
+import { UPGRADE_ROOT_RESERVE_BYTES, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/core/limits.ts";
 
 /**
  * Free bytes required on a separate `/boot` or `/boot/firmware` that has no kernel to measure: enough for a typical

@@ -4,18 +4,18 @@
  *
  * @module
  */
-import type { DeviceHold } from "../../contracts/device.ts";
-import { canonicalDigest } from "../../contracts/digest.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { isUpgrading, statusOfRun } from "../../contracts/ledger.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import type { DeviceHold } from "../../contracts/devices/device.ts";
+import { canonicalDigest } from "../../contracts/core/digest.ts";
+import { errorText, isFleetError } from "../../contracts/core/errors.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import { isUpgrading, statusOfRun } from "../../contracts/updater/ledger.ts";
+import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import {
   APT_FULL_UPGRADE_V1,
   type SystemUpgradeAttempt,
   type SystemUpgradeStatus,
-} from "../../contracts/system_upgrade.ts";
-import type { UpdaterRefusal } from "../../contracts/updater_protocol.ts";
+} from "../../contracts/updater/system_upgrade.ts";
+import type { UpdaterRefusal } from "../../contracts/updater/updater_protocol.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Mutex } from "../machine/mutex.ts";
 import { refuse } from "../machine/refusal.ts";

@@ -7,8 +7,8 @@
  *
  * @module
  */
-import { defined } from "../../contracts/defined.ts";
-import { bounded } from "../../contracts/formats.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { bounded } from "../../contracts/core/formats.ts";
 import {
   isUpgrading,
   type Ledger,
@@ -20,8 +20,8 @@ import {
   unexpired,
   type UpgradeFailure,
   upgradeFailure,
-} from "../../contracts/ledger.ts";
-import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
+} from "../../contracts/updater/ledger.ts";
+import { TRANSITIONS_MAX } from "../../contracts/core/limits.ts";
 import {
   isTerminalSystemPhase,
   type PackageGroup,
@@ -29,7 +29,7 @@ import {
   type SystemUpgradePhase,
   type SystemUpgradeReason,
   type SystemUpgradeSummary,
-} from "../../contracts/system_upgrade.ts";
+} from "../../contracts/updater/system_upgrade.ts";
 import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
 import type { FallbackState, PackageChange, UpgradeScope } from "./ports.ts";
 

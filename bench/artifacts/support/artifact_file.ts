@@ -5,7 +5,7 @@
  */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
-import { ARTIFACT_MAX_BYTES } from "../../../contracts/limits.ts";
+import { ARTIFACT_MAX_BYTES } from "../../../contracts/core/limits.ts";
 
 /** Most bytes that the runtime fills at once. */
 const RANDOM_BYTES_MAX = 65_536;

@@ -7,8 +7,8 @@
  *
  * @module
  */
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { agentManifest, OCI_EMPTY_TEXT, OCI_EMPTY_TYPE } from "../../../contracts/oci_artifact.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { agentManifest, OCI_EMPTY_TEXT, OCI_EMPTY_TYPE } from "../../../contracts/releases/oci_artifact.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 

@@ -6,8 +6,8 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
-import { ARTIFACT_MAX_BYTES } from "../../../contracts/limits.ts";
+import type { AgentUpgradeAttempt } from "../../../contracts/releases/agent_upgrade.ts";
+import { ARTIFACT_MAX_BYTES } from "../../../contracts/core/limits.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { prepareCandidate } from "../../../updater/agent_upgrade/candidate.ts";

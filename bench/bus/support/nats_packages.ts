@@ -11,7 +11,7 @@ import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { type KV, Kvm, type KvWatchEntry } from "@nats-io/kv";
 import { connect } from "@nats-io/transport-node";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { errorText } from "../../../contracts/errors.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import { DEVICE_API_PREFIX, streamName } from "../../../contracts/subjects.ts";
 import { type AdminBus, connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { PROGRAMS } from "../../../build/programs.ts";
-import { FLEET_SIZE_MAX } from "../../../contracts/limits.ts";
+import { FLEET_SIZE_MAX } from "../../../contracts/core/limits.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { writeNote } from "../../measure/round_note.ts";
 import { runProgram } from "../../../testing/run_program.ts";

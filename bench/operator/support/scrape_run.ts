@@ -7,8 +7,8 @@
  *
  * @module
  */
-import type { Device, Liveness } from "../../../contracts/device_resource.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import type { Device, Liveness } from "../../../contracts/membership/device_resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { SILENCE_URGENT_FOR_MS } from "../../../fleet/status/task_findings.ts";
 import { ScrapedFleet } from "../../../testing/operator/scraped_fleet.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";

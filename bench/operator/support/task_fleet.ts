@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import type { ResourceStore } from "../../../fleet/resource_store.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 

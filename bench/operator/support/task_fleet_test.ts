@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { CANARY_LABEL } from "../../../contracts/task_run.ts";
+import { CANARY_LABEL } from "../../../contracts/tasks/task_run.ts";
 import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { isCapable } from "../../../fleet/tasks/targets.ts";
 import { taskFleet } from "./task_fleet.ts";

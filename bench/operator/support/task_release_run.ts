@@ -8,7 +8,7 @@
  * @module
  */
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { ORPHAN_SETTLE_MS } from "../../../contracts/limits.ts";
+import { ORPHAN_SETTLE_MS } from "../../../contracts/core/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { systemClock } from "../../../lib/deadline.ts";

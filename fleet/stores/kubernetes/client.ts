@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { errorText, FleetError, isFleetError } from "../../../contracts/errors.ts";
-import { bounded } from "../../../contracts/formats.ts";
+import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
 import { onAbort } from "../../../lib/async.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
 import { busyPauseMs, retryAfterMs } from "../../../lib/http/fetch_error.ts";

@@ -6,8 +6,8 @@
  *
  * @module
  */
-import { isFleetError } from "../../../contracts/errors.ts";
-import type { ResourceKind } from "../../../contracts/resource.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import type { BusEntry, KvBucket } from "../../../lib/bus/port.ts";
 import { keyPrefix } from "../resource_document.ts";
 import { type KubeClient, type KubeObject, type KubePage, transientError } from "./client.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import type { ResourceKind } from "../../../contracts/resource.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { KubeClient } from "./client.ts";
 import { DeletionLedger } from "./deletion_ledger.ts";

@@ -14,9 +14,9 @@ import {
   oneOf,
   optional,
   text,
-} from "../../../contracts/codec.ts";
-import { errorText, FleetError } from "../../../contracts/errors.ts";
-import { namespaceName } from "../../../contracts/formats.ts";
+} from "../../../contracts/core/codec.ts";
+import { errorText, FleetError } from "../../../contracts/core/errors.ts";
+import { namespaceName } from "../../../contracts/core/formats.ts";
 import { readToEnd } from "../../../lib/byte_io.ts";
 import { readGuardedFile } from "../../../lib/config/read_config.ts";
 import { writtenText } from "../../../lib/config/written_text.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { defaultKubeconfigs, inClusterAccess, readKubeconfig } from "./kubeconfig.ts";
 
 const CONFIG = `current-context: a

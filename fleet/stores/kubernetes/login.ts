@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
-import { errorText, FleetError } from "../../../contracts/errors.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { errorText, FleetError } from "../../../contracts/core/errors.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
 import { createClientThrough, isLoopbackUrl, proxyFor } from "../../../lib/http/proxy.ts";
 import { trustedAuthorities } from "../../../lib/http/trusted_authorities.ts";

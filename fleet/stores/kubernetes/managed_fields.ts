@@ -7,7 +7,7 @@
  *
  * @module
  */
-import type { ResourceKind } from "../../../contracts/resource.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { KINDS } from "../../kinds/registry.ts";
 import { sameJson } from "../../same_json.ts";
 import type { KubeObject } from "./client.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { isFleetError } from "../../../contracts/errors.ts";
-import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { API_VERSION, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
 import type { ResourceOf, StoreChange } from "../../resource_store.ts";
 import { sameJson } from "../../same_json.ts";

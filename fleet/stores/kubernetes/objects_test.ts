@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { LABELS_MAX } from "../../../contracts/limits.ts";
+import { LABELS_MAX } from "../../../contracts/core/limits.ts";
 import { changeOf } from "./objects.ts";
 
 Deno.test("a device with too many labels is unreadable, and keeps them for its correction", () => {

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { withEdits } from "../../../contracts/annotation_edits.ts";
-import { isFleetError } from "../../../contracts/errors.ts";
-import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
+import { withEdits } from "../../../contracts/resources/annotation_edits.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { API_VERSION, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
 import {
   type ChangesSpan,

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import { KUBE_RETRY_MAX_MS, KUBE_RETRY_MIN_MS } from "./client.ts";
 import { isContinuous, KUBE_RESTORE_JUMP_REVISIONS } from "./deletion_ledger.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type FleetError, isFleetError } from "../../../contracts/errors.ts";
-import type { ResourceKind } from "../../../contracts/resource.ts";
+import { type FleetError, isFleetError } from "../../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { Backoff } from "../../../lib/async.ts";
 import type { StoreEvent } from "../../resource_store.ts";
 import type { KubeClient, KubeEvent, KubeObject, KubePage } from "./client.ts";

@@ -3,14 +3,14 @@
  *
  * @module
  */
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import {
   AGENT_ARTIFACT_TYPE,
   AGENT_LAYER_TYPE,
   OCI_EMPTY_TYPE,
   OCI_INDEX_TYPE,
   OCI_MANIFEST_TYPE,
-} from "../../../contracts/oci_artifact.ts";
+} from "../../../contracts/releases/oci_artifact.ts";
 import type { ServerCertificate } from "../https/test_authority.ts";
 
 /** One request as the registry saw it. */

@@ -4,7 +4,13 @@
  * @module
  */
 import { assert } from "@std/assert";
-import { askerId, type Credential, type JoinAnswer, type JoinFile, joinFile } from "../../../contracts/joining.ts";
+import {
+  askerId,
+  type Credential,
+  type JoinAnswer,
+  type JoinFile,
+  joinFile,
+} from "../../../contracts/membership/joining.ts";
 import { askCallout } from "../../../lib/bus/ask_callout.ts";
 import { DeviceKey, type KeyLogin, newDeviceSeed } from "../../../lib/bus/device_key.ts";
 import type { KeyAuth } from "../../../lib/bus/nats_settings.ts";

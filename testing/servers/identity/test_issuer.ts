@@ -7,7 +7,7 @@
 import { decodeProtectedHeader, importSPKI, type JWTPayload, jwtVerify } from "jose";
 import { Buffer } from "node:buffer";
 import { generateKeyPairSync, type KeyObject, sign } from "node:crypto";
-import { errorText } from "../../../contracts/errors.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import { type TokenSettings, zitadelTokenSettings } from "../../../fleet/callout_settings.ts";
 import {
   type IdentitySettings,

@@ -4,7 +4,7 @@
  * @module
  */
 import { parse, parseAllDocuments } from "yaml";
-import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resource.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
 import { collectionPath, definitionPath, pluralOf } from "../../../fleet/stores/kubernetes/objects.ts";
 import { waitUntil } from "../../wait_until.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 
 const TOOLS_BINARY = new URL("../../../.tools/bin/nats-server", import.meta.url).pathname;
 

@@ -4,7 +4,7 @@
  * @module
  */
 import type { BucketName, BucketSpec } from "../../../contracts/buckets.ts";
-import { errorText } from "../../../contracts/errors.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import { API_PREFIX, streamName } from "../../../contracts/subjects.ts";
 import { fleetAccounts, type ServerUser } from "../../../fleetctl/nats/accounts.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";

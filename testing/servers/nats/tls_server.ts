@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import {
   createTestAuthority,
   type IssueOptions,

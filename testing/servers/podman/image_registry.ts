@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { canonicalJson } from "../../../contracts/canonical_json.ts";
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { canonicalJson } from "../../../contracts/core/canonical_json.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 
 const MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json";
 

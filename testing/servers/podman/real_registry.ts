@@ -4,8 +4,8 @@
  * @module
  */
 import { gzipSync, zstdCompressSync } from "node:zlib";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/oci_artifact.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
 import { bytesOf } from "../../bytes.ts";
 import { runProgram } from "../../run_program.ts";
 import { startDockerRegistry } from "../artifacts/docker_registry.ts";

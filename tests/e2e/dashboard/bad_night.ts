@@ -5,10 +5,10 @@
  * @module
  */
 import { type BucketName, BUCKETS, runKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import type { DeviceStatus } from "../../../contracts/device_resource.ts";
-import { tickKey } from "../../../contracts/history.ts";
-import type { ResourceKind } from "../../../contracts/resource.ts";
-import type { TaskHistoryRecord } from "../../../contracts/task_run.ts";
+import type { DeviceStatus } from "../../../contracts/membership/device_resource.ts";
+import { tickKey } from "../../../contracts/history/history.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
+import type { TaskHistoryRecord } from "../../../contracts/tasks/task_run.ts";
 import type { ResourceOf } from "../../../fleet/resource_store.ts";
 import { encodeDocument, resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import type { Page } from "playwright-core";
-import { REBOOT_V1 } from "../../../contracts/reboot.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";

@@ -3,7 +3,7 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { LogService } from "../../../agent/logs/log_service.ts";
 import { serveRestarts } from "../../../agent/workloads/restart_service.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import type { RestartAnswer, RestartTarget } from "../../../contracts/restart.ts";
+import type { RestartAnswer, RestartTarget } from "../../../contracts/history/restart.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { bytesOf } from "../../../testing/bytes.ts";

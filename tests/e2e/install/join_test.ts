@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { Buffer } from "node:buffer";
 import { agentConfig } from "../../../agent/config.ts";
-import type { JoinFile } from "../../../contracts/joining.ts";
+import type { JoinFile } from "../../../contracts/membership/joining.ts";
 import { updaterConfig } from "../../../updater/config.ts";
 import { InstallSandbox } from "./install_sandbox.ts";
 

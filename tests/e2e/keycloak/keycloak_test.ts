@@ -5,7 +5,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { decodeJwt } from "jose";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { readServiceKey, requestToken } from "../../../lib/identity/token_request.ts";
 import { buildAgent } from "../../../testing/builds/agent_builds.ts";
 import { startChild } from "../../../testing/child_process.ts";

@@ -8,7 +8,7 @@ import { cpSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { missingProgram } from "../../../testing/find_program.ts";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import config from "../../../deno.json" with { type: "json" };
 import { startChild } from "../../../testing/child_process.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";

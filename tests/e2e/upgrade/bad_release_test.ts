@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { type AgentUpgradeStatus, isTerminalPhase } from "../../../contracts/agent_upgrade.ts";
+import { type AgentUpgradeStatus, isTerminalPhase } from "../../../contracts/releases/agent_upgrade.ts";
 import type { AgentBuild } from "../../../testing/builds/agent_builds.ts";
 import { FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
 

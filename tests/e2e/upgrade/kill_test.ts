@@ -1,5 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
-import { type AgentUpgradeAttempt, isTerminalPhase, type UpgradePhase } from "../../../contracts/agent_upgrade.ts";
+import {
+  type AgentUpgradeAttempt,
+  isTerminalPhase,
+  type UpgradePhase,
+} from "../../../contracts/releases/agent_upgrade.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { report } from "../../../testing/report.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";

@@ -1,6 +1,6 @@
 /** A whole upgrade through a real registry: pushed by fleetctl, fetched by the updater, by tag and by digest. */
 import { assert, assertEquals } from "@std/assert";
-import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../../contracts/device.ts";
+import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../../contracts/devices/device.ts";
 import { startDockerRegistry } from "../../../testing/servers/artifacts/docker_registry.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startTokenService } from "../../../testing/servers/artifacts/token_service.ts";

@@ -1,5 +1,9 @@
 import { assertEquals } from "@std/assert";
-import { type AgentUpgradeAttempt, isTerminalPhase, type UpgradePhase } from "../../../contracts/agent_upgrade.ts";
+import {
+  type AgentUpgradeAttempt,
+  isTerminalPhase,
+  type UpgradePhase,
+} from "../../../contracts/releases/agent_upgrade.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
 import type { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../contracts/journal.ts";
-import { binaryPath } from "../../../contracts/managed_paths.ts";
+import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../contracts/updater/journal.ts";
+import { binaryPath } from "../../../contracts/core/managed_paths.ts";
 import { decodeJournal, encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/core/limits.ts";
 import { exchange } from "../../../lib/unix_exchange.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

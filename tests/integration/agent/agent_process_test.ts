@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertFalse, assertMatch } from "@std/assert";
-import { selfTestReport } from "../../../contracts/agent_upgrade.ts";
+import { selfTestReport } from "../../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { decodeBytes } from "../../../contracts/codec.ts";
-import { readinessStepOf } from "../../../contracts/readiness.ts";
+import { decodeBytes } from "../../../contracts/core/codec.ts";
+import { readinessStepOf } from "../../../contracts/devices/readiness.ts";
 import { brokerConfig, DEVICE_PASSWORD, ProcessDevice, SHORT_WINDOW } from "../../../testing/agent/agent_process.ts";
 import { attemptOf, DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

@@ -1,7 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { assert, assertEquals } from "@std/assert";
 import { credentialsExpireAt } from "../../../agent/reporting/vitals.ts";
-import { readinessStepOf } from "../../../contracts/readiness.ts";
+import { readinessStepOf } from "../../../contracts/devices/readiness.ts";
 import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";

@@ -8,8 +8,13 @@ import { gunzipSync } from "node:zlib";
 import { agentConfig } from "../../../agent/config.ts";
 import { deviceLogs } from "../../../agent/logs/device_logs.ts";
 import { withoutSecrets } from "../../../agent/logs/without_secrets.ts";
-import { decodeBytes } from "../../../contracts/codec.ts";
-import { LOG_ANSWER_MAX_BYTES, LOG_LINE_MAX_CHARS, logAnswer, type LogRequest } from "../../../contracts/logs.ts";
+import { decodeBytes } from "../../../contracts/core/codec.ts";
+import {
+  LOG_ANSWER_MAX_BYTES,
+  LOG_LINE_MAX_CHARS,
+  logAnswer,
+  type LogRequest,
+} from "../../../contracts/containers/logs.ts";
 import { SimulatedJournal } from "../../../demo/simulation/simulated_journal.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";

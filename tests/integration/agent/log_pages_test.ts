@@ -4,9 +4,9 @@ import type { ContainerOutput, OwnContainer } from "../../../agent/logs/containe
 import type { HostOutput } from "../../../agent/logs/host_output.ts";
 import { readLogFile } from "../../../agent/logs/log_file.ts";
 import { LogService } from "../../../agent/logs/log_service.ts";
-import { decodeBytes } from "../../../contracts/codec.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { LOG_ANSWER_MAX_BYTES, type LogAnswer, logAnswer } from "../../../contracts/logs.ts";
+import { decodeBytes } from "../../../contracts/core/codec.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { LOG_ANSWER_MAX_BYTES, type LogAnswer, logAnswer } from "../../../contracts/containers/logs.ts";
 import { type LogQuery, readLogPages } from "../../../fleetctl/connection/log_pages.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";

@@ -5,7 +5,7 @@
  */
 import { assertEquals } from "@std/assert";
 import { BUCKETS, meteringKey } from "../../../contracts/buckets.ts";
-import type { DeviceSpec } from "../../../contracts/device_resource.ts";
+import type { DeviceSpec } from "../../../contracts/membership/device_resource.ts";
 import { cannotMeter } from "../../../fleet/devices/metering.ts";
 import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 import { bytesOf } from "../../../testing/bytes.ts";

@@ -3,7 +3,7 @@ import { assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { PODMAN_ANSWER_MAX_BYTES } from "../../../agent/podman/podman_http.ts";
 import type { ContainerSpec } from "../../../agent/podman/port.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 
 const SPEC: ContainerSpec = {
   name: "web.app",

@@ -2,7 +2,7 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import { serveRestarts } from "../../../agent/workloads/restart_service.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import type { RestartAnswer, RestartTarget } from "../../../contracts/restart.ts";
+import type { RestartAnswer, RestartTarget } from "../../../contracts/history/restart.ts";
 import { answerPrefix, READ_ONLY_USER, restartSubject } from "../../../contracts/subjects.ts";
 import { readRestarts } from "../../../fleet/access/read_buckets.ts";
 import { fleetAccounts } from "../../../fleetctl/nats/accounts.ts";

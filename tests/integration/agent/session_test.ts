@@ -3,7 +3,7 @@ import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
 import type { AgentPorts } from "../../../agent/lifecycle/session.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { binaryPath } from "../../../contracts/managed_paths.ts";
+import { binaryPath } from "../../../contracts/core/managed_paths.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";

@@ -1,8 +1,8 @@
 /** An agent on a link that takes several times as long for one entry as the agent waits for an answer. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { decodeBytes } from "../../../contracts/codec.ts";
-import { heartbeat } from "../../../contracts/device.ts";
+import { decodeBytes } from "../../../contracts/core/codec.ts";
+import { heartbeat } from "../../../contracts/devices/device.ts";
 import { connectBusWithin } from "../../../lib/bus/connect.ts";
 import type { NatsBus } from "../../../lib/bus/nats_bus.ts";
 import { brokerConfig, DEVICE_PASSWORD, OPERATOR } from "../../../testing/agent/agent_process.ts";

@@ -1,10 +1,10 @@
 import { assertEquals, assertInstanceOf, assertMatch, assertObjectMatch, assertRejects } from "@std/assert";
 import { StartupError } from "../../../agent/lifecycle/readiness.ts";
-import type { AgentUpgradeStatus } from "../../../contracts/agent_upgrade.ts";
+import type { AgentUpgradeStatus } from "../../../contracts/releases/agent_upgrade.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { CLOCK_EARLIEST_MS } from "../../../contracts/limits.ts";
-import { READINESS_STEPS, type ReadinessStep, readinessStepOf } from "../../../contracts/readiness.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { CLOCK_EARLIEST_MS } from "../../../contracts/core/limits.ts";
+import { READINESS_STEPS, type ReadinessStep, readinessStepOf } from "../../../contracts/devices/readiness.ts";
 import { BusConnectError, CONNECT_STEPS } from "../../../lib/bus/bus_error.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { randomBytes } from "node:crypto";
 import { fullerDisk, measureDiskUse } from "../../../agent/reporting/disk_use.ts";
 import { BINARIES_LISTED_MAX, binariesBytes, freeBytes, gatherVitals } from "../../../agent/reporting/vitals.ts";
-import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
 

@@ -2,7 +2,7 @@
 import { assertEquals } from "@std/assert";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { FakeLedger } from "../../../testing/fakes/fake_ledger.ts";

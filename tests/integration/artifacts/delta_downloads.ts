@@ -4,8 +4,8 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { managedPaths } from "../../../contracts/managed_paths.ts";
-import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
+import { managedPaths } from "../../../contracts/core/managed_paths.ts";
+import { OCI_MANIFEST_TYPE } from "../../../contracts/releases/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE } from "../../../lib/fetch/block_index.ts";
 import { INDEX, MISSING_BYTES, NEW, OLD, SHA256 } from "../../../testing/samples/delta_samples.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";

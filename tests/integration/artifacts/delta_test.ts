@@ -1,7 +1,7 @@
 /** Delta downloads over real TLS, with each fault of the fetch tests applied to the index and to the ranges. */
 import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
-import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../../contracts/limits.ts";
-import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
+import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../../contracts/core/limits.ts";
+import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/releases/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { FETCH_OUTAGE_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import { referrersTag } from "../../../lib/oci/registry_session.ts";

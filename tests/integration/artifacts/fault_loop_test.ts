@@ -3,8 +3,8 @@
  * installed whole or not at all, what came is kept, and an attempt that follows needs only the rest.
  */
 import { assert, assertEquals } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { OCI_MANIFEST_TYPE } from "../../../contracts/releases/oci_artifact.ts";
 import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import { artifactBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";

@@ -1,7 +1,7 @@
 /** Registries that lie, and what a device makes of it. Every byte is checked; nothing that is only said is believed. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { OCI_MANIFEST_MAX_BYTES } from "../../../contracts/limits.ts";
-import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
+import { OCI_MANIFEST_MAX_BYTES } from "../../../contracts/core/limits.ts";
+import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/releases/oci_artifact.ts";
 import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import { artifactBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { NEW as BYTES, SHA256 } from "../../../testing/samples/delta_samples.ts";

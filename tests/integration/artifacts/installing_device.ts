@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { binaryPath, managedPaths } from "../../../contracts/managed_paths.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { binaryPath, managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { artifactFetcher } from "../../../lib/fetch/fetcher.ts";

@@ -1,6 +1,6 @@
 /** A real nginx: what it does by itself, what it is told to do, and what a proxy before it does to its connections. */
 import { assert, assertEquals } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { artifactBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startNginx } from "../../../testing/servers/artifacts/nginx_server.ts";

@@ -1,6 +1,6 @@
 /** Tokens and redirects of registries: what a device carries, where it follows, and where it stops. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
+import { OCI_MANIFEST_TYPE } from "../../../contracts/releases/oci_artifact.ts";
 import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import { OCI_REDIRECTS_MAX, OCI_TOKEN_ANSWER_MAX_BYTES } from "../../../lib/oci/registry_session.ts";
 import { NEW as BYTES, SHA256 } from "../../../testing/samples/delta_samples.ts";

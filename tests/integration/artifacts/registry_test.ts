@@ -1,6 +1,6 @@
 /** Debian's docker-registry: what fleetctl pushes, devices install; with and without tokens, by tag and by digest. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { PUSH_PIECE_BYTES } from "../../../fleetctl/artifacts/push_artifact.ts";
 import { programBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";

@@ -1,6 +1,6 @@
 /** `fleetctl release create`, against docker-registry and an HTTPS host. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { runFleetctl } from "../../../fleetctl/run_fleetctl.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";

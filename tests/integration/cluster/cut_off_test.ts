@@ -1,6 +1,6 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { streamName } from "../../../contracts/subjects.ts";
 import { withControlPlane } from "../../../fleet/status/control_plane_findings.ts";
 import { openBus } from "../../../fleetctl/connection/open_fleet.ts";

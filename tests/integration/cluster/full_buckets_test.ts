@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { workloadVersion } from "../../../contracts/deployment_rollout.ts";
+import { workloadVersion } from "../../../contracts/deployments/deployment_rollout.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { text } from "../../../testing/conformance/bus_subject.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertInstanceOf, assertRejects, assertStringIncludes } from "@std/assert";
-import { flag, integer, list, object, oneOf, optional } from "../../../contracts/codec.ts";
-import { errorText, FleetError } from "../../../contracts/errors.ts";
+import { flag, integer, list, object, oneOf, optional } from "../../../contracts/core/codec.ts";
+import { errorText, FleetError } from "../../../contracts/core/errors.ts";
 import {
   CONFIG_MAX_BYTES,
   ConfigError,

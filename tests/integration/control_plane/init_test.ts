@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
-import { FLEET_SIZE_MAX } from "../../../contracts/limits.ts";
+import { FLEET_SIZE_MAX } from "../../../contracts/core/limits.ts";
 import { CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../../fleetctl/nats/certificates.ts";
 import { readPlan, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
 import { Folder } from "../../../fleetctl/nats/folder.ts";

@@ -6,8 +6,8 @@
  */
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { askerId } from "../../../contracts/joining.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { askerId } from "../../../contracts/membership/joining.ts";
 import { devicePermissions, USER_INFO_SUBJECT } from "../../../contracts/subjects.ts";
 import { EVICTOR_USER } from "../../../fleetctl/nats/accounts.ts";
 import type { DeviceKey, KeyLogin } from "../../../lib/bus/device_key.ts";

@@ -1,7 +1,7 @@
 /** Named read-only logins, with `fleetctl`. `isolation_test.ts` covers what the server denies to their account. */
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 

@@ -1,7 +1,7 @@
 /** A whole operator and a whole agent in this process: everything is real but the broker, the updater and the engine. */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { Sha256Stream } from "../../../lib/durable/sha256_stream.ts";
 import type { FetchBounds } from "../../../lib/http/fetch_run.ts";

@@ -1,7 +1,11 @@
 /** Real TLS, real sockets: every fault that the artifact host can be told to have. */
 import { assert, assertEquals, assertLess, assertMatch, assertStringIncludes } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { ARTIFACT_MAX_BYTES, HTTPS_CONNECT_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import {
+  ARTIFACT_MAX_BYTES,
+  HTTPS_CONNECT_TIMEOUT_MS,
+  HTTPS_REQUEST_TIMEOUT_MS,
+} from "../../../contracts/core/limits.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import { DIGEST_CHUNK_BYTES } from "../../../lib/durable/file_system.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";

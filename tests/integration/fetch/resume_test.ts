@@ -1,7 +1,7 @@
 /** Real TLS, real sockets: what is resumed, and how often. */
 import { assertEquals, assertGreater, assertStringIncludes } from "@std/assert";
 import { systemClock } from "../../../lib/deadline.ts";
-import { HTTPS_REQUEST_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { HTTPS_REQUEST_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
 import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
 import { FETCH_PROGRESS_MIN_BYTES } from "../../../lib/fetch/transfer.ts";
 import { FETCH_OUTAGE_RESUMES_MAX, FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";

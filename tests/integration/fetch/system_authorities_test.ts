@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { withSystemAuthorities } from "../../../testing/servers/https/system_authorities.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";

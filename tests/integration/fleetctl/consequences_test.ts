@@ -6,9 +6,9 @@ import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert"
 import { Command } from "commander";
 import { leaves, pathOf } from "../../../build/command_reference.ts";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../../contracts/buckets.ts";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { API_VERSION, RESOURCE_KINDS } from "../../../contracts/resource.ts";
-import { STABLE_VERSIONS_PREFIX } from "../../../contracts/stable_versions.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { API_VERSION, RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
+import { STABLE_VERSIONS_PREFIX } from "../../../contracts/history/stable_versions.ts";
 import { restartSubject } from "../../../contracts/subjects.ts";
 import { KEYS, REVOCATIONS, tokenRefusal, TOKENS } from "../../../fleet/logins/records.ts";
 import { distrustTokens } from "../../../fleet/logins/tokens.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import type { TaskRunSpec, TaskRunStatus } from "../../../contracts/task_run.ts";
+import type { TaskRunSpec, TaskRunStatus } from "../../../contracts/tasks/task_run.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { targetsOfRun } from "../../../fleet/tasks/device_list.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";

@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { loadConfig } from "../../../agent/config.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { decodeBytes } from "../../../contracts/codec.ts";
-import { heartbeat } from "../../../contracts/device.ts";
+import { decodeBytes } from "../../../contracts/core/codec.ts";
+import { heartbeat } from "../../../contracts/devices/device.ts";
 import { ConfigError } from "../../../lib/config/read_config.ts";
 import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { FAST_AGENT } from "../../../testing/fleet/fleet.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { KEYS } from "../../../fleet/logins/records.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { type AgentProcess, ProcessDevice } from "../../../testing/agent/agent_process.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { devicePermissions, type SubjectPermissions, USER_INFO_SUBJECT } from "../../../contracts/subjects.ts";
 import { zitadelRolesClaim } from "../../../lib/identity/identity_settings.ts";
 import { EncryptionKey, newCalloutSeed, SigningKey } from "../../../lib/bus/callout_keys.ts";

@@ -5,7 +5,7 @@
  */
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { CALLOUT_HEARTBEAT_KEY, KEYS, REVOCATIONS } from "../../../fleet/logins/records.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadConfig } from "../../../operator/config.ts";

@@ -5,8 +5,8 @@
  */
 import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { joinFile } from "../../../contracts/joining.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { joinFile } from "../../../contracts/membership/joining.ts";
 import { REVOCATIONS } from "../../../fleet/logins/records.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";

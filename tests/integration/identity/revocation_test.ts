@@ -7,7 +7,7 @@ import { assert, assertEquals, assertMatch, assertRejects, assertStringIncludes 
 import { randomInt } from "node:crypto";
 import { existsSync } from "node:fs";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { REVOCATIONS } from "../../../fleet/logins/records.ts";
 import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects, assertThrows } from "@std/assert";
 import { decodeJwt } from "jose";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { type IdentitySettings, zitadelRolesClaim } from "../../../lib/identity/identity_settings.ts";
 import { ISSUER_RESPONSE_MAX_BYTES, requestedWaitMs } from "../../../lib/identity/issuer.ts";
 import { parseServiceKey, readServiceKey, requestToken } from "../../../lib/identity/token_request.ts";

@@ -3,7 +3,7 @@ import { sign } from "node:crypto";
 import { connect, createServer, type Socket } from "node:net";
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { type ClientOptions, KUBE_PAGE_ITEMS, KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
 import { collectionPath } from "../../../fleet/stores/kubernetes/objects.ts";

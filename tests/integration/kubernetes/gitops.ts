@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resource.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { deployment, release } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";

@@ -6,7 +6,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { buildImage } from "../../../build/kubernetes/image.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { TZDATA_DIRECTORY } from "../../../lib/time_zones.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { ApiServer, missingApiServer } from "../../../testing/servers/kubernetes/api_server.ts";

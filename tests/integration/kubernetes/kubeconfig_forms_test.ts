@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { X509Certificate } from "node:crypto";
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
 import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";

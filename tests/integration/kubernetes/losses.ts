@@ -1,8 +1,8 @@
 import { cp } from "node:fs/promises";
 import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import type { ResourceKind } from "../../../contracts/resource.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
 import { pastTicksIn } from "../../../fleet/schedules/past_ticks.ts";
 import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";

@@ -6,10 +6,10 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { join, relative } from "node:path";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
-import { decodeProblems } from "../../../contracts/decode_problems.ts";
-import { place } from "../../../contracts/placement.ts";
-import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resource.ts";
-import { taskRunSpec } from "../../../contracts/task_run.ts";
+import { decodeProblems } from "../../../contracts/core/decode_problems.ts";
+import { place } from "../../../contracts/resources/placement.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
+import { taskRunSpec } from "../../../contracts/tasks/task_run.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { decodeManifest } from "../../../fleetctl/manifest/decode_manifest.ts";
 import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
 import { BRAKE_FAILURES_MIN } from "../../../fleet/rollout/groups.ts";

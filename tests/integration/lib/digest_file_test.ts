@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { DIGEST_CHUNK_BYTES } from "../../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { digestFile } from "../../../lib/durable/sha256_stream.ts";

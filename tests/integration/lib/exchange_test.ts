@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/core/limits.ts";
 import { exchange } from "../../../lib/unix_exchange.ts";
 import { readToEnd, writeAll } from "../../../lib/byte_io.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";

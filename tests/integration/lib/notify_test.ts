@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertFalse, assertRejects, assertStrictEquals, assertThrows } from "@std/assert";
-import { isFleetError } from "../../../contracts/errors.ts";
-import { NOTIFY_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { NOTIFY_MESSAGE_MAX_BYTES } from "../../../contracts/core/limits.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { decodeNotification, type Notification, openDatagram } from "../../../lib/systemd/notification.ts";
 import {

@@ -1,6 +1,6 @@
 import { fileURLToPath } from "node:url";
 import { assert, assertEquals, assertNotEquals, assertRejects } from "@std/assert";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { testReadOnly, withReadOnly } from "../../../testing/read_only_mount.ts";

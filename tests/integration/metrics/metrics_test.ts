@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes, assertThrows } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { listen } from "../../../operator/metrics/listener.ts";
 import { Monitor } from "../../../operator/metrics/monitor.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import type { BusBounds } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus, KvBucket, WatchEvent } from "../../../lib/bus/port.ts";
 import { errorOf } from "../../../testing/assert/rejection.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
-import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import { connectBus, connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
 import { NATS_INFO_MAX_BYTES } from "../../../lib/bus/dial.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { NATS_RETRY_WINDOW_MS } from "../../../contracts/limits.ts";
+import { NATS_RETRY_WINDOW_MS } from "../../../contracts/core/limits.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import { connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
 import { NATS_RECONNECT_MAX_MS, NATS_RECONNECT_MIN_MS } from "../../../lib/bus/nats_settings.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { headers } from "@nats-io/nats-core";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { devicePermissions } from "../../../contracts/subjects.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytes } from "../../../testing/bytes.ts";

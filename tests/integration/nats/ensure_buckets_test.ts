@@ -2,7 +2,7 @@ import type { StreamConfig } from "@nats-io/jetstream";
 import { Kvm } from "@nats-io/kv";
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { text } from "../../../testing/conformance/bus_subject.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";

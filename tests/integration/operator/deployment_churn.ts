@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { place } from "../../../contracts/placement.ts";
+import { place } from "../../../contracts/resources/placement.ts";
 import { removalId } from "../../../fleet/removal.ts";
 import type { ScriptedWorkloads } from "../../../testing/scripted/scripted_workloads.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

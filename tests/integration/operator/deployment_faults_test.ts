@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey, generationKey } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import type { GroupSource } from "../../../operator/cache/group_source.ts";

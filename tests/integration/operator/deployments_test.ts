@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { SecretStore } from "../../../fleet/secrets/secret_store.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { GENERATION_TOKEN } from "../../../contracts/fleet_deployment.ts";
+import { GENERATION_TOKEN } from "../../../contracts/deployments/fleet_deployment.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 
 /** What a device may read at one moment. */

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { WORKLOAD_MAX_BYTES } from "../../../contracts/limits.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { WORKLOAD_MAX_BYTES } from "../../../contracts/core/limits.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { recordingStore } from "../../../fleet/history/changes.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";

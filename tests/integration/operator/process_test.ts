@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { BUILD_VERSION } from "../../../contracts/build_info.ts";
-import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/operator_info.ts";
+import { BUILD_VERSION } from "../../../contracts/core/build_info.ts";
+import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/resources/operator_info.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { fromBundle } from "../../../testing/builds/from_bundle.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { historyFilter } from "../../../contracts/history.ts";
-import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../../contracts/task_schedule.ts";
+import { historyFilter } from "../../../contracts/history/history.ts";
+import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../../contracts/tasks/task_schedule.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";

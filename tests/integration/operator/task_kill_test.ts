@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import type { TaskRun, TaskRunStatus } from "../../../contracts/task_run.ts";
+import type { TaskRun, TaskRunStatus } from "../../../contracts/tasks/task_run.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { DyingBus } from "../../../testing/fakes/dying_bus.ts";

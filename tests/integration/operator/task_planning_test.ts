@@ -1,7 +1,7 @@
 /** Which devices a run targets while the operator's caches are stale. */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
-import type { ResourceKind } from "../../../contracts/resource.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import type { StoreEvent } from "../../../fleet/resource_store.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { Bus, KvBucket } from "../../../lib/bus/port.ts";

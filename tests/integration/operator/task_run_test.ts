@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { taskAdvice } from "../../../fleet/tasks/kind.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import type { SystemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import type { SystemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";

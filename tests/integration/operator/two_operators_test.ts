@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertLessOrEqual } from "@std/assert";
-import { agentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
+import { agentUpgradeAttempt } from "../../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { decodeBytes } from "../../../contracts/codec.ts";
+import { decodeBytes } from "../../../contracts/core/codec.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { STEADY_BOUNDS } from "../../../testing/operator/start_operator.ts";

@@ -2,7 +2,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { podmanSpace } from "../../../agent/podman/podman_space.ts";
-import { containerContent } from "../../../contracts/container_content.ts";
+import { containerContent } from "../../../contracts/containers/container_content.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
 const missing = await podmanMissing();

@@ -4,8 +4,8 @@ import { LostDownloadError, RegistryLimitError } from "../../../agent/podman/eng
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { PODMAN_METADATA_IDLE_MAX_MS } from "../../../agent/podman/podman_pull.ts";
 import type { PullOptions, PullProgress } from "../../../agent/podman/port.ts";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";

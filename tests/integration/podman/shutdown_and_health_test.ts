@@ -3,7 +3,7 @@ import { assertEquals } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { containerSpec } from "../../../agent/workloads/container_labels.ts";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
-import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 

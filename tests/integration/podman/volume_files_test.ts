@@ -1,7 +1,7 @@
 /** Files that are mounted inside a volume, on a real Podman. */
 import { assertEquals } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
-import { containerContent } from "../../../contracts/container_content.ts";
+import { containerContent } from "../../../contracts/containers/container_content.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
 const missing = await podmanMissing();

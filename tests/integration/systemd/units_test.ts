@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertLessOrEqual } from "@std/assert";
 import { fileURLToPath } from "node:url";
-import { SERVICE_START_TIMEOUT_MS, SERVICE_STOP_TIMEOUT_MS } from "../../../contracts/limits.ts";
-import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { SERVICE_START_TIMEOUT_MS, SERVICE_STOP_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
+import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { UPDATER_SHUTDOWN_MS } from "../../../updater/commands/serve.ts";
 import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_manager.ts";
 import { canRun, tryProgram } from "../../../testing/run_program.ts";

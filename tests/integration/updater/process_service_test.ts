@@ -1,6 +1,6 @@
 /** What only the process adapter has: record, environment, notify socket, watchdog, its own end. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { OsFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { encodeNotification, openDatagram } from "../../../lib/systemd/notification.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater_protocol.ts";
+import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater/updater_protocol.ts";
 
 const encoder = new TextEncoder();
 

@@ -1,6 +1,6 @@
 /** Real processes: what a candidate's self-test may do, and what is left of it afterwards. */
 import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
-import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { openProcessService } from "../../../updater/services/supervisor/process_service.ts";

@@ -1,9 +1,9 @@
 /** The agent's client waits on the updater's real socket for the state to change. */
 import { assert, assertEquals } from "@std/assert";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
-import { defined } from "../../../contracts/defined.ts";
-import { SOCKET_MESSAGE_MAX_BYTES, SOCKET_WATCH_MS } from "../../../contracts/limits.ts";
-import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { SOCKET_MESSAGE_MAX_BYTES, SOCKET_WATCH_MS } from "../../../contracts/core/limits.ts";
+import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { osFileSystem as fs } from "../../../lib/durable/os_file_system.ts";
 import { silentLogger as log } from "../../../lib/log.ts";

@@ -1,6 +1,6 @@
 /** The time limits at their exact values, by a clock that moves only when it is told to. */
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import {
   HTTPS_CONNECT_TIMEOUT_MS,
   HTTPS_REQUEST_TIMEOUT_MS,
@@ -9,8 +9,8 @@ import {
   SOCKET_READ_TIMEOUT_MS,
   SOCKET_STATUS_TIMEOUT_MS,
   SOCKET_UPGRADE_TIMEOUT_MS,
-} from "../../../contracts/limits.ts";
-import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
+} from "../../../contracts/core/limits.ts";
+import type { UpdaterResponse } from "../../../contracts/updater/updater_protocol.ts";
 import { inspectArtifact } from "../../../fleetctl/artifacts/inspect_artifact.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { FETCH_OUTAGE_MAX_MS, FETCH_STALL_TIMEOUT_MS, openFetchRun } from "../../../lib/http/fetch_run.ts";

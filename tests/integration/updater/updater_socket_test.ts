@@ -1,8 +1,8 @@
 /** Real Unix sockets: every way in which a client can misbehave gets one typed answer, and harms nobody else. */
 import { assert, assertEquals, assertMatch, assertRejects, assertThrows } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
-import { SOCKET_HANDLERS_MAX, SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
-import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_protocol.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { SOCKET_HANDLERS_MAX, SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/core/limits.ts";
+import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater/updater_protocol.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";

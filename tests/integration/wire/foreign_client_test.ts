@@ -1,7 +1,7 @@
 /** Clients written from `docs/reference/wire/` alone speak with the real socket: the page's own Python and shell lines. */
 import { assert, assertEquals } from "@std/assert";
-import { canonicalDigest } from "../../../contracts/digest.ts";
-import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_protocol.ts";
+import { canonicalDigest } from "../../../contracts/core/digest.ts";
+import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater/updater_protocol.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { refuse } from "../../../updater/machine/refusal.ts";
 import { serveUpdaterSocket, type UpdaterHandlers } from "../../../updater/socket/server.ts";

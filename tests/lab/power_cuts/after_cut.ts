@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { UpgradePhase } from "../../../contracts/agent_upgrade.ts";
-import type { DurablePhase } from "../../../contracts/updater_protocol.ts";
+import type { UpgradePhase } from "../../../contracts/releases/agent_upgrade.ts";
+import type { DurablePhase } from "../../../contracts/updater/updater_protocol.ts";
 import type { Cut } from "./cut_plan.ts";
 
 /** Where the journal stands: `none` when it does not know the attempt. */

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { LabFleet } from "../lab_fleet.ts";
 

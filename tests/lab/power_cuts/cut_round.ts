@@ -6,8 +6,8 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
-import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../contracts/journal.ts";
+import type { AgentUpgradeAttempt } from "../../../contracts/releases/agent_upgrade.ts";
+import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../contracts/updater/journal.ts";
 import { decodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { LabBuild, LabFleet } from "../lab_fleet.ts";

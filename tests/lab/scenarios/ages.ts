@@ -5,7 +5,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
+import type { AgentUpgradeAttempt } from "../../../contracts/releases/agent_upgrade.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { assertEnd, assertSound, type Scenario, upgradeAndBack } from "../scenario.ts";
 

@@ -6,8 +6,8 @@
  */
 import { assertEquals, assertGreaterOrEqual, assertLess } from "@std/assert";
 import { randomBytes } from "node:crypto";
-import { SERVICE_START_TIMEOUT_MS } from "../../../contracts/limits.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { SERVICE_START_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { noiseLayer, RealRegistry } from "../../../testing/servers/podman/real_registry.ts";
 import { type Relay, type SlowLink, startSlowLink } from "../../../testing/servers/slow_link.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { DEVICE_ID } from "../lab_fleet.ts";

@@ -6,7 +6,7 @@
  */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { fileURLToPath } from "node:url";
-import type { FleetDeploymentStatus } from "../../../contracts/fleet_deployment.ts";
+import type { FleetDeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
 import { reportedDeployments, untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import type { RealRegistry } from "../../../testing/servers/podman/real_registry.ts";

@@ -6,7 +6,7 @@
  */
 import { assert, assertEquals, assertMatch, assertNotEquals, assertStringIncludes } from "@std/assert";
 import { fileURLToPath } from "node:url";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { LabDevice } from "../lab_device.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertGreaterOrEqual, assertStringIncludes } from "@std/assert";
-import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
+import type { AgentUpgradeAttempt } from "../../../contracts/releases/agent_upgrade.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, type LabBuild, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { readRunbook } from "../runbook.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals, assertLessOrEqual } from "@std/assert";
-import { ARCHITECTURES, type BinaryForm } from "../../../contracts/formats.ts";
+import { ARCHITECTURES, type BinaryForm } from "../../../contracts/core/formats.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { buildLabProgram } from "../../../testing/builds/lab_program.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import config from "../../../deno.json" with { type: "json" };
 import { buildRelease as buildEarlier, nameOf } from "../../../testing/builds/earlier_release.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";

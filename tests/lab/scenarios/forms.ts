@@ -5,7 +5,7 @@
  */
 import { assertEquals, assertLess, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import type { Architecture, BinaryForm } from "../../../contracts/formats.ts";
+import type { Architecture, BinaryForm } from "../../../contracts/core/formats.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
 import { assertEnd, assertSound, type Scenario } from "../scenario.ts";
 

@@ -5,7 +5,7 @@
  */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { deviceSecretKey } from "../../../contracts/secrets.ts";
+import { deviceSecretKey } from "../../../contracts/containers/secrets.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { bytesOf } from "../../../testing/bytes.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
-import { SERVICE_START_TIMEOUT_MS, UPDATER_START_BOUND_MS } from "../../../contracts/limits.ts";
+import type { AgentUpgradeAttempt } from "../../../contracts/releases/agent_upgrade.ts";
+import { SERVICE_START_TIMEOUT_MS, UPDATER_START_BOUND_MS } from "../../../contracts/core/limits.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import {

@@ -6,7 +6,7 @@
  */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { binaryPath } from "../../../contracts/managed_paths.ts";
+import { binaryPath } from "../../../contracts/core/managed_paths.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT } from "../lab_fleet.ts";

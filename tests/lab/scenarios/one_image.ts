@@ -5,7 +5,7 @@
  * @module
  */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { startSquid } from "../../../testing/servers/proxies/squid.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertLess, assertMatch } from "@std/assert";
-import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { runProgram } from "../../../testing/run_program.ts";

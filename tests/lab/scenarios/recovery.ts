@@ -4,8 +4,8 @@
  * @module
  */
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";

@@ -5,10 +5,10 @@
  */
 import { assert, assertAlmostEquals, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { DEVICE_SCHEMA, type DeviceInfo, type Heartbeat } from "../../../contracts/device.ts";
-import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/fleet_deployment.ts";
-import type { BinaryForm } from "../../../contracts/formats.ts";
-import { REBOOT_REQUEST, REBOOT_V1 } from "../../../contracts/reboot.ts";
+import { DEVICE_SCHEMA, type DeviceInfo, type Heartbeat } from "../../../contracts/devices/device.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/deployments/fleet_deployment.ts";
+import type { BinaryForm } from "../../../contracts/core/formats.ts";
+import { REBOOT_REQUEST, REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import type { Scenario } from "../scenario.ts";

@@ -5,8 +5,8 @@
  */
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
-import { containerContent } from "../../../contracts/container_content.ts";
-import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
+import { containerContent } from "../../../contracts/containers/container_content.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { SETTINGS_PROBE, SETTINGS_PROBE_OUTPUT } from "../../../testing/samples/settings_probe.ts";

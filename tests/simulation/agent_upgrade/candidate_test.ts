@@ -1,8 +1,8 @@
 /** How a candidate's bytes come to their path, and what a transfer that broke leaves for the next attempt. */
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { HTTPS_REQUEST_TIMEOUT_MS, INSTALL_RESERVE_BYTES } from "../../../contracts/limits.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { HTTPS_REQUEST_TIMEOUT_MS, INSTALL_RESERVE_BYTES } from "../../../contracts/core/limits.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertObjectMatch } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { statusOf } from "../../../contracts/journal.ts";
-import { binaryPath, versionOfBinary } from "../../../contracts/managed_paths.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { statusOf } from "../../../contracts/updater/journal.ts";
+import { binaryPath, versionOfBinary } from "../../../contracts/core/managed_paths.ts";
 import { errnoError, type LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";

@@ -1,6 +1,6 @@
 /** A delta download on a disk that fails or loses power at each operation. */
 import { assert, assertEquals, assertGreater } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { errnoError, type FileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
-import { isUpgrading } from "../../../contracts/ledger.ts";
-import type { DurablePhase, UpdaterState } from "../../../contracts/updater_protocol.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { isUpgrading } from "../../../contracts/updater/ledger.ts";
+import type { DurablePhase, UpdaterState } from "../../../contracts/updater/updater_protocol.ts";
 import { silentLogger as log } from "../../../lib/log.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { binaryPath, managedPaths } from "../../../contracts/managed_paths.ts";
+import { binaryPath, managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { BINARIES_SHOWN_MAX, installedBinaries } from "../../../updater/agent_upgrade/binaries.ts";

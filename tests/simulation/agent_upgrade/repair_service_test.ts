@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import type { UpdaterRecord } from "../../../contracts/journal.ts";
-import { binaryPath } from "../../../contracts/managed_paths.ts";
+import type { UpdaterRecord } from "../../../contracts/updater/journal.ts";
+import { binaryPath } from "../../../contracts/core/managed_paths.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import type { Transaction } from "../../../contracts/journal.ts";
+import type { Transaction } from "../../../contracts/updater/journal.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";

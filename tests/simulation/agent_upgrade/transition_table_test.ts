@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { publicPhase, recordDecoder, type UpdaterRecord } from "../../../contracts/journal.ts";
+import { publicPhase, recordDecoder, type UpdaterRecord } from "../../../contracts/updater/journal.ts";
 import {
   type AgentEffect,
   type AgentOutcome,

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { SAMPLE_LEDGERS } from "../../../testing/samples/ledger_samples.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";

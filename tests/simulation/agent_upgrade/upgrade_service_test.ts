@@ -1,9 +1,9 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { JOURNAL_HISTORY_MAX } from "../../../contracts/journal.ts";
-import { binaryPath } from "../../../contracts/managed_paths.ts";
-import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
+import type { AgentUpgradeAttempt } from "../../../contracts/releases/agent_upgrade.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { JOURNAL_HISTORY_MAX } from "../../../contracts/updater/journal.ts";
+import { binaryPath } from "../../../contracts/core/managed_paths.ts";
+import type { UpdaterResponse } from "../../../contracts/updater/updater_protocol.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import type { Fetcher } from "../../../lib/fetch/fetcher.ts";
 import { silentLogger } from "../../../lib/log.ts";

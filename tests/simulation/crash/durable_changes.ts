@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { removeStaleTemps, replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertGreater } from "@std/assert";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { removeStaleTemps, replaceFile } from "../../../lib/durable/replace_file.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import type { Gate } from "../../../testing/updater/gated_file_system.ts";
 import { countingGate } from "../../../testing/updater/killing_gate.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { binaryPath } from "../../../contracts/managed_paths.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { binaryPath } from "../../../contracts/core/managed_paths.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import {

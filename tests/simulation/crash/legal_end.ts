@@ -4,9 +4,9 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import type { UpgradePhase } from "../../../contracts/agent_upgrade.ts";
-import { publicPhase } from "../../../contracts/journal.ts";
-import { binaryPath } from "../../../contracts/managed_paths.ts";
+import type { UpgradePhase } from "../../../contracts/releases/agent_upgrade.ts";
+import { publicPhase } from "../../../contracts/updater/journal.ts";
+import { binaryPath } from "../../../contracts/core/managed_paths.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { PATHS, type Scenario } from "../../../testing/updater/simulated_device.ts";
 import { type AgentProcess, readAgent } from "../../../testing/updater/simulated_service.ts";

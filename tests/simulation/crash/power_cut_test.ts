@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { errorText } from "../../../contracts/errors.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import type { LinkedFileSystem, WritableFile } from "../../../lib/durable/file_system.ts";
 import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { report } from "../../../testing/report.ts";

@@ -7,20 +7,20 @@
 import { assert } from "@std/assert";
 import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
-import { decodeBytes, type Decoder, object, optional } from "../../../contracts/codec.ts";
-import { whyUnfit } from "../../../contracts/device_fitness.ts";
+import { decodeBytes, type Decoder, object, optional } from "../../../contracts/core/codec.ts";
+import { whyUnfit } from "../../../contracts/deployments/device_fitness.ts";
 import {
   type DeploymentReason,
   type FleetDeployment,
   type FleetDeploymentSpec,
-} from "../../../contracts/fleet_deployment.ts";
+} from "../../../contracts/deployments/fleet_deployment.ts";
 import {
   deliveredSecret,
   deviceSecretKey,
   type DeviceValues,
   deviceValues,
   valuesDigest,
-} from "../../../contracts/secrets.ts";
+} from "../../../contracts/containers/secrets.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytesOf } from "../../../testing/bytes.ts";

@@ -1,7 +1,7 @@
 /** NATS loses buckets under a running operator, whose watches come back one by one. */
 import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { defined } from "../../../contracts/defined.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import { kindFilter } from "../../../fleet/stores/resource_document.ts";
 import { ContainerFleet, image } from "./container_fleet.ts";
 

@@ -1,8 +1,8 @@
 /** The devices' groups are lost, while the deployment that targets those groups survives. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import type { DeviceSpec } from "../../../contracts/device_resource.ts";
-import { defined } from "../../../contracts/defined.ts";
+import type { DeviceSpec } from "../../../contracts/membership/device_resource.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { type ContainerFleet, containerTest, image } from "./container_fleet.ts";

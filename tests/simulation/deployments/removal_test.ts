@@ -1,8 +1,8 @@
 /** An edit that would take a deployment off its devices by mistake, against whole operators. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import type { FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
-import { EMPTY_GROUP_DELAY_V1, OPERATOR_INFO_KEY } from "../../../contracts/operator_info.ts";
+import type { FleetDeploymentSpec } from "../../../contracts/deployments/fleet_deployment.ts";
+import { EMPTY_GROUP_DELAY_V1, OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
 import type { StatusReport } from "../../../fleet/status/report.ts";

@@ -13,7 +13,7 @@ import { MutationGate } from "../../../agent/workloads/mutation_gate.ts";
 import { plainState } from "../../../agent/workloads/plain_workload.ts";
 import { WorkloadLoop } from "../../../agent/workloads/workload_loop.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
-import { defined } from "../../../contracts/defined.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import { sameJson } from "../../../fleet/same_json.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { contentIn, type Deployment, DEPLOYMENTS, type Kind, RESOURCES, type Subject } from "./changes.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 
 /** Only the first has a secret, and fails its health check on an unhealthy device. */
 export const DEPLOYMENTS = ["deployment", "neighbour"] as const;

@@ -6,7 +6,7 @@
  */
 import { assert } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { STALE_AFTER_MS } from "../../../contracts/limits.ts";
+import { STALE_AFTER_MS } from "../../../contracts/core/limits.ts";
 import type { Machine } from "./machine.ts";
 import type { World } from "./world.ts";
 

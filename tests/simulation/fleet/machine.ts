@@ -5,9 +5,9 @@
  * @module
  */
 import { equal } from "@std/assert";
-import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
+import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/releases/agent_upgrade.ts";
 import { type BucketName, BUCKETS, meteringKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import type { SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts";
+import type { SystemUpgradeAttempt } from "../../../contracts/updater/system_upgrade.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { statusOf } from "../../../testing/samples/agent_samples.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { HEARTBEAT_INTERVAL_MS } from "../../../contracts/limits.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../../contracts/core/limits.ts";
 
 /** The interval of a metered device at rest, and how long it keeps the usual pace after its start or a change. */
 export const QUIET_MS = 15 * 60_000;

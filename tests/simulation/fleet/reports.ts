@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts";
+import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../../contracts/updater/system_upgrade.ts";
 import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { binaryOf, type Traits, versionOf } from "./changes.ts";
 

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
 import { Admin } from "./admin.ts";
 import { BUILDS, commandFor, type Flaw, isTypo, type Kind, KINDS, RESOURCES, type Subject } from "./changes.ts";

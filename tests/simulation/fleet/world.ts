@@ -5,10 +5,10 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { defined } from "../../../contracts/defined.ts";
-import { HEARTBEAT_INTERVAL_MS, LOST_AFTER_MS, STALE_AFTER_MS } from "../../../contracts/limits.ts";
-import { API_VERSION } from "../../../contracts/resource.ts";
-import { deviceSecretKey } from "../../../contracts/secrets.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { HEARTBEAT_INTERVAL_MS, LOST_AFTER_MS, STALE_AFTER_MS } from "../../../contracts/core/limits.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
+import { deviceSecretKey } from "../../../contracts/containers/secrets.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { sha256Hex } from "../../../contracts/digest.ts";
-import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/oci_artifact.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
 import { writeAll } from "../../../lib/byte_io.ts";
 import { bytes, bytesOf } from "../../../testing/bytes.ts";
 

@@ -3,7 +3,7 @@ import { assertEquals, assertInstanceOf, assertStringIncludes } from "@std/asser
 import { DiskFullError, RegistryLimitError } from "../../../agent/podman/engine_error.ts";
 import { PULL_DOUBT_MS } from "../../../agent/podman/pull_patience.ts";
 import { LIMIT_WAIT_MAX_MS, RETRY_AFTER_MAX_MS } from "../../../agent/podman/registry_limits.ts";
-import { sha256Hex } from "../../../contracts/digest.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
 import type { Asked } from "./hosted_registry.ts";
 import { PullingDevice } from "./pulling_device.ts";
 

@@ -8,7 +8,7 @@ import type { PodmanRequest } from "../../../agent/podman/podman_http.ts";
 import { podmanUserFiles } from "../../../agent/podman/podman_user_files.ts";
 import type { PullOptions } from "../../../agent/podman/port.ts";
 import { ResumingPull } from "../../../agent/podman/resuming_pull.ts";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { FETCH_RESUME_MAX_MS, FETCH_RESUME_MIN_MS } from "../../../lib/http/fetch_run.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { ImageManifest } from "../../../lib/oci/image_manifest.ts";

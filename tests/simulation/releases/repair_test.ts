@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { NOT_RETRIED_MAX } from "../../../contracts/limits.ts";
+import { NOT_RETRIED_MAX } from "../../../contracts/core/limits.ts";
 import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
 import { fleetTest as test, type ModelDevice, type SimulatedFleet } from "./simulated_fleet.ts";
 

@@ -4,11 +4,11 @@
  * @module
  */
 import { assert } from "@std/assert";
-import type { AgentRelease, AgentReleaseSpec } from "../../../contracts/agent_release.ts";
-import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
+import type { AgentRelease, AgentReleaseSpec } from "../../../contracts/releases/agent_release.ts";
+import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/releases/agent_upgrade.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import type { WorkloadSupport } from "../../../contracts/device.ts";
-import type { FailureClass } from "../../../contracts/errors.ts";
+import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
+import type { FailureClass } from "../../../contracts/core/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { STABLE_VERSIONS_PREFIX, type StableVersions } from "../../../contracts/stable_versions.ts";
+import { STABLE_VERSIONS_PREFIX, type StableVersions } from "../../../contracts/history/stable_versions.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
 import { fleetTest as test, NAME, type SimulatedFleet } from "./simulated_fleet.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
-import { EMPTY_RECORD } from "../../../contracts/journal.ts";
-import { EMPTY_LEDGER, type Ledger, upgradeFailure } from "../../../contracts/ledger.ts";
-import { REBOOT_REQUEST } from "../../../contracts/reboot.ts";
+import { EMPTY_RECORD } from "../../../contracts/updater/journal.ts";
+import { EMPTY_LEDGER, type Ledger, upgradeFailure } from "../../../contracts/updater/ledger.ts";
+import { REBOOT_REQUEST } from "../../../contracts/updater/reboot.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";

@@ -1,8 +1,8 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deviceKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import { decodeBytes } from "../../../contracts/codec.ts";
-import { SYSTEM_STATUS_MAX_BYTES } from "../../../contracts/limits.ts";
-import { systemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
+import { decodeBytes } from "../../../contracts/core/codec.ts";
+import { SYSTEM_STATUS_MAX_BYTES } from "../../../contracts/core/limits.ts";
+import { systemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";

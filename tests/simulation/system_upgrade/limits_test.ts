@@ -9,7 +9,7 @@ import {
   ledgerDecoder,
   type LedgerEntry,
   statusOfRun,
-} from "../../../contracts/ledger.ts";
+} from "../../../contracts/updater/ledger.ts";
 import {
   COMMAND_NAME_MAX_CHARS,
   COMMAND_REPORT_MAX_BYTES,
@@ -19,8 +19,8 @@ import {
   SHORT_TEXT_MAX_CHARS,
   SYSTEM_STATUS_MAX_BYTES,
   TRANSITIONS_MAX,
-} from "../../../contracts/limits.ts";
-import type { PackageGroup } from "../../../contracts/system_upgrade.ts";
+} from "../../../contracts/core/limits.ts";
+import type { PackageGroup } from "../../../contracts/updater/system_upgrade.ts";
 import { encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { bytesOf } from "../../../testing/bytes.ts";

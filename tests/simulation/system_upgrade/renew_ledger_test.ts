@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
-import { CLOCK_EARLIEST_MS } from "../../../contracts/limits.ts";
-import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { CLOCK_EARLIEST_MS } from "../../../contracts/core/limits.ts";
+import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { silentLogger } from "../../../lib/log.ts";

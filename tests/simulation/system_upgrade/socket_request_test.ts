@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
-import type { DeviceHold } from "../../../contracts/device.ts";
-import { isActive } from "../../../contracts/journal.ts";
-import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
-import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater_protocol.ts";
+import type { DeviceHold } from "../../../contracts/devices/device.ts";
+import { isActive } from "../../../contracts/updater/journal.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/core/limits.ts";
+import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater/updater_protocol.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { exchange } from "../../../lib/unix_exchange.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";

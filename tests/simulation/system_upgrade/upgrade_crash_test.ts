@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { isTerminalSystemPhase } from "../../../contracts/system_upgrade.ts";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isTerminalSystemPhase } from "../../../contracts/updater/system_upgrade.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { countingGate, killingGate, type KillPoint } from "../../../testing/updater/killing_gate.ts";
 import type { Gate } from "../../../testing/updater/gated_file_system.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { isUpgrading, type Ledger, ledgerDecoder, statusOfRun } from "../../../contracts/ledger.ts";
-import { isTerminalSystemPhase, systemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
+import { isUpgrading, type Ledger, ledgerDecoder, statusOfRun } from "../../../contracts/updater/ledger.ts";
+import { isTerminalSystemPhase, systemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
 import {
   recoverRun,
   type SystemEffect,

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import type { TaskRun } from "../../../contracts/task_run.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import type { TaskRun } from "../../../contracts/tasks/task_run.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { isFleetError } from "../../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { silentLogger } from "../../../lib/log.ts";

@@ -1,11 +1,11 @@
 /** The agent's loop and the updater's reboot service on a machine that counts its reboots. Neither has a disk. */
 import { assert, assertEquals, assertLessOrEqual } from "@std/assert";
 import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import type { DeviceHold } from "../../../contracts/device.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { upgradeFailure } from "../../../contracts/ledger.ts";
-import { REBOOT_REQUEST, REBOOT_V1, rebootRequest } from "../../../contracts/reboot.ts";
-import { encodeUpdaterResponse } from "../../../contracts/updater_protocol.ts";
+import type { DeviceHold } from "../../../contracts/devices/device.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { upgradeFailure } from "../../../contracts/updater/ledger.ts";
+import { REBOOT_REQUEST, REBOOT_V1, rebootRequest } from "../../../contracts/updater/reboot.ts";
+import { encodeUpdaterResponse } from "../../../contracts/updater/updater_protocol.ts";
 import { reboot } from "../../../fleet/tasks/reboot.ts";
 import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { aborted } from "../../../lib/async.ts";

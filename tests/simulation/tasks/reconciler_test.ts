@@ -2,7 +2,7 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS, runKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";

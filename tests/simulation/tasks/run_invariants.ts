@@ -4,10 +4,14 @@
  * @module
  */
 import { BUCKETS, splitSystemUpgradeKey } from "../../../contracts/buckets.ts";
-import { decodeBytes } from "../../../contracts/codec.ts";
-import { deviceInfo } from "../../../contracts/device.ts";
-import { RESOURCE_MAX_BYTES } from "../../../contracts/limits.ts";
-import { APT_FULL_UPGRADE_V1, systemUpgradeAttempt, systemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
+import { decodeBytes } from "../../../contracts/core/codec.ts";
+import { deviceInfo } from "../../../contracts/devices/device.ts";
+import { RESOURCE_MAX_BYTES } from "../../../contracts/core/limits.ts";
+import {
+  APT_FULL_UPGRADE_V1,
+  systemUpgradeAttempt,
+  systemUpgradeStatus,
+} from "../../../contracts/updater/system_upgrade.ts";
 import {
   CANARY_LABEL,
   CANARY_VALUE,
@@ -18,7 +22,7 @@ import {
   taskPlanManifest,
   type TaskRun,
   type TaskRunStatus,
-} from "../../../contracts/task_run.ts";
+} from "../../../contracts/tasks/task_run.ts";
 import { decodeDocument } from "../../../fleet/stores/resource_document.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import type { BusEntry } from "../../../lib/bus/port.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { TASK_DEADLINE_MAX_S } from "../../../contracts/limits.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { TASK_DEADLINE_MAX_S } from "../../../contracts/core/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadLeftOut, loadPlan } from "../../../fleet/tasks/plan.ts";
 import { silentLogger } from "../../../lib/log.ts";

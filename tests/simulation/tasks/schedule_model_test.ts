@@ -7,8 +7,8 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import type { TaskRun } from "../../../contracts/task_run.ts";
-import type { TaskSchedule, TaskScheduleSpec } from "../../../contracts/task_schedule.ts";
+import type { TaskRun } from "../../../contracts/tasks/task_run.ts";
+import type { TaskSchedule, TaskScheduleSpec } from "../../../contracts/tasks/task_schedule.ts";
 import { RUN_CLAIM_MS } from "../../../fleet/schedules/schedule_plan.ts";
 import { TICK_LATE_MAX_MS, Ticks } from "../../../fleet/schedules/ticks.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";

@@ -7,9 +7,9 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, runKey, splitSystemUpgradeKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { isTerminalSystemPhase, type SystemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
-import { taskHistoryRecord } from "../../../contracts/task_run.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { isTerminalSystemPhase, type SystemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
+import { taskHistoryRecord } from "../../../contracts/tasks/task_run.ts";
 import type { GroupAnswers } from "../../../operator/cache/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";

@@ -9,7 +9,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { compileProgram } from "../../../build/compiled_form.ts";
 import { digestOf } from "../../../build/release_folder.ts";
-import type { BinaryForm } from "../../../contracts/formats.ts";
+import type { BinaryForm } from "../../../contracts/core/formats.ts";
 import type { LabFleet } from "../../lab/lab_fleet.ts";
 import { deviceDeno } from "../../../testing/builds/lab_toolchain.ts";
 import type { Scenario } from "../../lab/scenario.ts";

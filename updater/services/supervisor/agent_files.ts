@@ -7,9 +7,9 @@
  * @module
  */
 import { closeSync, openSync, readSync, renameSync, statSync, truncateSync, writeFileSync } from "node:fs";
-import { decodeBytes, type Decoded, flag, integer, object } from "../../../contracts/codec.ts";
-import { errorText, isFleetError } from "../../../contracts/errors.ts";
-import { shortText } from "../../../contracts/formats.ts";
+import { decodeBytes, type Decoded, flag, integer, object } from "../../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { shortText } from "../../../contracts/core/formats.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import type { Logger } from "../../../lib/log.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { spawn } from "node:child_process";
-import { defined } from "../../../contracts/defined.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Notification } from "../../../lib/systemd/notification.ts";
 import type { AgentCommand } from "../agent_command.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText, FleetError } from "../../../contracts/errors.ts";
+import { errorText, FleetError } from "../../../contracts/core/errors.ts";
 import { pause } from "../../../lib/async.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";

@@ -10,9 +10,9 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
-import { isFleetError } from "../../../contracts/errors.ts";
-import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import type { ManagedPaths } from "../../../contracts/core/managed_paths.ts";
 import { onAbort, pause } from "../../../lib/async.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
-import { errorText } from "../../../contracts/errors.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import { onAbort, pause } from "../../../lib/async.ts";
 import { type Clock, untilTimeout } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { constants } from "node:os";
-import { defined } from "../../../contracts/defined.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import type { StartOutcome, StopOutcome } from "../service_manager.ts";
 import { isSetupExit, type UnitProperties } from "./unit_properties.ts";
 

@@ -8,9 +8,9 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
-import { FleetError } from "../../../contracts/errors.ts";
-import { POST_MORTEM_LINES_MAX } from "../../../contracts/limits.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { POST_MORTEM_LINES_MAX } from "../../../contracts/core/limits.ts";
 import { pause } from "../../../lib/async.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";

@@ -1,6 +1,10 @@
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
-import { SERVICE_START_TIMEOUT_MS, UPDATER_START_BOUND_MS, UPDATER_STOP_BOUND_MS } from "../../../contracts/limits.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import {
+  SERVICE_START_TIMEOUT_MS,
+  UPDATER_START_BOUND_MS,
+  UPDATER_STOP_BOUND_MS,
+} from "../../../contracts/core/limits.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
 import type { RunOutcome } from "../run_bounded.ts";

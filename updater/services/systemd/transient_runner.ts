@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { FleetError } from "../../../contracts/errors.ts";
-import { PROBE_OUTPUT_MAX_BYTES } from "../../../contracts/limits.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { PROBE_OUTPUT_MAX_BYTES } from "../../../contracts/core/limits.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import { currentBootId } from "../processes.ts";
 import { type CandidateRunner, runBounded, type RunOutcome } from "../run_bounded.ts";

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import type { RunOutcome } from "../run_bounded.ts";
 import type { SystemTool, ToolRun } from "./system_tool.ts";
 import { sandboxSettings, transientRunner } from "./transient_runner.ts";

@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../../contracts/errors.ts";
-import { bounded } from "../../../contracts/formats.ts";
-import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../../../contracts/ledger.ts";
-import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../../contracts/limits.ts";
-import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../../../contracts/updater/ledger.ts";
+import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../../contracts/core/limits.ts";
+import type { ManagedPaths } from "../../../contracts/core/managed_paths.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { outputLines } from "../../services/run_bounded.ts";

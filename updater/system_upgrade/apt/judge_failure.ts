@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
-import { bounded } from "../../../contracts/formats.ts";
-import { type FailureReason, type UpgradeFailure, upgradeFailure } from "../../../contracts/ledger.ts";
-import { COMMAND_NAME_MAX_CHARS, COMMAND_REPORT_MAX_BYTES } from "../../../contracts/limits.ts";
-import type { CommandReport } from "../../../contracts/system_upgrade.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import { type FailureReason, type UpgradeFailure, upgradeFailure } from "../../../contracts/updater/ledger.ts";
+import { COMMAND_NAME_MAX_CHARS, COMMAND_REPORT_MAX_BYTES } from "../../../contracts/core/limits.ts";
+import type { CommandReport } from "../../../contracts/updater/system_upgrade.ts";
 import { withLastLines } from "../../machine/record_store.ts";
 import type { CommandEnd } from "../ports.ts";
 

@@ -3,8 +3,8 @@ import {
   COMMAND_REPORT_MAX_BYTES,
   POST_MORTEM_LINE_MAX_CHARS,
   POST_MORTEM_LINES_MAX,
-} from "../../../contracts/limits.ts";
-import { commandReport } from "../../../contracts/system_upgrade.ts";
+} from "../../../contracts/core/limits.ts";
+import { commandReport } from "../../../contracts/updater/system_upgrade.ts";
 import {
   type AptStep,
   type CommandFailure,

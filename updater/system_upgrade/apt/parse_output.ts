@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { defined } from "../../../contracts/defined.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import { packageName, type PlannedPackage, type UpgradePlan } from "../upgrade_plan.ts";
 
 const INSTALL = /^Inst (\S+)(?: \[([^\]]*)\])? \((\S+)/;

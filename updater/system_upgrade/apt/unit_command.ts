@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { errorText } from "../../../contracts/errors.ts";
+import { errorText } from "../../../contracts/core/errors.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { outputLines, runBounded } from "../../services/run_bounded.ts";
 import { signalName } from "../../services/systemd/job_outcome.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { FleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { BootFallback, FallbackState, UnitCommand, UpgradeHost } from "../ports.ts";

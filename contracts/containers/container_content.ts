@@ -1,0 +1,206 @@
+/**
+ * A container's configuration with all defaults filled in. The agent and the preview both use it to decide whether a
+ * change recreates a container.
+ *
+ * @module
+ */
+import { canonicalJson } from "../core/canonical_json.ts";
+import { type ContainerSettings, FILE_MODE_DEFAULT, SECRET_MODE_DEFAULT } from "./container_settings.ts";
+import { defined } from "../core/defined.ts";
+import {
+  CONTAINER_STOP_DEFAULT_S,
+  HEALTH_INTERVAL_DEFAULT_S,
+  HEALTH_RETRIES_DEFAULT,
+  HEALTH_TIMEOUT_DEFAULT_S,
+} from "../core/limits.ts";
+import type { PodmanV0, RestartPolicy, WorkloadContainer } from "./podman_workload.ts";
+
+export interface ContentVolume {
+  readonly type: "bind" | "named";
+  readonly source: string;
+  readonly target: string;
+  readonly readOnly: boolean;
+  readonly uid?: number;
+  readonly gid?: number;
+}
+
+interface ContentPort {
+  readonly containerPort: number;
+  readonly hostPort: number;
+  readonly protocol: "tcp" | "udp" | "sctp";
+  /** Empty for all addresses. */
+  readonly hostIp: string;
+}
+
+export interface ContentHealthCheck {
+  readonly command: readonly string[];
+  readonly intervalS: number;
+  readonly timeoutS: number;
+  readonly retries: number;
+  readonly startPeriodS: number;
+}
+
+interface ContentSecret {
+  readonly name: string;
+  /** The environment variable that receives it; empty for a file. */
+  readonly env: string;
+  /** The file's path, if it is not `/run/secrets/NAME`. */
+  readonly target?: string;
+  /** These three are absent if they have their defaults. */
+  readonly mode?: string;
+  readonly uid?: number;
+  readonly gid?: number;
+}
+
+/** Absent members are left to the image or to Podman. */
+export interface ContainerContent extends ContainerSettings {
+  readonly image: string;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly entrypoint?: readonly string[];
+  readonly command?: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+  readonly ports: readonly ContentPort[];
+  readonly volumes: readonly ContentVolume[];
+  readonly user?: string;
+  readonly networkMode?: NonNullable<WorkloadContainer["networkMode"]>;
+  readonly restartPolicy: RestartPolicy;
+  readonly stopTimeoutS: number;
+  readonly memoryMiB?: number;
+  readonly cpuPercent?: number;
+  readonly healthCheck?: ContentHealthCheck;
+  readonly secrets?: readonly ContentSecret[];
+}
+
+/**
+ * Excludes the name, the pull policy and `healthCheck.restart`, which do not affect what runs. Every container in the
+ * fleet is labelled with the digest of this result, so the result for a given container must never change.
+ */
+export function containerContent(container: WorkloadContainer): ContainerContent {
+  const { command, entrypoint, image, networkMode, user } = container;
+  return {
+    image,
+    labels: container.labels ?? {},
+    env: container.env ?? {},
+    ports: (container.ports ?? []).map((port) => ({
+      containerPort: port.containerPort,
+      hostPort: port.hostPort,
+      protocol: port.protocol ?? "tcp",
+      hostIp: port.hostIp ?? "",
+    })),
+    volumes: (container.volumes ?? []).map((volume) => ({
+      type: volume.type,
+      source: volume.source,
+      target: volume.target,
+      readOnly: volume.readOnly ?? false,
+      ...defined({ uid: volume.uid, gid: volume.gid }),
+    })),
+    restartPolicy: container.restartPolicy ?? "always",
+    stopTimeoutS: container.stopTimeoutSeconds ?? CONTAINER_STOP_DEFAULT_S,
+    ...defined({ entrypoint, command, user, networkMode }),
+    ...laterContent(container),
+    ...settingsContent(container),
+  };
+}
+
+/** The members added in entry schema 2. When unused they are omitted, which keeps older digests valid. */
+function laterContent({ healthCheck, limits = {}, secrets = [] }: WorkloadContainer): Partial<ContainerContent> {
+  return {
+    ...limits,
+    ...(healthCheck === undefined ? {} : {
+      healthCheck: {
+        command: healthCheck.command,
+        intervalS: healthCheck.intervalSeconds ?? HEALTH_INTERVAL_DEFAULT_S,
+        timeoutS: healthCheck.timeoutSeconds ?? HEALTH_TIMEOUT_DEFAULT_S,
+        retries: healthCheck.retries ?? HEALTH_RETRIES_DEFAULT,
+        startPeriodS: healthCheck.startPeriodSeconds ?? 0,
+      },
+    }),
+    ...(secrets.length === 0 ? {} : { secrets: secrets.map(secretContent) }),
+  };
+}
+
+function secretContent(secret: NonNullable<WorkloadContainer["secrets"]>[number]): ContentSecret {
+  const { env = "", gid, name, target, uid } = secret;
+  const mode = secret.mode?.padStart(4, "0");
+  return defined({
+    name,
+    env,
+    target,
+    mode: mode === SECRET_MODE_DEFAULT ? undefined : mode,
+    uid: uid || undefined,
+    gid: gid || undefined,
+  });
+}
+
+/** Omits the members that are unused, whether absent, empty or false. */
+function settingsContent(container: WorkloadContainer): ContainerSettings {
+  const { aliases, capabilities, dependsOn, deviceEnv, devices, extraHosts, files, sysctls, tmpfs, ulimits } =
+    container;
+  const { hostname, noNewPrivileges, packedFiles, readOnlyRoot, shmSizeMiB, stopSignal, workingDir } = container;
+  return defined({
+    sharedNetwork: container.sharedNetwork || undefined,
+    aliases: unlessEmpty(aliases),
+    hostname,
+    extraHosts: unlessEmpty(extraHosts),
+    dependsOn: unlessEmpty(dependsOn?.map((dependency) => ({ condition: "started" as const, ...dependency }))),
+    files: unlessEmpty(files?.map((file) => ({ mode: FILE_MODE_DEFAULT, uid: 0, gid: 0, ...file }))),
+    packedFiles,
+    devices: unlessEmpty(devices?.map(({ source, target = source }) => ({ source, target }))),
+    deviceEnv: unlessEmpty(deviceEnv),
+    capabilities: unlessEmpty(defined({ add: unlessEmpty(capabilities?.add), drop: unlessEmpty(capabilities?.drop) })),
+    sysctls: unlessEmpty(sysctls),
+    tmpfs: unlessEmpty(tmpfs),
+    shmSizeMiB,
+    readOnlyRoot: readOnlyRoot || undefined,
+    noNewPrivileges: noNewPrivileges || undefined,
+    ulimits: unlessEmpty(ulimits),
+    workingDir,
+    stopSignal,
+  });
+}
+
+function unlessEmpty<T extends object>(value: T | undefined): T | undefined {
+  return value !== undefined && Object.keys(value).length > 0 ? value : undefined;
+}
+
+/** Whether a container uses anything that entry schema 4 has added. */
+export function usesSettings(container: WorkloadContainer): boolean {
+  const { secrets = [] } = container;
+  return secrets.some(({ target }) => target !== undefined) ||
+    Object.keys(settingsContent(container)).length > 0;
+}
+
+/** Whether a container uses anything that entry schema 5 has added. */
+export function needsSchema5({ devices = [], files = [], secrets = [], volumes = [] }: WorkloadContainer): boolean {
+  return secrets.map(secretContent).some(({ gid, mode, uid }) => (mode ?? uid ?? gid) !== undefined) ||
+    volumes.some(({ gid, uid }) => (uid ?? gid) !== undefined) ||
+    files.some(({ gzip }) => gzip !== undefined) ||
+    devices.some(({ source, target }) => source.includes(":") || target?.includes(":"));
+}
+
+/** Whether a workload uses members that a schema 1 agent would ignore. Such an agent must not run it. */
+export function needsLaterAgent({ containers }: PodmanV0): boolean {
+  return containers.some((container) => Object.keys(laterContent(container)).length > 0);
+}
+
+/** Whether a device that runs one workload needs no change to run the other. */
+export function sameContainers(a: PodmanV0, b: PodmanV0): boolean {
+  return a === b || contentsText(a) === contentsText(b);
+}
+
+function contentsText({ containers }: PodmanV0): string {
+  return canonicalJson(
+    Object.fromEntries(containers.map((container) => [container.name, containerContent(container)])),
+  );
+}
+
+/**
+ * Whether a device rolls back a workload that keeps crashing soon after a change. By default it does not if the workload
+ * writes to a volume, because the previous program may not read data that the new one has migrated.
+ */
+export function rollsBack(
+  { containers }: { readonly containers: readonly WorkloadContainer[] },
+  rollBack?: boolean,
+): boolean {
+  return rollBack ?? containers.every(({ volumes = [] }) => volumes.every(({ readOnly }) => readOnly));
+}

@@ -1,0 +1,72 @@
+/**
+ * The string formats that several members of a container share.
+ *
+ * @module
+ */
+import { type Decoder, text } from "../core/codec.ts";
+import { CONTAINER_NAME_MAX_CHARS, ENVIRONMENT_NAME_MAX_CHARS, VOLUME_PATH_MAX_CHARS } from "../core/limits.ts";
+
+/** Decodes the name of a container within its deployment: one lower-case DNS label. */
+export const containerName: Decoder<string> = text({
+  what: "a container name (lower-case letters, digits and inner hyphens)",
+  maxChars: CONTAINER_NAME_MAX_CHARS,
+  pattern: /^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$/,
+});
+
+export const environmentName = text({
+  what: "the name of an environment variable",
+  maxChars: ENVIRONMENT_NAME_MAX_CHARS,
+  pattern: /^[A-Za-z_][A-Za-z0-9_.-]*$/,
+});
+
+export const containerPath = text({
+  what: "an absolute path without colons, commas and control characters",
+  maxChars: VOLUME_PATH_MAX_CHARS,
+  // deno-lint-ignore no-control-regex -- control characters are what it refuses
+  pattern: /^\/[^\u0000-\u001f\u007f:,]*$/,
+  check: (value) =>
+    value.split("/").some((part) => part === ".." || part === ".") ? "must not contain . or .. segments" : undefined,
+});
+
+/** The check of {@link containerPath}, for Kubernetes. */
+export const NO_DOT_SEGMENTS = { rule: "!self.matches('/[.][.]?(/|$)')", message: "must not contain . or .. segments" };
+
+/** Needs no CEL rule, whose cost the API server multiplies by the limits of all lists around it. */
+const SEGMENTS = String.raw`(?:/\.*[^\u0000-\u001f\u007f:,/.][^\u0000-\u001f\u007f:,/]*)+`;
+
+/** A path in its only spelling, so that two of them can be compared. */
+export const mountTarget = text({
+  what: "an absolute path without a final slash, . or .. segments, colons and commas",
+  maxChars: VOLUME_PATH_MAX_CHARS,
+  pattern: new RegExp(`^${SEGMENTS}$`),
+});
+
+/** Every link in a `by-path` folder has colons. A path with one requires entry schema 5. */
+const DEVICE_SEGMENTS = String.raw`(?:/\.*[^\u0000-\u001f\u007f,/.][^\u0000-\u001f\u007f,/]*)+`;
+
+export const devicePath = text({
+  what: "a path under /dev without a final slash, . or .. segments and commas",
+  maxChars: VOLUME_PATH_MAX_CHARS,
+  pattern: new RegExp(`^/dev${DEVICE_SEGMENTS}$`),
+});
+
+export const deviceTarget = text({
+  what: "an absolute path without a final slash, . or .. segments and commas",
+  maxChars: VOLUME_PATH_MAX_CHARS,
+  pattern: new RegExp(`^${DEVICE_SEGMENTS}$`),
+});
+
+/** Index of the first duplicate. */
+export function firstRepeated(items: readonly string[]): number | undefined {
+  const index = items.findIndex((item, at) => items.indexOf(item) !== at);
+  return index < 0 ? undefined : index;
+}
+
+/** Maximum number of paths that root may grant to containers. */
+export const ALLOWED_DEVICES_MAX = 32;
+/** Decodes a granted path. It covers what is below it, and a final `*` stands for any ending. */
+export const allowedDevice: Decoder<string> = text({
+  what: "a path below /dev",
+  maxChars: 128,
+  pattern: /^\/dev\/[!-~]+$/,
+});

@@ -1,0 +1,152 @@
+/**
+ * What operators keep about the rollouts of deployments, in `release-rollout`.
+ *
+ * No release's name starts with `_`, so an operator that stages only releases leaves these keys alone.
+ *
+ * @module
+ */
+import { type Decoder, flag, integer, list, object, oneOf, optional } from "../core/codec.ts";
+import { canonicalDigest } from "../core/digest.ts";
+import { type DesiredDeployment, desiredDeployment, type FleetDeploymentSpec } from "./fleet_deployment.ts";
+import { sha256Hex, shortText, uuid } from "../core/formats.ts";
+import type { PodmanV0 } from "../containers/podman_workload.ts";
+import type { RolloutRecord } from "../rollouts/rollout.ts";
+import { secretVersion } from "../containers/secrets.ts";
+import { valueChange } from "../rollouts/value_change.ts";
+
+/** Followed by a deployment's name, the key of its rollout record. */
+export const DEPLOYMENT_ROLLOUT_PREFIX = "_deployment.";
+/** Followed by a deployment's name, the key of the record that rolls out its secrets and labels. */
+export const VALUES_ROLLOUT_PREFIX = "_values.";
+/** Followed by a deployment's name, the key of its {@link goodWorkloads}. */
+export const GOOD_WORKLOADS_PREFIX = "_good.";
+
+/** Schema version of {@link goodWorkloads}. */
+export const GOOD_WORKLOADS_SCHEMA = 1;
+/** The last stable workload, and the workload before it in case the last one fails after all. */
+export const GOOD_WORKLOADS_MAX = 2;
+
+const valueRound = object({
+  deploymentId: uuid,
+  id: integer(1),
+  since: integer(1),
+  over: optional(sha256Hex),
+  change: valueChange,
+  versions: list(secretVersion, Infinity),
+  earlier: list(secretVersion, Infinity),
+  isGood: flag,
+});
+/** A rollout of changed secrets or labels. */
+export type ValueRound = NonNullable<RolloutRecord["round"]>;
+
+/** The stable versions of groups' secrets, according to the rollout record of a deployment's values. */
+export function stableSecrets({ phase, round }: Pick<RolloutRecord, "phase" | "round"> = {}): string[] {
+  return (phase === "Observing" || phase === "Succeeded" ? round?.versions : round?.earlier) ?? [];
+}
+
+/** Decodes what operators kept before there were lists of stable versions, and records for values. */
+export const goodWorkloads: Decoder<GoodWorkloads> = object({
+  schema: integer(1, GOOD_WORKLOADS_SCHEMA),
+  entries: list(desiredDeployment, GOOD_WORKLOADS_MAX),
+  round: optional(valueRound),
+});
+export type GoodWorkloads = {
+  readonly schema: number;
+  /** The entries that devices got, without their values, newest first. No two have the same workload. */
+  readonly entries: DesiredDeployment[];
+  /** The latest round, if there has been one. */
+  readonly round?: Omit<ValueRound, "revision"> & {
+    readonly deploymentId: string;
+    /** The identity of the workload, if that workload was stable when the round began. */
+    readonly over?: string;
+    readonly isGood: boolean;
+  };
+};
+
+/** How many earlier workloads of its device an entry remembers. */
+export const RAN_WELL_MAX = 4;
+
+const suspect = oneOf(["version", "values", "device"]);
+const devicePast = object({
+  ranWell: optional(list(shortText, RAN_WELL_MAX)),
+  retried: optional(integer(1)),
+  round: optional(integer(1)),
+  suspect: optional(suspect),
+  wasUnhealthy: optional(flag),
+  changedAtMs: optional(integer(0)),
+  priorSuspect: optional(suspect),
+  priorChangedAtMs: optional(integer(0)),
+});
+
+/** Decodes an entry with the members that only operators read. */
+export const stagedEntry: Decoder<StagedEntry> = (value, path) => ({
+  ...desiredDeployment(value, path),
+  ...devicePast(value, path),
+});
+/** An entry, with its device's history. */
+export type StagedEntry = DesiredDeployment & {
+  /**
+   * The stable workloads that the device ran before, newest first: each workload's version, and the digest of its
+   * values.
+   */
+  readonly ranWell?: string[];
+  /**
+   * The generation under which the device got this workload before a retry. The device's report may still name that
+   * generation.
+   */
+  readonly retried?: number;
+  /** The round in which the device got its values. */
+  readonly round?: number;
+  /** Default `values` if it belongs to the latest rounds, and else `version`. */
+  readonly suspect?: Suspect;
+  /** Whether the device was unhealthy when it got this content. */
+  readonly wasUnhealthy?: boolean;
+  /**
+   * When the device applied this content, if that was before this entry was written: the entry was rebuilt, or a retry
+   * changed nothing.
+   */
+  readonly changedAtMs?: number;
+  /** Only earlier operators use these two: the suspect and the time of the entry before. */
+  readonly priorSuspect?: Suspect;
+  readonly priorChangedAtMs?: number;
+};
+
+/** What a failure on a device is blamed on: its latest change, unless it was failing before that. */
+export type Suspect = "version" | "values" | "device";
+
+/** Long enough to tell the workloads of one deployment apart. */
+const WORKLOAD_VERSION_CHARS = 12;
+const VERSIONS = new WeakMap<PodmanV0, string>();
+
+/** A short digest that is to a workload what a version is to a release. */
+export function workloadVersion(workload: PodmanV0): string {
+  const version = VERSIONS.get(workload) ?? canonicalDigest(workload).slice(0, WORKLOAD_VERSION_CHARS);
+  VERSIONS.set(workload, version);
+  return version;
+}
+
+/** Of a spec or an entry. Another identity starts another rollout. */
+export function workloadIdentity(
+  { podmanV0, revision = 1 }: Pick<FleetDeploymentSpec, "podmanV0" | "revision">,
+): string {
+  return canonicalDigest({ version: workloadVersion(podmanV0), revision });
+}
+
+/** What all entries with the same bytes have in common. */
+export interface EntryContent
+  extends Pick<StagedEntry, "changedAtMs" | "retried" | "round" | "suspect" | "wasUnhealthy"> {
+  readonly stored: StagedEntry;
+  /** The entry without the device's history. */
+  readonly document: DesiredDeployment;
+  readonly generation: number;
+  readonly version: string;
+  readonly identity: string;
+  readonly ranWell: readonly string[];
+  /** The digest of its values, if it has any. */
+  readonly values?: string;
+}
+
+export interface DeviceEntry extends EntryContent {
+  /** When the broker received it. */
+  readonly receivedAtMs: number;
+}

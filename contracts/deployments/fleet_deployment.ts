@@ -1,0 +1,457 @@
+/**
+ * `FleetDeployment`: containers that part of the fleet should run, and its per-device documents.
+ *
+ * A device's desired state is one entry per deployment, plus a generation that proves the set complete. A snapshot
+ * without the generation removes nothing. The device reports one status per deployment.
+ *
+ * @module
+ */
+import { changeWindow, windowStatus } from "./change_window.ts";
+import { type Decoder, flag, integer, list, object, oneOf, optional, text } from "../core/codec.ts";
+import { needsLaterAgent, needsSchema5, usesSettings } from "../containers/container_content.ts";
+import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from "../core/formats.ts";
+import { DEPLOYMENT_CONTAINERS_MAX, IMAGE_MAX_CHARS, IN_FLIGHT_MAX, SOAK_MAX_S } from "../core/limits.ts";
+import { allowedGroups, type TargetSelector, targetSelector } from "../resources/placement.ts";
+import { containerName, type PodmanV0, podmanV0, PULL_POLICIES } from "../containers/podman_workload.ts";
+import { type AppliedPlacement, appliedPlacement, type RetainedDevices, retainedDevices } from "./removal.ts";
+import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
+import { type RolloutStatus, rolloutStatus } from "../rollouts/rollout.ts";
+import { described } from "../core/schema.ts";
+import { type DeviceValues, deviceValues, registryLogins } from "../containers/secrets.ts";
+import { waitForOffline } from "../resources/spec_fields.ts";
+import { type SecretProblem, secretProblems, type ValueChange, valueChange } from "../rollouts/value_change.ts";
+
+/** Decodes the spec of a deployment. It ignores unknown fields; `validateManifest` finds typos. */
+export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
+  allowedGroups,
+  targetSelector,
+  podmanV0,
+  revision: described("Raise it to start the rollout over. By default 1.", optional(integer(1))),
+  paused: described("While true, no more devices get the workload.", optional(flag)),
+  soakSeconds: described(
+    "How long the first devices must run the workload without a restart. By default, for three heartbeat intervals.",
+    optional(integer(0, SOAK_MAX_S)),
+  ),
+  maxInFlight: described(
+    "How many online devices may change at once. By default only the waves limit that.",
+    optional(integer(1, IN_FLIGHT_MAX)),
+  ),
+  rollBack: described(
+    "Whether a device rolls back a workload that keeps crashing. By default it does, unless a volume is writable.",
+    optional(flag),
+  ),
+  waitForOffline,
+  window: described("The hours in which a device may start a change. By default, at any time.", optional(changeWindow)),
+  skipWindowFor: described(
+    "The digest of one workload that does not wait for the window, as 'fleetctl deployment skip-window' sets it.",
+    optional(shortText),
+  ),
+  skipWindowForValuesBefore: described(
+    "Secrets and labels that were edited up to this time do not wait for the window. 'skip-window' sets it too.",
+    optional(instant),
+  ),
+  acknowledgedHold: described(
+    "Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. " +
+      "The id in the Stalled condition, such as removal-7, confirms a pending removal of its containers.",
+    optional(shortText),
+  ),
+});
+/** The spec of a deployment. */
+export type FleetDeploymentSpec = {
+  readonly allowedGroups: string[];
+  readonly targetSelector: TargetSelector;
+  readonly podmanV0: PodmanV0;
+  readonly revision?: number;
+  readonly paused?: boolean;
+  readonly soakSeconds?: number;
+  readonly maxInFlight?: number;
+  readonly rollBack?: boolean;
+  readonly waitForOffline?: boolean;
+  readonly window?: {
+    readonly days?: ("Sun" | "Mon" | "Tue" | "Wed" | "Thu" | "Fri" | "Sat")[];
+    readonly start: string;
+    readonly end: string;
+    readonly timeZone?: string;
+  };
+  readonly skipWindowFor?: string;
+  readonly skipWindowForValuesBefore?: string;
+  readonly acknowledgedHold?: string;
+};
+
+/**
+ * A `startBy` that has always passed. The operator writes it when it cannot tell whether the device's containers serve:
+ * the device may install the entry, but replaces containers for it only if they fail.
+ */
+export const EXPIRED_START_BY = "1970-01-01T00:00:00.000Z";
+
+/** Decodes the status of a deployment: counts and one bounded error, never a list of devices. */
+export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
+  targets: described("Devices that it is placed on.", integer(0)),
+  ready: described("Targets that report 'ready' for this workload and revision.", integer(0)),
+  failed: described("Targets that report 'failed' for this workload and revision.", integer(0)),
+  pending: described("All other targets: waiting for their wave, in progress, or yet to report.", integer(0)),
+  waiting: described("Pending targets that have not been given this workload yet.", optional(integer(0))),
+  unhealthy: described(
+    "Online targets whose containers do not run or fail their checks, whichever workload they have.",
+    optional(integer(0)),
+  ),
+  outageSince: described("Since when at least 3 targets, and over 10%, have been unhealthy.", optional(instant)),
+  lastError: described("Latest error of any target, with the device's id.", optional(detail)),
+  rollout: described("The rollout's progress, and what holds it.", optional(rolloutStatus)),
+  workloadGeneration: described("The generation that brought this workload and revision.", optional(integer(1))),
+  lastGoodGeneration: described(
+    "The generation of the last stable workload. New devices run that workload until their wave starts.",
+    optional(integer(1)),
+  ),
+  valueChange: described(
+    "The secret or label that is being rolled out, until it is stable.",
+    optional(valueChange),
+  ),
+  secretProblems: described("Why targets may not have the secrets that you expect.", optional(secretProblems)),
+  window: described("The targets that wait for their change window.", optional(windowStatus)),
+  placement: described(
+    "The groups and labels by which devices were last added and removed.",
+    optional(appliedPlacement),
+  ),
+  retained: described(
+    "The devices that keep it for now, because its spec is not accepted or an edit of its targets looks like a typo.",
+    optional(retainedDevices),
+  ),
+  conditions: optional(conditions),
+  observedGeneration,
+});
+/** The status of a deployment. */
+export type FleetDeploymentStatus = {
+  readonly targets: number;
+  readonly ready: number;
+  readonly failed: number;
+  readonly pending: number;
+  readonly waiting?: number;
+  readonly unhealthy?: number;
+  readonly outageSince?: string;
+  readonly lastError?: string;
+  readonly rollout?: RolloutStatus;
+  readonly workloadGeneration?: number;
+  readonly lastGoodGeneration?: number;
+  readonly valueChange?: ValueChange;
+  readonly secretProblems?: SecretProblem[];
+  readonly window?: {
+    readonly waiting: number;
+    readonly downloaded: number;
+    readonly openings: {
+      readonly timeZone: string;
+      readonly devices: number;
+      readonly opensAt: string;
+      readonly closesAt: string;
+    }[];
+    readonly absent?: { readonly devices: number; readonly names: string[] };
+    readonly noTimeZone?: { readonly devices: number; readonly names: string[] };
+    readonly tooOld?: { readonly devices: number; readonly names: string[] };
+    readonly downloadFailed?: { readonly devices: number; readonly names: string[] };
+    readonly downloadError?: string;
+  };
+  readonly placement?: AppliedPlacement;
+  readonly retained?: RetainedDevices;
+  readonly conditions?: Condition[];
+  readonly observedGeneration?: number;
+};
+
+/** A stored deployment. */
+export type FleetDeployment = StoredResource<"FleetDeployment", FleetDeploymentSpec, FleetDeploymentStatus>;
+
+/** Last token of the key that holds a device's generation. */
+export const GENERATION_TOKEN = "_generation";
+
+/** Decodes a device's generation: the operator writes it after the entries that it counts. */
+export const desiredGeneration: Decoder<DesiredGeneration> = object({
+  schema: integer(1),
+  generation: integer(1),
+  entries: integer(0),
+  updatedAt: instant,
+});
+/** A device's generation. */
+export type DesiredGeneration = {
+  readonly schema: number;
+  /**
+   * Increases whenever the device's entries change. The operator uses the previous value plus one or its clock in ms,
+   * whichever is larger, so that it keeps increasing after the bucket is lost or restored.
+   */
+  readonly generation: number;
+  /** The number of entries in a complete snapshot. */
+  readonly entries: number;
+  readonly updatedAt: string;
+};
+
+/** Schema version of an entry that every agent understands. */
+export const DESIRED_ENTRY_SCHEMA = 1;
+/**
+ * Newest entry schema that this program understands. It is raised for members that must not be ignored: schema 2 adds a
+ * container's `limits`, `healthCheck` and `secrets`, schema 3 `healthCheck.restart`, schema 4 the deployment's
+ * network, start order, files, devices and kernel settings, and schema 5 a secret's owner and mode, a volume's
+ * owner, compressed files, and colons in the paths of devices.
+ */
+export const DESIRED_ENTRY_SCHEMA_NEWEST = 5;
+
+/**
+ * The oldest entry schema that can express a workload. Older agents thus run what they fully understand, and nothing
+ * else.
+ *
+ * @param workload The workload
+ */
+export function entrySchemaOf(workload: PodmanV0): number {
+  if (workload.containers.some(needsSchema5)) return 5;
+  if (workload.containers.some(usesSettings)) return 4;
+  if (workload.containers.some(({ healthCheck }) => healthCheck?.restart)) return 3;
+  return needsLaterAgent(workload) ? 2 : DESIRED_ENTRY_SCHEMA;
+}
+
+const header = {
+  schema: integer(1),
+  deploymentId: uuid,
+  name: resourceName,
+  generation: integer(1),
+  version: optional(shortText),
+  revision: optional(integer(1)),
+  rollBack: optional(flag),
+  startBy: optional(instant),
+  next: optional(object({
+    version: shortText,
+    images: list(object({ image: detail, pullPolicy: optional(oneOf(PULL_POLICIES)) }), DEPLOYMENT_CONTAINERS_MAX),
+  })),
+};
+
+/** Decodes the header common to all desired-state entries. */
+export const desiredEntry: Decoder<DesiredEntry> = object(header);
+/** The header common to all desired-state entries. */
+export type DesiredEntry = {
+  readonly schema: number;
+  /** UID of the deployment, which is also the last token of the key. */
+  readonly deploymentId: string;
+  readonly name: string;
+  /** Generation of the spec that brought this workload and revision. */
+  readonly generation: number;
+  /** The digest of the workload, which the device repeats in its status. Earlier operators did not write it. */
+  readonly version?: string;
+  /** Raised to let a device try again what it has rolled back. Default 1. */
+  readonly revision?: number;
+  /**
+   * Whether the device rolls back a workload that keeps crashing soon after a change. Default: yes, unless it writes to
+   * a volume.
+   */
+  readonly rollBack?: boolean;
+  /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
+  readonly startBy?: string;
+  /** The workload that waits for the change window, and the images to download for it meanwhile. */
+  readonly next?: {
+    readonly version: string;
+    readonly images: { readonly image: string; readonly pullPolicy?: "missing" | "always" | "never" }[];
+  };
+};
+
+/**
+ * Decodes the entry of a `FleetDeployment`. A device reports an entry with an unknown workload or a newer schema in its
+ * status, and leaves that deployment's containers alone.
+ */
+export const desiredDeployment: Decoder<DesiredDeployment> = object({
+  ...header,
+  podmanV0,
+  values: optional(deviceValues),
+  logins: optional(registryLogins),
+});
+/** The entry of a `FleetDeployment`. */
+export type DesiredDeployment = {
+  readonly schema: number;
+  /** UID of the deployment, which is also the last token of the key. */
+  readonly deploymentId: string;
+  readonly name: string;
+  /** Generation of the spec that brought this workload and revision. */
+  readonly generation: number;
+  /** The digest of the workload, which the device repeats in its status. Earlier operators did not write it. */
+  readonly version?: string;
+  /** Raised to let a device try again what it has rolled back. Default 1. */
+  readonly revision?: number;
+  /**
+   * Whether the device rolls back a workload that keeps crashing soon after a change. Default: yes, unless it writes to
+   * a volume.
+   */
+  readonly rollBack?: boolean;
+  /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
+  readonly startBy?: string;
+  /** The workload that waits for the change window, and the images to download for it meanwhile. */
+  readonly next?: {
+    readonly version: string;
+    readonly images: { readonly image: string; readonly pullPolicy?: "missing" | "always" | "never" }[];
+  };
+  readonly podmanV0: PodmanV0;
+  /** This device's labels and delivered secrets. Requires schema 4. */
+  readonly values?: DeviceValues;
+  /** The versions of the logins to the workload's registries, by host. */
+  readonly logins?: Record<string, string>;
+};
+
+/**
+ * Phases of a deployment on a device. A `failed` one is retried with backoff; one being removed stays `progressing`
+ * until it is gone.
+ */
+export const DEPLOYMENT_PHASES = ["pending", "progressing", "ready", "failed"] as const;
+/** One of {@link DEPLOYMENT_PHASES}. */
+export type DeploymentPhase = (typeof DEPLOYMENT_PHASES)[number];
+
+/**
+ * States of a container: not yet created, pulling its image, running, waiting for a restart by Podman or the agent,
+ * exited successfully with no restart due, or failed.
+ */
+export const CONTAINER_STATES = ["pending", "pulling", "running", "restarting", "completed", "failed"] as const;
+/** One of {@link CONTAINER_STATES}. */
+export type ContainerState = (typeof CONTAINER_STATES)[number];
+
+/** The deployment and container reasons that this version reports; newer devices may report others. */
+export const DEPLOYMENT_REASONS = [
+  "Waiting",
+  "WaitingForWindow",
+  "Pulling",
+  "Changing",
+  "Removing",
+  "ImageUnavailable",
+  "NameTaken",
+  "SecretMissing",
+  "CreateFailed",
+  "RenameFailed",
+  "StartFailed",
+  "StopFailed",
+  "RemoveFailed",
+  "ContainerStarting",
+  "ContainerUnhealthy",
+  "ContainerRestarts",
+  "ContainerEnded",
+  "ContainerFailed",
+  "ContainerPaused",
+  "ContainerBusy",
+  "RolledBack",
+  "UnknownWorkload",
+  "InvalidWorkload",
+  "EntryUnreadable",
+  "TooManyContainers",
+  "PodmanDisabled",
+  "NotGranted",
+  "PackageMissing",
+  "FeatureMissing",
+  "HardwareMissing",
+  "LabelMissing",
+] as const;
+/** One of {@link DEPLOYMENT_REASONS}. */
+export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
+
+/** Lenient, so that a form of reference which a later release allows does not make a whole status unreadable. */
+export const reportedImage: Decoder<string> = text({
+  what: "an image",
+  maxChars: IMAGE_MAX_CHARS,
+  pattern: /^[!-~]+$/,
+});
+
+/**
+ * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions and
+ * while a pull progresses, and deletes it once the deployment and its containers are gone.
+ */
+export const deploymentStatus: Decoder<DeploymentStatus> = object({
+  schema: integer(1),
+  deviceId,
+  deploymentId: uuid,
+  name: optional(resourceName),
+  generation: optional(integer(1)),
+  version: optional(shortText),
+  revision: optional(integer(1)),
+  values: optional(shortText),
+  phase: oneOf(DEPLOYMENT_PHASES),
+  reason: optional(reason),
+  error: optional(detail),
+  healthy: optional(flag),
+  missed: optional(instant),
+  download: optional(
+    object({ version: shortText, state: oneOf(["pulling", "done", "failed"]), error: optional(detail) }),
+  ),
+  limitedBy: optional(reportedImage),
+  containers: list(
+    object({
+      name: containerName,
+      state: oneOf(CONTAINER_STATES),
+      reason: optional(reason),
+      restarts: optional(integer(0)),
+      pull: optional(object({ receivedBytes: integer(0), totalBytes: optional(integer(0)) })),
+      image: optional(reportedImage),
+      digest: optional(shortText),
+      imageId: optional(shortText),
+      nextImage: optional(reportedImage),
+      startedAt: optional(instant),
+    }),
+    DEPLOYMENT_CONTAINERS_MAX,
+  ),
+  since: instant,
+  updatedAt: instant,
+});
+/** A deployment status. */
+export type DeploymentStatus = {
+  readonly schema: number;
+  readonly deviceId: string;
+  /** UID of the deployment, which is also the last token of the key. */
+  readonly deploymentId: string;
+  /** Absent where the entry cannot be read. */
+  readonly name?: string;
+  /** Generation of the desired-state entry that this status is about; absent where the entry cannot be read. */
+  readonly generation?: number;
+  /** That entry's `version` and `revision`. Unlike a generation, they mean the same after a restore. */
+  readonly version?: string;
+  readonly revision?: number;
+  /** The digest of that entry's `values`, if it has any. */
+  readonly values?: string;
+  readonly phase: DeploymentPhase;
+  /** Why, for every phase but `ready`. */
+  readonly reason?: string;
+  /** Latest error, with the container's name. */
+  readonly error?: string;
+  /**
+   * Whether the containers that the device has in service run and pass their checks. Until a change has succeeded, those
+   * are the previous containers. Absent if nothing has failed, if the device has refused the entry, and from older agents.
+   */
+  readonly healthy?: boolean;
+  /** The entry's `startBy`, if the device was too late for it and has kept its containers. */
+  readonly missed?: string;
+  /** How far the device is with the images in the entry's `next`. */
+  readonly download?: {
+    readonly version: string;
+    readonly state: "pulling" | "done" | "failed";
+    readonly error?: string;
+  };
+  /** The registry, such as `docker.io`, that keeps an image from arriving because it limits pulls. */
+  readonly limitedBy?: string;
+  /** In the order of the deployment. */
+  readonly containers: {
+    readonly name: string;
+    readonly state: ContainerState;
+    readonly reason?: string;
+    /** How often it has restarted in total. */
+    readonly restarts?: number;
+    /** While its image is pulled: how much has arrived of the layers that the device lacked. */
+    readonly pull?: {
+      readonly receivedBytes: number;
+      /** Absent if Podman downloads them, which cannot resume. */
+      readonly totalBytes?: number;
+    };
+    /**
+     * The image of the container that the device has, as the workload names it; while it has none, the one that it is to
+     * get. Older agents report none of the members from here on, and a status that would be too large omits them.
+     */
+    readonly image?: string;
+    /** The digest of that image's manifest, such as `sha256:` and 64 digits, if Podman knows it. */
+    readonly digest?: string;
+    /** The first 12 digits of Podman's ID of that image. Unlike the digest, it does not depend on how the image arrived. */
+    readonly imageId?: string;
+    /** The image that a pending or failed change brings, if it is another one. */
+    readonly nextImage?: string;
+    /** When it last started, by the device's clock. Absent unless it is running. */
+    readonly startedAt?: string;
+  }[];
+  /** When the deployment entered this phase. */
+  readonly since: string;
+  readonly updatedAt: string;
+};

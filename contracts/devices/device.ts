@@ -1,0 +1,288 @@
+/**
+ * Per-device documents in NATS: the info and heartbeats that a device publishes, its hold, and the groups assigned to
+ * it.
+ *
+ * @module
+ */
+import {
+  decodeBytes,
+  type Decoder,
+  flag,
+  integer,
+  list,
+  map,
+  object,
+  oneOf,
+  optional,
+  parseJson,
+  text,
+} from "../core/codec.ts";
+import { ALLOWED_DEVICES_MAX, allowedDevice } from "../containers/container_formats.ts";
+import { unknownProblems } from "../core/decode_problems.ts";
+import {
+  type Architecture,
+  architecture,
+  detail,
+  deviceId,
+  groups,
+  instant,
+  reason,
+  sha256Hex,
+  shortText,
+  uuid,
+  version,
+} from "../core/formats.ts";
+import { type Inventory, inventory } from "./inventory.ts";
+import {
+  CAPABILITIES_MAX,
+  DEVICE_GROUPS_MAX_BYTES,
+  HEARTBEAT_INTERVAL_MAX_MS,
+  MOUNT_PATH_MAX_CHARS,
+  MOUNTS_MAX,
+  SHORT_TEXT_MAX_CHARS,
+} from "../core/limits.ts";
+import { type DiskUse, diskUse, MACHINE_READINGS } from "./machine_health.ts";
+import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
+import { described } from "../core/schema.ts";
+import { serverTrust } from "./server_move.ts";
+
+/** Decodes the reason of a hold or a retirement. */
+export const reasonText: Decoder<string> = text({
+  what: "one line of text",
+  maxChars: SHORT_TEXT_MAX_CHARS,
+  // deno-lint-ignore no-control-regex -- control characters are what it refuses
+  pattern: /^[^\u0000-\u001f\u007f]*$/,
+});
+
+/** Decodes a hold. */
+export const deviceHold: Decoder<DeviceHold> = object({
+  reason: described("Why, for whoever wonders about this device.", reasonText),
+  until: described("When the hold ends by itself.", instant),
+});
+/** A hold. */
+export type DeviceHold = { readonly reason: string; readonly until: string };
+
+/** Schema version of the documents in this file. */
+export const DEVICE_SCHEMA = 1;
+
+/** Capability of an updater that fetches `https` artifacts. */
+export const CAPABILITY_HTTPS = "https";
+/** Capability of an updater that fetches `oci` artifacts. */
+export const CAPABILITY_OCI = "oci";
+
+const capabilities = list(shortText, CAPABILITIES_MAX);
+
+/** Decodes an agent's support for deployments. */
+export const workloadSupport: Decoder<WorkloadSupport> = object({
+  enabled: described("Whether Podman is enabled. If not, the device runs no deployments.", flag),
+  schema: described("The newest version of desired-state entries that the agent understands.", integer(1)),
+  windows: described("Whether the agent downloads before a change window, and keeps to its end.", optional(flag)),
+  allowedDevices: described(
+    "The hardware that root has granted to containers.",
+    optional(list(allowedDevice, ALLOWED_DEVICES_MAX)),
+  ),
+  lowestPort: described("The lowest port that containers can publish. Absent if unknown.", optional(integer(0))),
+  missingPackages: described("What the networks of deployments lack.", optional(capabilities)),
+  missingFeatures: described(
+    "The fields of a container that cannot work here: limits.memoryMiB, sharedNetwork.",
+    optional(capabilities),
+  ),
+});
+/** An agent's support for deployments. */
+export type WorkloadSupport = {
+  readonly schema: number;
+  readonly enabled: boolean;
+  /** Whether the agent downloads images before a change window, and starts no change after its end. */
+  readonly windows?: boolean;
+  /** The paths below `/dev` that root has granted to containers; a final `*` stands for any ending. */
+  readonly allowedDevices?: string[];
+  /** The lowest port that containers can publish; absent if unknown. */
+  readonly lowestPort?: number;
+  /** The packages that the networks of deployments need, and the device lacks. */
+  readonly missingPackages?: string[];
+  /** The fields of a container that the device's kernel or Podman cannot serve: `limits.memoryMiB`, `sharedNetwork`. */
+  readonly missingFeatures?: string[];
+};
+
+/** Decodes device info, which is published at each start before READY and whenever it changes. */
+export const deviceInfo: Decoder<DeviceInfo> = object({
+  schema: integer(1),
+  deviceId,
+  agentVersion: version,
+  form: oneOf(["compiled", "script", "source"]),
+  arch: architecture,
+  os: object({ name: shortText, version: shortText, kernel: shortText }),
+  inventory: optional(inventory),
+  updater: optional(object({ version, capabilities, packageProblem: optional(detail) })),
+  workloads: optional(workloadSupport),
+  binarySha256: optional(sha256Hex),
+  logs: optional(flag),
+  hostLogs: optional(flag),
+  restart: optional(flag),
+  recreate: optional(flag),
+  hold: optional(deviceHold),
+  serverMove: optional(integer(0)),
+  serverTrust: optional(serverTrust),
+  metered: optional(flag),
+  step: oneOf(READINESS_STEPS),
+  blocked: optional(detail),
+  bootId: shortText,
+  startedAt: instant,
+  updatedAt: instant,
+});
+/** A device's identity, versions and capabilities. */
+export type DeviceInfo = {
+  readonly schema: number;
+  readonly deviceId: string;
+  readonly agentVersion: string;
+  /** The build type. `source` runs from a work tree and cannot be upgraded. */
+  readonly form: "compiled" | "script" | "source";
+  readonly arch: Architecture;
+  readonly os: { readonly name: string; readonly version: string; readonly kernel: string };
+  /** What the device says about its machine; absent for older agents. */
+  readonly inventory?: Inventory;
+  /** Version and capabilities of the updater; absent while it cannot be reached. */
+  readonly updater?: { readonly version: string; readonly capabilities: string[]; readonly packageProblem?: string };
+  /** Absent for older agents, whose support is unknown. */
+  readonly workloads?: WorkloadSupport;
+  /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */
+  readonly binarySha256?: string;
+  /** Whether the agent answers requests for logs; absent for older agents, which do not. */
+  readonly logs?: boolean;
+  /** Whether the agent also passes on requests for the host's logs; absent for older agents, and if logs are off. */
+  readonly hostLogs?: boolean;
+  /** Whether the agent takes requests to restart containers; absent for older agents, which do not. */
+  readonly restart?: boolean;
+  /** Whether such a request can also have the containers created again; absent for older agents. */
+  readonly recreate?: boolean;
+  /** The updater's hold, while it is in force. */
+  readonly hold?: DeviceHold;
+  /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */
+  readonly serverMove?: number;
+  /** Whether it still trusts its `nats.caFile`, and digests of the CAs that it has adopted. Absent until it has moved. */
+  readonly serverTrust?: { readonly caFile: boolean; readonly authorities: string[] };
+  /** Whether the agent treats its link as metered; absent for older agents, which cannot. */
+  readonly metered?: boolean;
+  /** The agent's current startup step; `ready` after READY. */
+  readonly step: ReadinessStep;
+  /** What is blocking that step, if anything. */
+  readonly blocked?: string;
+  readonly bootId: string;
+  readonly startedAt: string;
+  readonly updatedAt: string;
+};
+
+/** Decodes a deferred intent: which, why, since when. */
+export const deferredIntent: Decoder<DeferredIntent> = object({ attemptId: uuid, reason, since: instant });
+/** A deferred intent. */
+export type DeferredIntent = { readonly attemptId: string; readonly reason: string; readonly since: string };
+
+const pathName = text({ what: "a mount point", maxChars: MOUNT_PATH_MAX_CHARS, pattern: /^\/[\w./-]*$/ });
+
+/** Decodes a heartbeat. Its time of receipt at the broker is what counts; `at` is diagnostic. */
+export const heartbeat: Decoder<Heartbeat> = object({
+  schema: integer(1),
+  deviceId,
+  agentVersion: version,
+  bootId: shortText,
+  sequence: integer(1),
+  at: instant,
+  uptimeMs: integer(0),
+  intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)),
+  vitals: object({
+    freeBytes: map(pathName, integer(0), MOUNTS_MAX),
+    binariesBytes: optional(integer(0)),
+    clockSkewMs: optional(integer(Number.MIN_SAFE_INTEGER)),
+    restarts: optional(integer(0)),
+    credentialsExpireAt: optional(instant),
+    rssBytes: optional(integer(0)),
+    loginInClear: optional(flag),
+    diskPct: optional(integer(0, 100)),
+    diskUse: optional(diskUse),
+    upS: optional(integer(0)),
+    ...MACHINE_READINGS,
+  }),
+  deferred: optional(deferredIntent),
+  blocked: optional(detail),
+});
+/** A heartbeat. */
+export type Heartbeat = {
+  readonly schema: number;
+  readonly deviceId: string;
+  readonly agentVersion: string;
+  readonly bootId: string;
+  /** Starts at 1 with each agent process. */
+  readonly sequence: number;
+  readonly at: string;
+  readonly uptimeMs: number;
+  /** The longest time until the next heartbeat, jitter aside. Absent means the usual 30 s. */
+  readonly intervalMs?: number;
+  readonly vitals: {
+    /** Free bytes by mount point: `/usr`, `/var`, `/boot`, `/boot/firmware`; absent ones are not mounted or not readable. */
+    readonly freeBytes: Record<string, number>;
+    /** Bytes of all managed binaries. */
+    readonly binariesBytes?: number;
+    /** Device clock minus server clock, in ms; absent until it could be measured. */
+    readonly clockSkewMs?: number;
+    /** Agent starts since boot, including this one; absent if the agent cannot count them. */
+    readonly restarts?: number;
+    /** Earliest expiry among the credentials and certificates that the agent has seen. */
+    readonly credentialsExpireAt?: string;
+    /** Resident memory of the agent, in bytes. */
+    readonly rssBytes?: number;
+    /** Whether the agent's password or token goes to NATS over the network without encryption. */
+    readonly loginInClear?: boolean;
+    /** The share in use of the fuller of the disks of `/usr` and `/var`, in percent, as `df` counts it. */
+    readonly diskPct?: number;
+    /** What takes the space of a disk that is over 90% full. Only an occasional heartbeat has it. */
+    readonly diskUse?: DiskUse;
+    /** The time since the machine booted, in s. */
+    readonly upS?: number;
+    /** The memory that programs can still get without swapping, in MiB. */
+    readonly memMiB?: number;
+    /** The processor's temperature in °C; absent without a sensor. */
+    readonly tempC?: number;
+    /** Takes the place of `memMiB` while the machine stays short of memory. */
+    readonly lowMiB?: number;
+    /** Takes the place of `tempC` while the machine stays too hot. */
+    readonly hotC?: number;
+  };
+  /** The deferred intent, if any. */
+  readonly deferred?: DeferredIntent;
+  /** What is blocking the agent, if anything. */
+  readonly blocked?: string;
+};
+
+/** Decodes a metering order. */
+export const meteringOrder: Decoder<MeteringOrder> = object({ schema: integer(1), metered: flag });
+/** Tells an agent whether its link is metered. It is stored only until the device info says the same. */
+export type MeteringOrder = { readonly schema: number; readonly metered: boolean };
+
+/** Newest schema version of {@link deviceGroups}. */
+export const DEVICE_GROUPS_SCHEMA = 1;
+
+/** Decodes a device's entry in `device-groups`, written by an identity system or an administrator. */
+export const deviceGroups: Decoder<DeviceGroups> = object({
+  schema: integer(1, DEVICE_GROUPS_SCHEMA),
+  groups,
+});
+/** The groups of a device. */
+export type DeviceGroups = {
+  readonly schema: number;
+  /** Groups that authorize the device; an empty list authorizes nothing. */
+  readonly groups: string[];
+};
+
+/**
+ * Reads a device's groups. Unlike other wire documents, this one rejects unknown members: such a member could be a
+ * restriction, and ignoring it would grant too much.
+ *
+ * @param bytes The document, at most {@link DEVICE_GROUPS_MAX_BYTES}
+ * @throws {FleetError} `E_DECODE` naming the first problem
+ */
+export function readDeviceGroups(bytes: Uint8Array): DeviceGroups {
+  const document = decodeBytes(deviceGroups, bytes, DEVICE_GROUPS_MAX_BYTES);
+  const [unknown] = unknownProblems(deviceGroups, parseJson(bytes, { maxBytes: DEVICE_GROUPS_MAX_BYTES }));
+  if (unknown !== undefined) throw unknown;
+  return document;
+}

@@ -1,0 +1,71 @@
+/**
+ * The document with which an administrator gives all devices new server addresses, a further CA, or both
+ * (docs/design/connections.md#server-migration).
+ *
+ * @module
+ */
+import {
+  type Decoded,
+  decodeError,
+  flag,
+  integer,
+  list,
+  object,
+  oneOf,
+  optional,
+  refined,
+  text,
+} from "../core/codec.ts";
+import { sha256Hex } from "../core/digest.ts";
+import { instant } from "../core/formats.ts";
+import { serverUrl } from "./server_url.ts";
+
+/** Half of a connection's `NATS_SERVERS_MAX`, so that the earlier addresses fit beside them. */
+const MOVE_SERVERS_MAX = 8;
+/** Enough for a root, its successor and their intermediates. */
+export const MOVE_AUTHORITIES_MAX = 4;
+/** Room for the CAs of four moves on a device, since only a withdrawal drops the earlier ones. */
+export const ADOPTED_AUTHORITIES_MAX = 4 * MOVE_AUTHORITIES_MAX;
+
+/** A move must not make a device send its login in clear. */
+const securedUrl = refined(serverUrl, (url, path) => {
+  if (!/^(?:tls|wss):/.test(url)) throw decodeError(path, "must begin with tls:// or wss://");
+  return url;
+});
+
+export const certificate = text({
+  what: "a PEM certificate",
+  maxChars: 6_000,
+  pattern: /^-----BEGIN CERTIFICATE-----\n[^-]+\n-----END CERTIFICATE-----\n$/,
+});
+
+export const serverMove = object({
+  schema: oneOf([1]),
+  /** The previous one plus one, or the clock in ms if that is more. A device ignores a lower one, as from a backup. */
+  generation: integer(1),
+  servers: optional(list(securedUrl, MOVE_SERVERS_MAX, 1)),
+  authorities: optional(list(certificate, MOVE_AUTHORITIES_MAX, 1)),
+  /** Whether these settings replace the device's earlier settings, rather than being tried before them. */
+  withdraw: optional(flag),
+  updatedAt: instant,
+});
+export type ServerMove = Decoded<typeof serverMove>;
+
+const DIGEST_CHARS = 16;
+
+/** Names a PEM certificate, whatever its line ends. */
+export function authorityDigest(pem: string): string {
+  return sha256Hex(pem.replace(/\s/g, "")).slice(0, DIGEST_CHARS);
+}
+
+/** The CAs that a device trusts for NATS after its moves, besides those of its system. */
+export const serverTrust = object({
+  /** Whether it still trusts the file that it was installed with. */
+  caFile: flag,
+  /** The {@link authorityDigest} of each CA that it has adopted. */
+  authorities: list(
+    text({ what: "a CA's digest", maxChars: DIGEST_CHARS, pattern: /^[0-9a-f]+$/ }),
+    ADOPTED_AUTHORITIES_MAX,
+  ),
+});
+export type ServerTrust = Decoded<typeof serverTrust>;

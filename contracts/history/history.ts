@@ -1,0 +1,238 @@
+/**
+ * What `task-history` keeps about releases, deployments and schedules, and the parts that the records of runs share.
+ *
+ * Their keys have several tokens, so a reader that lists the runs with `*` never sees them.
+ *
+ * @module
+ */
+import {
+  type AgentReleaseSpec,
+  agentReleaseSpec,
+  type ReleaseArtifact,
+  releaseArtifact,
+} from "../releases/agent_release.ts";
+import { type Decoder, flag, integer, list, object, optional } from "../core/codec.ts";
+import { canonicalDigest } from "../core/digest.ts";
+import { type FleetDeploymentSpec, fleetDeploymentSpec } from "../deployments/fleet_deployment.ts";
+import { detail, deviceId, instant, reason, resourceName, shortText, uuid, version } from "../core/formats.ts";
+import { HISTORY_DEAD_MAX, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX, RELEASE_ARTIFACTS_MAX } from "../core/limits.ts";
+import { type PodmanV0, podmanV0 } from "../containers/podman_workload.ts";
+import { type ValueChange, valueChange } from "../rollouts/value_change.ts";
+
+/** Schema version of the documents in this file. */
+export const HISTORY_SCHEMA = 1;
+
+/** Decodes the running totals of finished devices, oldest first. */
+export const progressCurve: Decoder<ProgressPoint[]> = list(
+  object({ at: instant, succeeded: integer(0), failed: integer(0) }),
+  PROGRESS_POINTS_MAX,
+);
+/** How many devices had finished at one time. */
+export type ProgressPoint = { readonly at: string; readonly succeeded: number; readonly failed: number };
+
+/** Decodes failures by reason, most frequent first. `deviceId` and `error` are one example. */
+export const failureReasons: Decoder<FailureReason[]> = list(
+  object({ reason, devices: integer(1), deviceId: optional(deviceId), error: optional(detail) }),
+  HISTORY_REASONS_MAX,
+);
+/** How many devices failed for one reason. */
+export type FailureReason = {
+  readonly reason: string;
+  readonly devices: number;
+  readonly deviceId?: string;
+  readonly error?: string;
+};
+
+const rollout = {
+  schema: integer(1),
+  name: resourceName,
+  uid: uuid,
+  generation: integer(1),
+  revision: integer(1),
+  targets: integer(0),
+  current: integer(0),
+  failed: integer(0),
+  rolledBack: integer(0),
+  quarantined: integer(0),
+  lost: integer(0),
+  ineligible: integer(0),
+  reasons: failureReasons,
+  progress: progressCurve,
+  startedAt: instant,
+  end: optional(object({ reason, at: instant })),
+  good: optional(flag),
+  died: optional(object({ at: instant, devices: list(deviceId, HISTORY_DEAD_MAX, 1) })),
+  artifacts: optional(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1)),
+  podmanV0: optional(podmanV0),
+};
+
+/** Decodes how far one version and revision of a release got. */
+export const rolloutHistoryRecord: Decoder<RolloutHistoryRecord> = object({
+  ...rollout,
+  version,
+});
+/** Decodes how far one workload and revision of a deployment got. */
+export const deploymentRolloutRecord: Decoder<RolloutHistoryRecord> = object({
+  ...rollout,
+  version: shortText,
+});
+/** How far one version and revision of a release or deployment got. */
+export type RolloutHistoryRecord = {
+  readonly schema: number;
+  readonly name: string;
+  readonly uid: string;
+  /** The resource's generation when the rollout was first recorded. */
+  readonly generation: number;
+  /** Of a deployment, a short digest of its workload. */
+  readonly version: string;
+  readonly revision: number;
+  readonly targets: number;
+  readonly current: number;
+  readonly failed: number;
+  readonly rolledBack: number;
+  readonly quarantined: number;
+  readonly lost: number;
+  readonly ineligible: number;
+  readonly reasons: FailureReason[];
+  readonly progress: ProgressPoint[];
+  readonly startedAt: string;
+  /** `Replaced`, `Changed` or `Deleted`. Absent while the rollout has targets. */
+  readonly end?: { readonly reason: string; readonly at: string };
+  /** Whether it passed its soak and reached its devices without being held. Earlier operators did not record it. */
+  readonly good?: boolean;
+  /**
+   * Some or all of the devices that last held the rollout by going offline or crashing, and when the last of them did.
+   * A `proceed` removes it.
+   */
+  readonly died?: { readonly at: string; readonly devices: string[] };
+  /** What a release rolled out. Earlier operators did not record it. */
+  readonly artifacts?: ReleaseArtifact[];
+  /** What a deployment rolled out. It is stored under a key of its own, from which readers put it back. */
+  readonly podmanV0?: PodmanV0;
+};
+
+/** Decodes who made a change, as their client reported it. */
+export const changeAuthor: Decoder<ChangeAuthor> = object({
+  name: optional(shortText),
+  login: optional(shortText),
+  command: shortText,
+});
+/** Who made a change. */
+export type ChangeAuthor = {
+  readonly name?: string;
+  /** The NATS user, or the name of the credentials file. */
+  readonly login?: string;
+  readonly command: string;
+};
+
+const change = {
+  schema: integer(1),
+  name: resourceName,
+  uid: uuid,
+  generation: integer(1),
+  at: instant,
+  author: optional(changeAuthor),
+  tooLarge: optional(flag),
+};
+
+/** Decodes one change of a release's spec, or the release's deletion. */
+export const releaseChangeRecord: Decoder<ReleaseChangeRecord> = object({
+  ...change,
+  previous: optional(agentReleaseSpec),
+  spec: optional(agentReleaseSpec),
+});
+/** One change or deletion of a release. */
+export type ReleaseChangeRecord = ChangeRecord<AgentReleaseSpec>;
+
+/** Decodes one change of a deployment's spec, or the deployment's deletion. */
+export const deploymentChangeRecord: Decoder<DeploymentChangeRecord> = object({
+  ...change,
+  previous: optional(fleetDeploymentSpec),
+  spec: optional(fleetDeploymentSpec),
+  valueChange: optional(valueChange),
+});
+/** One change or deletion of a deployment, or, with `valueChange` and no spec, the start of a rollout of values. */
+export type DeploymentChangeRecord = ChangeRecord<FleetDeploymentSpec> & { readonly valueChange?: ValueChange };
+
+/** One change or deletion of a resource. */
+export type ChangeRecord<Spec> = {
+  readonly schema: number;
+  readonly name: string;
+  readonly uid: string;
+  readonly generation: number;
+  readonly at: string;
+  /** Absent if only the operator recorded the change. `at` is then when it noticed. */
+  readonly author?: ChangeAuthor;
+  /** Absent for a new resource, if the writer had not seen it, or if there is no room for it. */
+  readonly previous?: Spec;
+  /** Absent for a deletion. */
+  readonly spec?: Spec;
+  /** Set in place of a `spec` that the record does not hold. */
+  readonly tooLarge?: boolean;
+};
+
+/** Decodes a schedule's tick, or a request for an extra run. It has either `run` or `skipped`. */
+export const tickRecord: Decoder<TickRecord> = object({
+  schema: integer(1),
+  name: resourceName,
+  uid: uuid,
+  dueAt: instant,
+  manual: flag,
+  run: optional(resourceName),
+  skipped: optional(object({ reason, message: detail })),
+});
+/** One tick of a schedule. */
+export type TickRecord = {
+  readonly schema: number;
+  readonly name: string;
+  readonly uid: string;
+  readonly dueAt: string;
+  readonly manual: boolean;
+  /** The name of the run, whose own record has the outcome. */
+  readonly run?: string;
+  readonly skipped?: { readonly reason: string; readonly message: string };
+};
+
+/** The first token of the key of a record about a release or a schedule. */
+export type HistoryRecordType = "rollout" | "change" | "tick";
+
+/** A name may have dots and be too long for a key, so its digest stands in. */
+function keyPrefix(type: Parameters<typeof historyFilter>[0], name: string): string {
+  return `${type}.${canonicalDigest({ name })}`;
+}
+
+/** Key filter for the records of one name, or of all. */
+export function historyFilter(
+  type: HistoryRecordType | "deployment-rollout" | "deployment-change" | "deployment-values",
+  name?: string,
+): string {
+  return `${name === undefined ? type : keyPrefix(type, name)}.>`;
+}
+
+/** The key of a rollout in `task-history`. */
+export function rolloutHistoryKey(
+  { generation, name, uid }: RolloutHistoryRecord,
+  type: "rollout" | "deployment-rollout" = "rollout",
+): string {
+  return `${keyPrefix(type, name)}.${uid}.${generation}`;
+}
+
+/** The key of a release's change in `task-history`. */
+export function releaseChangeKey(record: ReleaseChangeRecord): string {
+  return changeKey(record, "change");
+}
+
+/** The key of a change in `task-history`. */
+export function changeKey(record: ChangeRecord<unknown>, type: "change" | "deployment-change"): string {
+  const { generation, name, spec, tooLarge, uid } = record;
+  return `${keyPrefix(type, name)}.${uid}.${spec === undefined && !tooLarge ? "deleted" : generation}`;
+}
+
+/** A day's skips with one reason share a key, so that a suspended schedule that ticks often cannot fill the bucket. */
+export function tickKey({ dueAt, manual, name, skipped, uid }: TickRecord): string {
+  const when = skipped === undefined ? Date.parse(dueAt) : `${dueAt.slice(0, 10)}-${skipped.reason}`;
+  return `${keyPrefix("tick", name)}.${uid}.${when}${manual ? "-manual" : ""}`;
+}
+
+/** Only the time of this entry matters. It is kept with the history, which survives a restart of NATS. */
+export const OPERATOR_HEARTBEAT_KEY = "operator.heartbeat";

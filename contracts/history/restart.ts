@@ -1,0 +1,80 @@
+/**
+ * A request to restart containers, its answer, and its record in the history. A request holds names and a time only, so it
+ * cannot make a device run anything but the containers that its deployments have given it.
+ *
+ * @module
+ */
+import { type Decoded, flag, integer, list, object, oneOfOr, optional } from "../core/codec.ts";
+import { canonicalDigest } from "../core/digest.ts";
+import { detail, deviceId, instant, resourceName, uuid } from "../core/formats.ts";
+import { changeAuthor } from "./history.ts";
+import { DEPLOYMENT_CONTAINERS_MAX } from "../core/limits.ts";
+import { containerName } from "../containers/podman_workload.ts";
+
+export const RESTART_SCHEMA = 1;
+/** Maximum size of a request, in bytes. */
+export const RESTART_REQUEST_MAX_BYTES = 1_024;
+/** Maximum size of an answer, in bytes. */
+export const RESTART_ANSWER_MAX_BYTES = 16 * 1_024;
+/** How long after a request a device may still begin the restart, in ms. */
+export const RESTART_BEGINS_WITHIN_MS = 30_000;
+
+const target = {
+  deployment: resourceName,
+  /** Absent for all containers of the deployment. */
+  container: optional(containerName),
+  /**
+   * Whether the containers are removed and created again, with their volumes. An agent whose device info lacks `recreate`
+   * would ignore it.
+   */
+  recreate: optional(flag),
+};
+
+export const restartRequest = object({
+  schema: integer(1, RESTART_SCHEMA),
+  ...target,
+  /** By the broker's clock. A link that stalls delivers a request late, when nobody expects the restart any more. */
+  expiresAt: instant,
+});
+export type RestartRequest = Decoded<typeof restartRequest>;
+export type RestartTarget = Pick<RestartRequest, "deployment" | "container" | "recreate">;
+
+const containerNames = list(containerName, DEPLOYMENT_CONTAINERS_MAX);
+
+export const restartAnswer = object({
+  schema: integer(1, RESTART_SCHEMA),
+  /** The containers that have been started again. */
+  restarted: containerNames,
+  /** Those that have been stopped, and start once their dependencies allow it. */
+  waiting: containerNames,
+  /** After `NotFound` and `Busy`, the device has touched no container. `Exited` is one that did not stay up. */
+  problem: optional(object({ reason: oneOfOr(["NotFound", "Busy", "Failed", "Exited"], "Failed"), message: detail })),
+});
+export type RestartAnswer = Decoded<typeof restartAnswer>;
+
+export const restartRecord = object({
+  schema: integer(1),
+  id: uuid,
+  deviceId,
+  ...target,
+  at: instant,
+  author: changeAuthor,
+  /** A record is written before its request is sent, and stays `Unanswered` if no answer comes. */
+  outcome: oneOfOr(["Unanswered", "Restarted", "Refused", "Failed"], "Unanswered"),
+  message: optional(detail),
+});
+export type RestartRecord = Decoded<typeof restartRecord>;
+
+export type RestartScope = { readonly deviceId: string } | { readonly deployment: string };
+
+/** The key of a record in `task-history`. A deployment's name may have dots, so its digest stands in. */
+export function restartKey({ deployment, deviceId, id }: RestartRecord): string {
+  return `restart.${canonicalDigest({ name: deployment })}.${deviceId}.${id}`;
+}
+
+/** Key filter for the records of one device, or of one deployment name. */
+export function restartFilter(scope: RestartScope): string {
+  return "deviceId" in scope
+    ? `restart.*.${scope.deviceId}.*`
+    : `restart.${canonicalDigest({ name: scope.deployment })}.>`;
+}

@@ -1,0 +1,90 @@
+/**
+ * What `fleet-secrets` holds: one record for each secret or registry login, and each group or device that it is set for.
+ *
+ * @module
+ */
+import { decodeError, type Decoder, flag, integer, list, object, oneOf, optional, refined } from "../core/codec.ts";
+import { canonicalDigest } from "../core/digest.ts";
+import { detail, deviceId, groupName, instant } from "../core/formats.ts";
+import { type ChangeAuthor, changeAuthor } from "./history.ts";
+import {
+  registryHost,
+  registryPassword,
+  registryUser,
+  SECRET_SCHEMA,
+  secretBase64,
+  secretName,
+  secretVersion,
+} from "../containers/secrets.ts";
+
+/** The current value, and the earlier values that waiting devices get and that an undo restores. */
+export const SECRET_VERSIONS_MAX = 4;
+
+/** Identifies a record. It has either `group` or `device`. */
+export type SecretRef = {
+  readonly type: "secret" | "login";
+  /** Of a login, the registry. */
+  readonly name: string;
+  readonly group?: string;
+  readonly device?: string;
+};
+
+/** A secret has `base64`, and a login the other two. */
+export type SecretValue = { readonly base64?: string; readonly username?: string; readonly password?: string };
+
+/** When a record was changed, and by whom. */
+export type SecretStamp = { readonly setAt: string; readonly author?: ChangeAuthor };
+
+/** `isRestored` means that an undo has made this version the current value again. */
+export type SecretVersion = SecretStamp & { readonly version: string; readonly isRestored?: boolean };
+
+/**
+ * Versions are newest first. A deleted secret keeps its record, without versions, so that a lost secret can be told
+ * from a deleted one.
+ */
+export type StoredSecret = SecretRef & {
+  readonly schema: number;
+  readonly versions: readonly (SecretVersion & { readonly value: SecretValue })[];
+  /** The version of a first value that was undone. Unlike a deleted value, it is removed from the devices. */
+  readonly undone?: string;
+  /** The deletion or undo that has left it without a value, and the versions that it had until then. */
+  readonly removal?: SecretStamp & { readonly versions: readonly string[] };
+};
+
+const stamp = { setAt: instant, author: optional(changeAuthor) };
+
+const version = object({
+  version: secretVersion,
+  ...stamp,
+  isRestored: optional(flag),
+  value: object({
+    base64: optional(secretBase64),
+    username: optional(registryUser),
+    password: optional(registryPassword),
+  }),
+});
+
+export const storedSecret: Decoder<StoredSecret> = refined(
+  object({
+    schema: integer(1, SECRET_SCHEMA),
+    type: oneOf(["secret", "login"]),
+    name: detail,
+    group: optional(groupName),
+    device: optional(deviceId),
+    versions: list(version, SECRET_VERSIONS_MAX),
+    undone: optional(secretVersion),
+    removal: optional(object({ ...stamp, versions: list(secretVersion, SECRET_VERSIONS_MAX) })),
+  }),
+  (secret) => {
+    (secret.type === "secret" ? secretName : registryHost)(secret.name, "name");
+    if ((secret.group === undefined) === (secret.device === undefined)) {
+      throw decodeError("", "must have either group or device");
+    }
+    return secret;
+  },
+);
+
+/** The names of secrets, registries and groups have characters that a key must not, so a digest stands in. */
+export function secretKey({ device = "", group = "", name, type }: SecretRef): string {
+  return `${type}.${canonicalDigest({ name, group, device })}`;
+}

@@ -1,0 +1,318 @@
+/**
+ * The documents of an agent upgrade: the operator's attempt, the device's status, and the candidate's self-test report.
+ * `docs/reference/wire/README.md` describes them for other languages.
+ *
+ * @module
+ */
+import {
+  boundedJson,
+  decodeError,
+  type Decoder,
+  flag,
+  integer,
+  list,
+  object,
+  oneOf,
+  oneOfOr,
+  optional,
+  refined,
+  text,
+} from "../core/codec.ts";
+import { FAILURE_CLASSES, type FailureClass } from "../core/errors.ts";
+import {
+  type Architecture,
+  architecture,
+  type BinaryForm,
+  binaryForm,
+  detail,
+  deviceId,
+  instant,
+  reason,
+  sha256Hex,
+  shortText,
+  uuid,
+  version,
+} from "../core/formats.ts";
+import {
+  ARTIFACT_MAX_BYTES,
+  ARTIFACT_URL_MAX_CHARS,
+  POST_MORTEM_LINE_MAX_CHARS,
+  POST_MORTEM_LINES_MAX,
+  POST_MORTEM_MAX_BYTES,
+  PROBE_CHECKS_MAX,
+  STATUS_TEXT_MAX_CHARS,
+  TRANSITIONS_MAX,
+} from "../core/limits.ts";
+import { OCI_REFERENCE_PATTERN, parseOciReference } from "./oci_reference.ts";
+import { withRules } from "../core/schema.ts";
+
+/** Schema version of the documents in this file. */
+export const AGENT_UPGRADE_SCHEMA = 1;
+
+function urlProblem(value: string): string | undefined {
+  let url: URL;
+  try {
+    url = new URL(value);
+  } catch {
+    return "is not a URL";
+  }
+  if (url.protocol !== "https:" && url.protocol !== "oci:") {
+    return `has the scheme ${url.protocol}, must be https or oci`;
+  }
+  if (url.protocol === "oci:") {
+    const reference = parseOciReference(value);
+    return "problem" in reference ? reference.problem : undefined;
+  }
+  // The parser also accepts https:host, https:\\host and HTTPS://host. Allowing one spelling keeps digests unique.
+  const start = `${url.protocol}//`;
+  if (!value.startsWith(start)) return `must begin with ${start}`;
+  if (url.hostname === "" || value.startsWith("/", start.length)) return "names no host";
+  const authority = value.slice(start.length).split(/[/?#\\]/, 1)[0] ?? "";
+  // Credentials in a URL end up in logs and status fields.
+  if (authority.includes("@")) return "must not contain credentials";
+  return value.includes("#") ? "must not contain a fragment" : undefined;
+}
+
+const urlText = text({
+  what: "an https or oci URL without spaces",
+  maxChars: ARTIFACT_URL_MAX_CHARS,
+  pattern: /^[\u0021-\u007e]+$/,
+  check: urlProblem,
+});
+/** Decodes an artifact URL: `https://…`, or an anonymous `oci://` reference with a tag or a digest. */
+export const artifactUrl: Decoder<string> = withRules(urlText, {
+  rule: "self.startsWith('oci://') || self.matches('^https://[^/?#@]+([/?][^#]*)?$')",
+  message: "must be an https or oci URL with a host, and without credentials or a fragment",
+}, {
+  rule: `!self.startsWith('oci://') || self.matches(r'${OCI_REFERENCE_PATTERN}')`,
+  message: "must name a host, a repository, and either a tag or a digest if it is an oci URL",
+});
+
+/** Decodes the artifact of an attempt. */
+export const attemptArtifact: Decoder<AttemptArtifact> = object({
+  url: artifactUrl,
+  maxBytes: integer(1, ARTIFACT_MAX_BYTES),
+  sha256: sha256Hex,
+});
+/** Where an attempt's artifact is, and how to verify it. */
+export type AttemptArtifact = {
+  /** Where to download it. */
+  readonly url: string;
+  /** Size limit in bytes, at most the built-in 100 MiB. */
+  readonly maxBytes: number;
+  /** The expected digest. */
+  readonly sha256: string;
+};
+
+/**
+ * Decodes an upgrade attempt. It has no source version and no expiry. Its digest covers the whole document as received,
+ * including unknown members.
+ */
+export const agentUpgradeAttempt: Decoder<AgentUpgradeAttempt> = object({
+  schema: integer(1),
+  attemptId: uuid,
+  deviceId,
+  targetVersion: version,
+  arch: architecture,
+  artifact: attemptArtifact,
+  releaseIdentity: optional(sha256Hex),
+  releaseRevision: optional(integer(1)),
+});
+/** An upgrade attempt. */
+export type AgentUpgradeAttempt = {
+  readonly schema: number;
+  /** The attempt's UUID. */
+  readonly attemptId: string;
+  /** The target device. */
+  readonly deviceId: string;
+  /** The version that the candidate must have compiled in. */
+  readonly targetVersion: string;
+  /** The device's architecture. */
+  readonly arch: Architecture;
+  /** The binary to install. */
+  readonly artifact: AttemptArtifact;
+  /** Digest of the release's version, artifact and revision, for the operator that reads it back. */
+  readonly releaseIdentity?: string;
+  /** Revision of the release, for the operator that reads it back. */
+  readonly releaseRevision?: number;
+};
+
+/** Public phases. */
+export const UPGRADE_PHASES = [
+  "preparing",
+  "stopping",
+  "starting",
+  "complete",
+  "rolling-back",
+  "failed",
+  "rollback-failed",
+] as const;
+/** One of {@link UPGRADE_PHASES}. */
+export type UpgradePhase = (typeof UPGRADE_PHASES)[number];
+
+/** Phases that an attempt never leaves by itself. */
+export const TERMINAL_UPGRADE_PHASES: ReadonlySet<UpgradePhase> = new Set(["complete", "failed", "rollback-failed"]);
+
+/**
+ * Whether a phase is terminal.
+ *
+ * @param phase A public phase
+ */
+export function isTerminalPhase(phase: UpgradePhase): boolean {
+  return TERMINAL_UPGRADE_PHASES.has(phase);
+}
+
+/** Decodes one timestamped phase change. */
+export const phaseTransition: Decoder<PhaseTransition> = object({
+  phase: oneOf(UPGRADE_PHASES),
+  at: instant,
+  code: optional(reason),
+});
+/** One timestamped phase change. */
+export type PhaseTransition = { readonly phase: UpgradePhase; readonly at: string; readonly code?: string };
+
+const postMortemLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
+
+/** Decodes the members of a post-mortem, without the overall size limit. */
+export const postMortemShape: Decoder<PostMortem> = object({
+  stage: oneOfOr(["probe", "start"], "start"),
+  result: shortText,
+  exitCode: optional(integer(0, 255)),
+  signal: optional(shortText),
+  statusText: optional(text({ what: "text", maxChars: STATUS_TEXT_MAX_CHARS, minChars: 0 })),
+  failedCheck: optional(object({ name: shortText, reason: detail })),
+  lastLines: optional(list(postMortemLine, POST_MORTEM_LINES_MAX)),
+  durationMs: optional(integer(0)),
+  unit: optional(shortText),
+  invocationId: optional(shortText),
+});
+/** Diagnostics of a failed candidate. */
+export type PostMortem = {
+  /** `probe`, or `start`. */
+  readonly stage: "probe" | "start";
+  /** systemd's result word: `exit-code`, `signal`, `timeout`, `protocol`, … */
+  readonly result: string;
+  readonly exitCode?: number;
+  readonly signal?: string;
+  /** The last `STATUS=` text of the process. */
+  readonly statusText?: string;
+  /** The self-test check that failed, with its reason. */
+  readonly failedCheck?: { readonly name: string; readonly reason: string };
+  /** Last lines of output, oldest first. */
+  readonly lastLines?: string[];
+  /** From the start of the process to its end, in ms. */
+  readonly durationMs?: number;
+  readonly unit?: string;
+  readonly invocationId?: string;
+};
+
+/** Decodes the diagnostics of a failed candidate; at most 8 KiB as JSON. */
+export const postMortem: Decoder<PostMortem> = boundedJson(postMortemShape, POST_MORTEM_MAX_BYTES);
+
+/** Decodes the members of a status, without cross-field checks. */
+export const agentUpgradeStatusShape: Decoder<AgentUpgradeStatus> = object({
+  schema: integer(1),
+  attemptId: optional(uuid),
+  rejectedRevision: optional(integer(1)),
+  deviceId,
+  attemptDigest: optional(sha256Hex),
+  targetVersion: optional(version),
+  artifactSha256: optional(sha256Hex),
+  releaseIdentity: optional(sha256Hex),
+  phase: oneOf(UPGRADE_PHASES),
+  reason: optional(reason),
+  failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
+  detail: optional(detail),
+  error: optional(detail),
+  startedAt: instant,
+  updatedAt: instant,
+  drainMs: optional(integer(0)),
+  downloadedBytes: optional(integer(0)),
+  bootId: optional(shortText),
+  invocationId: optional(shortText),
+  journalUnit: optional(shortText),
+  transitions: list(phaseTransition, TRANSITIONS_MAX),
+  postMortem: optional(postMortem),
+});
+/** The status of an attempt. */
+export type AgentUpgradeStatus = {
+  readonly schema: number;
+  /** The attempt's UUID; an intent rejected without a valid one has `rejectedRevision` instead. */
+  readonly attemptId?: string;
+  /** KV revision of an intent that named no valid UUID. */
+  readonly rejectedRevision?: number;
+  readonly deviceId: string;
+  /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
+  readonly attemptDigest?: string;
+  readonly targetVersion?: string;
+  readonly artifactSha256?: string;
+  readonly releaseIdentity?: string;
+  readonly phase: UpgradePhase;
+  /** Typed reason of the phase. */
+  readonly reason?: string;
+  /** How a failure is classified. */
+  readonly failureClass?: FailureClass;
+  readonly detail?: string;
+  readonly error?: string;
+  readonly startedAt: string;
+  readonly updatedAt: string;
+  /** How long the previous agent drained before it stopped, in ms. */
+  readonly drainMs?: number;
+  readonly bootId?: string;
+  readonly invocationId?: string;
+  /** The systemd unit whose journal has the details. */
+  readonly journalUnit?: string;
+  readonly transitions: PhaseTransition[];
+  readonly postMortem?: PostMortem;
+  /** Bytes that the attempt downloaded, without headers; known once its preparation has ended. */
+  readonly downloadedBytes?: number;
+};
+
+/** Decodes the status of an attempt, as the updater reports it and the agent mirrors it into NATS. */
+export const agentUpgradeStatus: Decoder<AgentUpgradeStatus> = refined(agentUpgradeStatusShape, (status, path) => {
+  if (status.attemptId === undefined && status.rejectedRevision === undefined) {
+    throw decodeError(path === "" ? "attemptId" : `${path}.attemptId`, "is missing, and so is rejectedRevision");
+  }
+  return status;
+});
+
+/** Results of a self-test check. A check that depends on a failed one is `skipped`. */
+export const CHECK_RESULTS = ["ok", "failed", "skipped"] as const;
+
+/** Decodes one self-test check. */
+export const selfTestCheck: Decoder<SelfTestCheck> = object({
+  name: shortText,
+  result: oneOfOr(CHECK_RESULTS, "skipped"),
+  reason: optional(detail),
+  failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
+  durationMs: integer(0),
+});
+/** One self-test check. */
+export type SelfTestCheck = {
+  readonly name: string;
+  readonly result: (typeof CHECK_RESULTS)[number];
+  /** Why it failed or was skipped. */
+  readonly reason?: string;
+  /** How a failure is classified: an unreachable NATS is `environment`, an unreadable config `version`. */
+  readonly failureClass?: FailureClass;
+  readonly durationMs: number;
+};
+
+/** Decodes the JSON document that `fleet-agent --self-test` prints on standard output. */
+export const selfTestReport: Decoder<SelfTestReport> = object({
+  schema: integer(1),
+  version,
+  arch: architecture,
+  form: optional(binaryForm),
+  passed: flag,
+  checks: list(selfTestCheck, PROBE_CHECKS_MAX, 1),
+});
+/** The report of `fleet-agent --self-test`. */
+export type SelfTestReport = {
+  readonly schema: number;
+  readonly version: string;
+  readonly arch: Architecture;
+  readonly form?: BinaryForm;
+  readonly passed: boolean;
+  readonly checks: SelfTestCheck[];
+};

@@ -1,0 +1,25 @@
+/**
+ * The operator's record of its version. It is in `fleet-resources`, which exists with either store.
+ *
+ * @module
+ */
+import { type Decoded, list, object, optional } from "../core/codec.ts";
+import { shortText } from "../core/formats.ts";
+
+export const OPERATOR_INFO_KEY = "operator.info";
+
+export const operatorInfo = object({
+  version: shortText,
+  form: shortText,
+  /** What it can do that an operator of the same version number may lack. Earlier operators list nothing. */
+  capabilities: optional(list(shortText, 64)),
+  /** Its setting `groups.source`. Earlier operators do not say. */
+  groupSource: optional(shortText),
+});
+export type OperatorInfo = Decoded<typeof operatorInfo>;
+
+/** The capability of an operator that keeps to a deployment's `spec.window`. */
+export const CHANGE_WINDOW_V1 = "ChangeWindowV1";
+
+/** The capability of an operator that delays a removal after an edit that adds a group without devices. */
+export const EMPTY_GROUP_DELAY_V1 = "EmptyGroupDelayV1";

@@ -1,0 +1,105 @@
+/**
+ * The placement rule shared by releases, deployments and tasks: a device must be in at least one allowed group and
+ * match every `matchLabels` pair.
+ *
+ * @module
+ */
+import { decodeError, type Decoder, list, object, optional, refined } from "../core/codec.ts";
+import { groupName, labels } from "../core/formats.ts";
+import { GROUPS_MAX } from "../core/limits.ts";
+import { described, schemaOf, withRules, withSchema } from "../core/schema.ts";
+
+const anything: Decoder<unknown> = (value) => value;
+
+/** Unless values are nullable, the API server drops a label written as `site:`, and the selector matches too much. */
+const selectedLabels = withRules(
+  withSchema({ additionalProperties: { ...schemaOf(labels).additionalProperties, nullable: true } }, labels),
+  { rule: "self.all(key, type(self[key]) == string)", message: "each label must have a value" },
+);
+
+/** Decodes a selector. `matchExpressions` is unsupported, and is kept only so that it can fail closed. */
+export const targetSelector: Decoder<TargetSelector> = described(
+  "Selects among the devices of allowedGroups; {} selects them all.",
+  object({
+    // Nullable, so that an empty `matchLabels:` reaches the admission policy instead of being dropped.
+    matchLabels: described("A device must have all of these labels.", optional(selectedLabels), { nullable: true }),
+    // Unless it is nullable, the API server drops an empty `matchExpressions:`, and the selector fails open.
+    matchExpressions: described(
+      "Not supported: if present, even empty, no device matches. A deployment stays where it runs.",
+      optional(anything),
+      {
+        nullable: true,
+        "x-kubernetes-preserve-unknown-fields": true,
+      },
+    ),
+  }),
+  { "x-kubernetes-map-type": "atomic" },
+);
+/** A selector. */
+export type TargetSelector = { readonly matchLabels?: Record<string, string>; readonly matchExpressions?: unknown };
+
+const distinctGroups = refined(list(groupName, GROUPS_MAX, 1), (names, path) => {
+  if (new Set(names).size !== names.length) throw decodeError(path, "names a group twice");
+  return names;
+});
+const describedGroups = withRules(
+  described("Only devices in at least one of these groups are targeted.", distinctGroups),
+  // Not a Kubernetes set: server-side apply would merge two writers' groups, and authorize both.
+  { rule: "self.all(a, self.exists_one(b, a == b))", message: "must not name a group twice" },
+);
+/** Decodes `allowedGroups`, which requires at least one group. */
+export const allowedGroups: Decoder<string[]> = (value: unknown, path: string): string[] =>
+  describedGroups(value, path);
+// Copies the schema, and the structure by which `decodeProblems` finds every wrong group.
+Object.assign(allowedGroups, describedGroups);
+
+/** The placement fields of a release, deployment or run. */
+export interface PlacementRule {
+  /** At least one of them must authorize the device. */
+  readonly allowedGroups: readonly string[];
+  /** The labels that the device must have. */
+  readonly targetSelector: TargetSelector;
+}
+
+/** The device attributes that placement uses. */
+export interface PlacementSubject {
+  /** Groups that authorize the device now. */
+  readonly groups: readonly string[];
+  /** Labels of the device, `device-id` included. */
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+/** Whether a device is placed, and if not, why. */
+export type Placement =
+  | { readonly placed: true }
+  | { readonly placed: false; readonly reason: "NotInAllowedGroup" | "LabelsDiffer" | "MatchExpressionsUnsupported" };
+
+/**
+ * Applies the placement rule to one device.
+ *
+ * @param rule Allowed groups and selector
+ * @param subject The device
+ */
+export function place(rule: PlacementRule, subject: PlacementSubject): Placement {
+  // Fail closed, even on an empty list: an old operator must not ignore what a newer one would enforce.
+  if (rule.targetSelector.matchExpressions !== undefined) {
+    return { placed: false, reason: "MatchExpressionsUnsupported" };
+  }
+  if (!rule.allowedGroups.some((group) => subject.groups.includes(group))) {
+    return { placed: false, reason: "NotInAllowedGroup" };
+  }
+  return labelsMatch(rule.targetSelector, subject.labels)
+    ? { placed: true }
+    : { placed: false, reason: "LabelsDiffer" };
+}
+
+/**
+ * Whether labels contain every `matchLabels` pair. Groups are not checked.
+ *
+ * @param selector The selector; `matchExpressions` is ignored
+ * @param labels Labels of the device, `device-id` included
+ */
+export function labelsMatch({ matchLabels = {} }: TargetSelector, labels: Readonly<Record<string, string>>): boolean {
+  for (const key in matchLabels) if (!Object.hasOwn(labels, key) || labels[key] !== matchLabels[key]) return false;
+  return true;
+}

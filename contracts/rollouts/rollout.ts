@@ -1,0 +1,296 @@
+/**
+ * The rollout of a release or a deployment: the record that operators share, and its summary in the resource's status.
+ *
+ * @module
+ */
+import { type Decoder, flag, integer, list, object, oneOf, optional } from "../core/codec.ts";
+import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "../core/formats.ts";
+import { IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX } from "../core/limits.ts";
+import { described } from "../core/schema.ts";
+import { secretVersion } from "../containers/secrets.ts";
+import { type ValueChange, valueChange } from "./value_change.ts";
+import { COHORTS_MAX, CRASHES_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "./wave_limits.ts";
+
+/** Newest schema version of {@link rolloutRecord}. */
+export const ROLLOUT_SCHEMA = 1;
+
+/**
+ * Why a release or deployment starts no more attempts. If several canaries have a problem, the first reason in this
+ * list wins.
+ */
+export const HOLD_REASONS = [
+  "CanaryFailed",
+  "CanaryRestarted",
+  "CanaryIncapable",
+  "CanaryWithdrawn",
+  "CanarySilent",
+  "CanaryDeferred",
+  "NoCanaryOnline",
+  "DevicesSilent",
+  "DevicesRestarting",
+  "BrakeApplied",
+  "WaveFailed",
+  "WaveStuck",
+] as const;
+/** One of {@link HOLD_REASONS}. */
+export type HoldReason = (typeof HOLD_REASONS)[number];
+
+const rolloutHold = object({
+  id: described("Copy it to spec.acknowledgedHold to let the release proceed.", shortText),
+  reason: described("The reason of the Held condition.", reason),
+  device: described("The first device with this problem.", optional(deviceId)),
+  message: described("What happened.", detail),
+});
+/** Why a release or deployment is held. */
+export type RolloutHold = {
+  readonly id: string;
+  readonly reason: string;
+  readonly device?: string;
+  readonly message: string;
+};
+
+const shared = {
+  phase: described(
+    "From Observing on, the version is stable; once Succeeded, for good. Earlier operators did not record it.",
+    optional(oneOf(["Starting", "Canaries", "Waves", "Observing", "Succeeded"])),
+  ),
+  identity: described("Digest of version, revision and artifact digests. A new one starts a new rollout.", sha256Hex),
+  rule: described(
+    "AllAtOnce means that there are no canaries; waves still apply. Unguarded means that an operator without rollouts began it.",
+    oneOf(["Undecided", "CanariesFirst", "AllAtOnce", "Unguarded"]),
+  ),
+  startedAt: described("When the operator first saw this identity.", instant),
+  openedAt: described("Since when devices other than canaries may upgrade.", optional(instant)),
+  canaries: described("How many canaries were chosen.", integer(0)),
+  canariesPassed: described("Canaries that have run the version for the whole soak.", integer(0)),
+  hold: described("Why no new upgrade starts, if the release is held.", optional(rolloutHold)),
+  dying: described("Devices that fell silent or keep restarting since they applied the change.", optional(integer(0))),
+  soaking: described("Devices of a first wave that have yet to pass the soak.", optional(integer(0))),
+};
+
+const waveStatus = object({
+  cohort: described("An architecture, and for a release a build type.", shortText),
+  number: described("Which wave these devices are in, from 1.", integer(1)),
+  size: described("How many may have the change, earlier waves included. Absent once all may.", optional(integer(1))),
+  started: described("How many devices of the wave have started the change.", optional(integer(0))),
+  soaking: described("How many run it, and have yet to pass the soak.", optional(integer(0))),
+  succeeded: described("How many have succeeded.", optional(integer(0))),
+});
+/** The wave that the devices of one architecture and build type are in. */
+export type WaveStatus = {
+  readonly cohort: string;
+  readonly number: number;
+  readonly size?: number;
+  readonly started?: number;
+  readonly soaking?: number;
+  readonly succeeded?: number;
+};
+
+/** What a rollout that stands still can wait for, in the order in which a status lists them. */
+export const AWAITED_REASONS = [
+  "CanariesAway",
+  "CanariesOffInWindow",
+  "Soak",
+  "NextWave",
+  "Window",
+  "OnHold",
+  "Deferring",
+  "OffAsUsual",
+  "Offline",
+] as const;
+export type AwaitedReason = (typeof AWAITED_REASONS)[number];
+/** How many devices a status names for each reason. */
+export const AWAITED_NAMES_MAX = 3;
+/** Leaves room for the reasons of a newer operator. */
+const AWAITED_MAX = 16;
+
+const awaited = object({
+  reason: described(`One of ${AWAITED_REASONS.join(", ")}.`, reason),
+  devices: described("How many devices it applies to.", optional(integer(1))),
+  names: described("The names of the first few.", optional(list(deviceId, AWAITED_NAMES_MAX))),
+  until: described("When the soak or pause ends, the window opens, or a device is due back.", optional(instant)),
+});
+export type Awaited = NonNullable<RolloutStatus["waitingFor"]>[number];
+
+/** Decodes `status.rollout` of a release or deployment. Its size does not depend on the fleet's. */
+export const rolloutStatus: Decoder<RolloutStatus> = object({
+  ...shared,
+  waves: described("Absent if an operator without waves opened the rollout.", optional(list(waveStatus, COHORTS_MAX))),
+  waitingFor: described("What it waits for, while no device is at work.", optional(list(awaited, AWAITED_MAX))),
+});
+/** The summary of a rollout in the status of a release or deployment. */
+export type RolloutStatus = {
+  readonly phase?: "Starting" | "Canaries" | "Waves" | "Observing" | "Succeeded";
+  readonly identity: string;
+  readonly rule: "Undecided" | "CanariesFirst" | "AllAtOnce" | "Unguarded";
+  readonly startedAt: string;
+  readonly openedAt?: string;
+  readonly canaries: number;
+  readonly canariesPassed: number;
+  readonly hold?: RolloutHold;
+  readonly dying?: number;
+  readonly soaking?: number;
+  readonly waves?: WaveStatus[];
+  readonly waitingFor?: {
+    readonly reason: string;
+    readonly devices?: number;
+    readonly names?: string[];
+    readonly until?: string;
+  }[];
+};
+
+const canary = object({
+  id: deviceId,
+  soak: optional(object({
+    process: integer(0),
+    since: instant,
+    boot: optional(integer(Number.MIN_SAFE_INTEGER)),
+    order: optional(shortText),
+    pausedAt: optional(instant),
+    reboots: optional(integer(1)),
+  })),
+});
+/** A device that gets a change first. */
+export type Canary = {
+  readonly id: string;
+  /** The agent process that was first seen running the version, and since when, by the broker's clock. */
+  readonly soak?: {
+    readonly process: number;
+    readonly since: string;
+    readonly boot?: number;
+    /** What the process was started for. Another value starts the soak over. */
+    readonly order?: string;
+    /** When the device was last heard from, while it is silent. */
+    readonly pausedAt?: string;
+    /** How often a reboot has started the soak over. */
+    readonly reboots?: number;
+  };
+};
+
+const cohort = object({
+  name: shortText,
+  wave: integer(1),
+  size: optional(integer(1, WAVE_SIZE_MAX)),
+  offered: list(deviceId, WAVE_SIZE_MAX),
+  started: list(deviceId, WAVE_SIZE_MAX),
+  succeeded: list(deviceId, WAVE_SIZE_MAX),
+  soaks: list(canary, FIRST_WAVE_SIZE),
+  passedAt: optional(instant),
+  hasSoaked: optional(flag),
+  excused: optional(integer(0)),
+  leaving: optional(list(deviceId, WAVE_SIZE_MAX)),
+  displaced: optional(integer(0)),
+});
+/** The devices of one architecture and build type. Each device in their current wave is in one of four lists. */
+export type Cohort = {
+  readonly name: string;
+  readonly wave: number;
+  /** How many devices the wave may have. Absent once every device may start; the lists are then empty. */
+  readonly size?: number;
+  /** Devices that may start. Until they do, they can still be replaced by other devices. */
+  readonly offered: string[];
+  /** Devices that have started the change, and have not succeeded so far. */
+  readonly started: string[];
+  readonly succeeded: string[];
+  /** The soaks that have begun in the first wave. */
+  readonly soaks: Canary[];
+  /** When a wave after the first passed. It widens one soak later. */
+  readonly passedAt?: string;
+  /** Whether its canaries have soaked. In a fleet of at most ten targets, the other devices then need not soak. */
+  readonly hasSoaked?: boolean;
+  /** How many failed or silent devices a person has accepted with `proceed`. */
+  readonly excused?: number;
+  /**
+   * Devices that were removed from the wave. Other devices can replace them once their attempts have been withdrawn.
+   */
+  readonly leaving?: string[];
+  /** How often devices have been removed from the wave. */
+  readonly displaced?: number;
+};
+
+/** Decodes a record in `release-rollout`. Operators change it by compare-and-set, and write only attempts it allows. */
+export const rolloutRecord: Decoder<RolloutRecord> = object({
+  schema: integer(1, ROLLOUT_SCHEMA),
+  releaseUid: uuid,
+  ...shared,
+  members: list(canary, ROLLOUT_CANARIES_MAX),
+  inFlight: list(deviceId, IN_FLIGHT_MAX),
+  cohorts: optional(list(cohort, COHORTS_MAX)),
+  attempted: list(sha256Hex, ROLLOUT_IDENTITIES_MAX),
+  proceededAt: optional(instant),
+  brakedAfter: optional(integer(0)),
+  brakedOn: optional(object({ succeeded: integer(0), latest: instant })),
+  doubtedAt: optional(instant),
+  content: optional(object({ name: shortText, since: optional(instant) })),
+  inheritedHold: optional(shortText),
+  stableAt: optional(instant),
+  crashes: optional(list(object({ id: deviceId, at: instant }), CRASHES_MAX)),
+  outageAt: optional(instant),
+  churnPercent: optional(integer(0, 100)),
+  round: optional(object({
+    id: integer(1),
+    since: integer(1),
+    revision: integer(1),
+    change: valueChange,
+    versions: list(secretVersion, Infinity),
+    earlier: list(secretVersion, Infinity),
+  })),
+});
+/** The state of a rollout that operators share. */
+export type RolloutRecord = {
+  readonly schema: number;
+  readonly phase?: "Starting" | "Canaries" | "Waves" | "Observing" | "Succeeded";
+  readonly identity: string;
+  readonly rule: "Undecided" | "CanariesFirst" | "AllAtOnce" | "Unguarded";
+  readonly startedAt: string;
+  readonly openedAt?: string;
+  readonly canaries: number;
+  readonly canariesPassed: number;
+  readonly hold?: RolloutHold;
+  readonly dying?: number;
+  readonly soaking?: number;
+  readonly releaseUid: string;
+  /** The canaries that must pass. Empty once the rollout is open. */
+  readonly members: Canary[];
+  /** The devices that hold one of the `maxInFlight` slots. */
+  readonly inFlight: string[];
+  /** Absent if an operator without waves opened the rollout, which then stays open to all. */
+  readonly cohorts?: Cohort[];
+  /** Only earlier operators use it: the release identities whose results the brake counts. */
+  readonly attempted: string[];
+  /** When a hold was last acknowledged. The analysis ignores earlier attempts. */
+  readonly proceededAt?: string;
+  /** Only earlier operators use it: how many attempts had ended when the brake was last judged to apply. */
+  readonly brakedAfter?: number;
+  /** Only earlier operators use it: how many of those had not failed, and when the latest was reported. */
+  readonly brakedOn?: { readonly succeeded: number; readonly latest: string };
+  /**
+   * Since when it is unclear whether the change or an outage has silenced devices. Nothing starts until that is clear.
+   */
+  readonly doubtedAt?: string;
+  /** What the devices are to run, and since when their attempts count against it. A retry keeps both. */
+  readonly content?: { readonly name: string; readonly since?: string };
+  /** The id of a hold that an earlier operator, which recorded no phases, has left. */
+  readonly inheritedHold?: string;
+  /** When its observation period began. */
+  readonly stableAt?: string;
+  /** The devices whose containers have crashed since they took the change, until the observation ends. */
+  readonly crashes?: { readonly id: string; readonly at: string }[];
+  /** When devices last crashed with and without the change alike, to the minute. It stays while they may be recovering. */
+  readonly outageAt?: string;
+  /** Only earlier operators use it: how many of the targets had fallen silent in the hour before it began. */
+  readonly churnPercent?: number;
+  /** Set in the record of a deployment's secrets and labels: the edit that it rolls out. */
+  readonly round?: {
+    /** When it began, in ms. The entries that it gives out carry this number. */
+    readonly id: number;
+    /** The first round after the last stable one. The devices of all rounds since have yet to prove their values. */
+    readonly since: number;
+    /** The deployment's, because a retry begins another round. */
+    readonly revision: number;
+    readonly change: ValueChange;
+    /** The versions of the groups' secrets that it rolls out, and those that were stable before. */
+    readonly versions: string[];
+    readonly earlier: string[];
+  };
+};

@@ -1,0 +1,134 @@
+/**
+ * The library's view of everything that holds the spec of a run. It promises that a spec has `systemUpgradeV1`, so its
+ * decoders refuse a reboot task, and no program takes one for a system upgrade. The product's own types of the same
+ * names are in `task_run.ts` and `task_schedule.ts`, and cover both workloads. They are derived from the decoders. Only the
+ * promised types are written out, so that their documentation lists each member, and no edit elsewhere can change them.
+ *
+ * @module
+ */
+import { type Decoder, object, refined, structureOf } from "../core/codec.ts";
+import type { FailureReason, ProgressPoint } from "../history/history.ts";
+import type { TargetSelector } from "../resources/placement.ts";
+import type { StoredResource } from "../resources/resource.ts";
+import {
+  emptyPolicy,
+  type TASK_HISTORY_REASONS,
+  taskHistoryRecord as anyHistoryRecord,
+  taskPlanManifest as anyPlanManifest,
+  type TaskRunPhase,
+  taskRunSpec as anyRunSpec,
+  type TaskRunStatus,
+} from "./task_run.ts";
+import { type Recurrence, taskScheduleSpec as anyScheduleSpec, type TaskScheduleStatus } from "./task_schedule.ts";
+
+/** The decoders of an object's members. `tests/architecture/public_types_test.ts` compares them with the types below. */
+function membersOf<T>(decoder: Decoder<T>): { readonly [Name in keyof T]-?: Decoder<Exclude<T[Name], undefined>> } {
+  const structure = structureOf(decoder);
+  if (structure?.kind !== "object") throw new TypeError("The decoder is not that of an object");
+  return structure.members as ReturnType<typeof membersOf<T>>;
+}
+
+const { allowedGroups, deadlineSeconds, targetSelector } = membersOf(anyRunSpec);
+
+/** Decodes the spec of a system upgrade's run. It ignores unknown fields; `validateManifest` finds typos. */
+export const taskRunSpec: Decoder<TaskRunSpec> = object({
+  allowedGroups,
+  targetSelector,
+  deadlineSeconds,
+  systemUpgradeV1: emptyPolicy,
+});
+/** The spec of a run that upgrades the system. */
+export type TaskRunSpec = {
+  readonly allowedGroups: string[];
+  readonly targetSelector: TargetSelector;
+  readonly deadlineSeconds: number;
+  readonly systemUpgradeV1: Readonly<Record<never, never>>;
+};
+
+/** A stored run that upgrades the system. */
+export type TaskRun = StoredResource<"TaskRun", TaskRunSpec, TaskRunStatus>;
+
+/** Decodes the members of a system upgrade's manifest, without cross-field checks. */
+export const taskPlanManifestShape: Decoder<TaskPlanManifest> = object({
+  ...membersOf(anyPlanManifest),
+  spec: taskRunSpec,
+});
+/** Decodes the manifest of a system upgrade's plan. */
+export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManifestShape, (manifest, path) => {
+  anyPlanManifest(manifest, path);
+  return manifest;
+});
+/** The manifest of a plan. */
+export type TaskPlanManifest = {
+  readonly schema: number;
+  /** UID of the run. */
+  readonly runId: string;
+  /** The run's name, spec and creation time, copied for its history record in case it is deleted. */
+  readonly name: string;
+  readonly spec: TaskRunSpec;
+  readonly runCreatedAt: string;
+  /** Identifies this plan's chunks; those of other planners are ignored and expire. */
+  readonly nonce: string;
+  readonly operation: string;
+  /** Devices of the plan, canaries included. */
+  readonly targets: number;
+  readonly canaries: number;
+  /** Matching devices that were left out. */
+  readonly incapable: number;
+  /** SHA-256 over the bytes of each chunk, in order. */
+  readonly chunks: string[];
+  /** When the plan was made, by the broker's clock. */
+  readonly createdAt: string;
+  /** The run's creation time plus its deadline, copied into every attempt. */
+  readonly expiresAt: string;
+};
+
+/** Decodes the history record of a system upgrade that has ended or was deleted. */
+export const taskHistoryRecord: Decoder<TaskHistoryRecord> = object({
+  ...membersOf(anyHistoryRecord),
+  spec: taskRunSpec,
+});
+/** The history record of a run. */
+export type TaskHistoryRecord = {
+  readonly schema: number;
+  readonly runId: string;
+  readonly name: string;
+  readonly spec: TaskRunSpec;
+  /** The phase in which it ended, or was deleted. */
+  readonly phase: TaskRunPhase;
+  readonly reason: (typeof TASK_HISTORY_REASONS)[number];
+  readonly targets: number;
+  readonly canaries: number;
+  readonly released: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly incapable: number;
+  /** Results that arrived after the run ended, and did not affect its outcome. */
+  readonly lateSucceeded: number;
+  readonly lateFailed: number;
+  readonly createdAt: string;
+  readonly startedAt?: string;
+  readonly expiresAt: string;
+  /** When it ended, or was found deleted. */
+  readonly completedAt: string;
+  readonly lastError?: string;
+  /** Both are absent for a run without a plan, and in the records of older operators. */
+  readonly reasons?: FailureReason[];
+  readonly progress?: ProgressPoint[];
+};
+
+/** Decodes the spec of a schedule of system upgrades. It ignores unknown fields; `validateManifest` finds typos. */
+export const taskScheduleSpec: Decoder<TaskScheduleSpec> = object({
+  ...membersOf(anyScheduleSpec),
+  template: taskRunSpec,
+});
+/** The spec of a schedule. */
+export type TaskScheduleSpec = {
+  readonly schedule: Recurrence;
+  readonly template: TaskRunSpec;
+  readonly suspend?: boolean;
+  readonly runRequestedAt?: string;
+};
+
+/** A stored schedule of system upgrades. */
+export type TaskSchedule = StoredResource<"TaskSchedule", TaskScheduleSpec, TaskScheduleStatus>;

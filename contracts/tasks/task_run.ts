@@ -1,0 +1,310 @@
+/**
+ * `TaskRun`: a finite job on a frozen set of devices, with an immutable spec. Also its plan and its history record.
+ *
+ * A planner writes chunks under its own nonce, then creates the manifest. The plan is frozen once the manifest exists.
+ *
+ * @module
+ */
+import {
+  type Decoded,
+  decodeError,
+  type Decoder,
+  integer,
+  list,
+  object,
+  oneOf,
+  optional,
+  refined,
+} from "../core/codec.ts";
+import { detail, deviceId, instant, reason, resourceName, sha256Hex, shortText, uuid } from "../core/formats.ts";
+import { failureReasons, progressCurve } from "../history/history.ts";
+import {
+  FLEET_SIZE_MAX,
+  TASK_DEADLINE_MAX_S,
+  TASK_DEADLINE_MIN_S,
+  TASK_LEFT_OUT_DOCUMENTS_MAX,
+  TASK_PLAN_CHUNK_DEVICES_MAX,
+  TASK_PLAN_CHUNKS_MAX,
+} from "../core/limits.ts";
+import { allowedGroups, targetSelector } from "../resources/placement.ts";
+import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
+import { described, withRules } from "../core/schema.ts";
+
+/** The label that makes a device a canary in every run that targets it. */
+export const CANARY_LABEL = "canary";
+/** Value of {@link CANARY_LABEL}. */
+export const CANARY_VALUE = "true";
+
+/**
+ * The immutability rule. It covers the whole spec, so that members can be neither added nor removed. The CRD and the
+ * embedded store both enforce it.
+ */
+export const TASK_RUN_IMMUTABLE = {
+  rule: "self.spec == oldSelf.spec",
+  message: "spec: cannot be changed once the run is created, create another TaskRun",
+} as const;
+
+/**
+ * Decodes an empty object and always rejects members: the apt and dpkg policy is compiled into the updater, so an
+ * option here would appear to be accepted but have no effect.
+ */
+export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
+  value: unknown,
+  path: string,
+): Readonly<Record<never, never>> => noMembers(value, path, "systemUpgradeV1");
+
+function noMembers(value: unknown, path: string, workload: string): Readonly<Record<never, never>> {
+  object({})(value, path);
+  const [name] = Object.keys(value as object);
+  if (name === undefined) return {};
+  const at = path === "" ? name : `${path}.${name}`;
+  throw decodeError(
+    /^[\w-]{1,64}$/.test(name) ? at : path,
+    `is not allowed: ${workload} is exactly {}, because the policy is built into the updater`,
+  );
+}
+
+// Unless they are preserved, the API server drops members before it counts them.
+const EMPTY = { type: "object", maxProperties: 0, "x-kubernetes-preserve-unknown-fields": true } as const;
+const ONE_WORKLOAD = "must have exactly one of systemUpgradeV1 and rebootV1";
+
+const specShape = object({
+  allowedGroups,
+  targetSelector,
+  deadlineSeconds: described(
+    "Every device must succeed within this many seconds of the run's creation.",
+    integer(TASK_DEADLINE_MIN_S, TASK_DEADLINE_MAX_S),
+  ),
+  systemUpgradeV1: described(
+    "Upgrades all apt packages, and reboots if needed. Always {}: the policy is built into the updater.",
+    optional(emptyPolicy),
+    EMPTY,
+  ),
+  rebootV1: described(
+    "Reboots each device once, unless it has booted since the run was created. Always {}.",
+    optional((value, path) => noMembers(value, path, "rebootV1")),
+    EMPTY,
+  ),
+});
+
+/** Decodes the spec of a run. It ignores unknown fields; `validateManifest` finds typos. */
+export const taskRunSpec = withRules(
+  refined(specShape, (spec, path) => {
+    if ((spec.systemUpgradeV1 === undefined) === (spec.rebootV1 === undefined)) throw decodeError(path, ONE_WORKLOAD);
+    return spec;
+  }),
+  { rule: "has(self.systemUpgradeV1) != has(self.rebootV1)", message: ONE_WORKLOAD },
+);
+/** The spec of a run, with exactly one of the two workloads. */
+export type TaskRunSpec = Decoded<typeof taskRunSpec>;
+
+/** Phases of a run. */
+export const TASK_RUN_PHASES = ["Planning", "Running", "Complete", "Failed"] as const;
+/** One of {@link TASK_RUN_PHASES}. */
+export type TaskRunPhase = (typeof TASK_RUN_PHASES)[number];
+
+/** Reasons of a run's phase; the list is closed. */
+export const TASK_RUN_REASONS = [
+  // Planning.
+  "WaitingForGroups",
+  "PlanNotWritten",
+  // Running.
+  "CanariesReleased",
+  "AllReleased",
+  // Complete.
+  "AllSucceeded",
+  // Failed.
+  "NoTargets",
+  "CanaryIncapable",
+  "TooManyTargets",
+  "TargetRevoked",
+  "CanaryFailed",
+  "CanaryTimedOut",
+  "DevicesFailed",
+  "DeadlineExceeded",
+  "PlanLost",
+] as const;
+/** One of {@link TASK_RUN_REASONS}. */
+export type TaskRunReason = (typeof TASK_RUN_REASONS)[number];
+
+/**
+ * Whether a phase is terminal.
+ *
+ * @param phase A phase
+ */
+export function isTerminalRun(phase: TaskRunPhase): boolean {
+  return phase === "Complete" || phase === "Failed";
+}
+
+/** Decodes the status of a run: counts and one bounded error, never a list of devices. */
+export const taskRunStatus: Decoder<TaskRunStatus> = object({
+  phase: described("How far the run has come. Complete and Failed are final.", oneOf(TASK_RUN_PHASES)),
+  reason: described("Why it is in this phase.", optional(oneOf(TASK_RUN_REASONS))),
+  targets: described("Devices of the frozen plan, canaries included.", integer(0)),
+  canaries: described("Targets that go first.", integer(0)),
+  released: described("Targets that were told to start.", integer(0)),
+  succeeded: described("Targets that succeeded, and sent a heartbeat before the deadline.", integer(0)),
+  failed: described("Targets that failed. After a timeout this includes late and missing ones.", integer(0)),
+  incapable: described("Matching devices that were left out, for example for an old updater.", integer(0)),
+  startedAt: described("When the plan was frozen.", optional(instant)),
+  expiresAt: described("The deadline.", optional(instant)),
+  completedAt: described("When the run ended.", optional(instant)),
+  lastError: described("Latest error, with the device's id if it concerns one.", optional(detail)),
+  conditions: optional(conditions),
+  observedGeneration,
+});
+/** The status of a run. */
+export type TaskRunStatus = {
+  readonly phase: TaskRunPhase;
+  readonly reason?: TaskRunReason;
+  readonly targets: number;
+  readonly canaries: number;
+  readonly released: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly incapable: number;
+  readonly startedAt?: string;
+  readonly expiresAt?: string;
+  readonly completedAt?: string;
+  readonly lastError?: string;
+  readonly conditions?: Condition[];
+  readonly observedGeneration?: number;
+};
+
+/** A stored run. */
+export type TaskRun = StoredResource<"TaskRun", TaskRunSpec, TaskRunStatus>;
+
+/** Schema version of plans and history records. */
+export const TASK_PLAN_SCHEMA = 1;
+
+/** Decodes a chunk of a plan: some of its devices, by wave. */
+export const taskPlanChunk: Decoder<TaskPlanChunk> = object({
+  schema: integer(1),
+  runId: uuid,
+  nonce: uuid,
+  index: integer(0, TASK_PLAN_CHUNKS_MAX - 1),
+  canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
+  others: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
+});
+/** A chunk of a plan. */
+export type TaskPlanChunk = {
+  readonly schema: number;
+  /** UID of the run. */
+  readonly runId: string;
+  /** Nonce of the planner that wrote it. */
+  readonly nonce: string;
+  /** Zero-based. */
+  readonly index: number;
+  /** Devices that are released first. */
+  readonly canaries: string[];
+  /** All other devices. */
+  readonly others: string[];
+};
+
+/** Decodes the members of a manifest, without cross-field checks. */
+export const taskPlanManifestShape = object({
+  schema: integer(1),
+  runId: uuid,
+  name: resourceName,
+  spec: taskRunSpec,
+  runCreatedAt: instant,
+  nonce: uuid,
+  operation: shortText,
+  targets: integer(1, FLEET_SIZE_MAX),
+  canaries: integer(0, FLEET_SIZE_MAX),
+  incapable: integer(0),
+  chunks: list(sha256Hex, TASK_PLAN_CHUNKS_MAX, 1),
+  createdAt: instant,
+  expiresAt: instant,
+});
+/** The manifest of a plan. `library_tasks.ts` explains its members. */
+export type TaskPlanManifest = Decoded<typeof taskPlanManifestShape>;
+
+/** Decodes the manifest of a plan. */
+export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManifestShape, (manifest, path) => {
+  if (manifest.canaries > manifest.targets) {
+    const at = path === "" ? "canaries" : `${path}.canaries`;
+    throw decodeError(at, `is ${manifest.canaries}, at most ${manifest.targets}, the number of targets`);
+  }
+  return manifest;
+});
+
+/** Why a matching device is not a target. */
+export const LEFT_OUT_REASONS = [
+  /** Its updater offers no system upgrades: the device lacks systemd or apt, or its ledger is unusable. */
+  "CannotUpgradeSystem",
+  /** What earlier operators wrote for `CannotUpgradeSystem`. */
+  "UpdaterTooOld",
+  /** The device did not report its updater's capabilities while planning waited for them. */
+  "UpdaterUnavailable",
+  /** Its device info is missing or malformed. */
+  "NoDeviceInfo",
+  /** Two machines use this device id, and both would act on the intent. */
+  "SharedId",
+  /** A person has put it on hold. */
+  "OnHold",
+  /** Its agent or updater is too old to reboot it, or it lacks systemd. */
+  "CannotReboot",
+] as const;
+/** One of {@link LEFT_OUT_REASONS}. */
+export type LeftOutReason = (typeof LEFT_OUT_REASONS)[number];
+
+/** Decodes a list of matching devices that are not targets. Each document covers one reason. */
+export const taskLeftOut: Decoder<TaskLeftOut> = object({
+  schema: integer(1),
+  runId: uuid,
+  nonce: uuid,
+  index: integer(0, TASK_LEFT_OUT_DOCUMENTS_MAX - 1),
+  documents: integer(1, TASK_LEFT_OUT_DOCUMENTS_MAX),
+  reason,
+  canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
+  others: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
+});
+/** A list of devices that were left out. */
+export type TaskLeftOut = {
+  readonly schema: number;
+  /** UID of the run. */
+  readonly runId: string;
+  /** Nonce of the planner that wrote it. */
+  readonly nonce: string;
+  /** Zero-based. */
+  readonly index: number;
+  /** The number of documents with this nonce. */
+  readonly documents: number;
+  /** One of {@link LEFT_OUT_REASONS}, or a reason added by a newer operator. */
+  readonly reason: string;
+  /** Devices labelled as canaries. */
+  readonly canaries: string[];
+  /** All other devices. */
+  readonly others: string[];
+};
+
+/** Why a run is over: its status reason, or `Deleted` if it was deleted before it ended. */
+export const TASK_HISTORY_REASONS = [...TASK_RUN_REASONS, "Deleted"] as const;
+
+/** Decodes the history record of a run that has ended or was deleted. */
+export const taskHistoryRecord = object({
+  schema: integer(1),
+  runId: uuid,
+  name: resourceName,
+  spec: taskRunSpec,
+  phase: oneOf(TASK_RUN_PHASES),
+  reason: oneOf(TASK_HISTORY_REASONS),
+  targets: integer(0),
+  canaries: integer(0),
+  released: integer(0),
+  succeeded: integer(0),
+  failed: integer(0),
+  incapable: integer(0),
+  lateSucceeded: integer(0),
+  lateFailed: integer(0),
+  createdAt: instant,
+  startedAt: optional(instant),
+  expiresAt: instant,
+  completedAt: instant,
+  lastError: optional(detail),
+  reasons: optional(failureReasons),
+  progress: optional(progressCurve),
+});
+/** The history record of a run. */
+export type TaskHistoryRecord = Decoded<typeof taskHistoryRecord>;

@@ -1,0 +1,50 @@
+/**
+ * The `logs` request on the updater's socket, and its response. A request chooses one of four logs by name, and the
+ * updater alone knows which units they consist of.
+ *
+ * @module
+ */
+import { type Decoded, flag, integer, list, nullable, object, oneOf, optional, text } from "../core/codec.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../core/limits.ts";
+import { hostLogName, journalCursor, LOG_LINES_MAX, logPosition } from "../containers/logs.ts";
+import { UPDATER_PROTOCOL } from "./updater_protocol.ts";
+
+/** How long the updater may read the journal for one request, in ms: an overloaded device with an SD card is slow. */
+export const HOST_LOG_TIMEOUT_MS = 30_000;
+
+export const hostLogRequest = object({
+  protocol: oneOf([UPDATER_PROTOCOL]),
+  request: oneOf(["logs"]),
+  log: hostLogName,
+  /** Asks for the boot before this one. */
+  previous: optional(flag),
+  tail: integer(1, LOG_LINES_MAX),
+  /** The `cursor` of the last response. */
+  after: optional(journalCursor),
+  /** The `position` of a line of an earlier response. */
+  before: optional(logPosition),
+  /** Asks for the kernel's lines of earlier boots too. */
+  everyBoot: optional(flag),
+});
+export type HostLogRequest = Decoded<typeof hostLogRequest>;
+
+/** The text is whole, because the agent must find the values of secrets in it before it cuts the line. */
+const wholeLine = object({
+  atUs: integer(0),
+  text: text({ what: "text", maxChars: SOCKET_MESSAGE_MAX_BYTES, minChars: 0 }),
+  /** Absent from an older updater. */
+  position: optional(logPosition),
+});
+
+export const hostLog = object({
+  /** Oldest first. */
+  lines: list(wholeLine, LOG_LINES_MAX),
+  /** Names the newest entry. Absent if the log is empty. */
+  cursor: optional(journalCursor),
+  /** The limit because of which older lines were left out. */
+  cutBy: optional(oneOf(["size", "time"])),
+});
+export type HostLog = Decoded<typeof hostLog>;
+
+/** A response that is `ok`. The log is null if the journal has no previous boot. */
+export const hostLogResponse = object({ log: nullable(hostLog) });

@@ -1,0 +1,279 @@
+/**
+ * The ledger of system upgrades: the current or last run, and every attempt that has not expired. It alone guarantees
+ * that an attempt runs at most once; nothing is inferred from dpkg's state. It has its own reserve, so that an upgrade
+ * that fills the disk can still be recorded.
+ *
+ * @module
+ */
+import { decodeError, type Decoder, flag, integer, list, nullable, object, oneOf, optional } from "../core/codec.ts";
+import { defined } from "../core/defined.ts";
+import { FAILURE_CLASSES, type FailureClass } from "../core/errors.ts";
+import { detail, instant, reason, sha256Hex, shortText, uuid } from "../core/formats.ts";
+import { TRANSITIONS_MAX } from "../core/limits.ts";
+import {
+  APT_FULL_UPGRADE_V1,
+  type CommandReport,
+  commandReport,
+  isTerminalSystemPhase,
+  SYSTEM_UPGRADE_PHASES,
+  SYSTEM_UPGRADE_REASONS,
+  SYSTEM_UPGRADE_SCHEMA,
+  type SystemUpgradeAttempt,
+  systemUpgradeAttempt,
+  type SystemUpgradePhase,
+  type SystemUpgradeReason,
+  type SystemUpgradeStatus,
+  type SystemUpgradeSummary,
+  systemUpgradeSummary,
+  type SystemUpgradeTransition,
+  systemUpgradeTransition,
+} from "./system_upgrade.ts";
+
+/** Maximum number of unexpired attempts in the ledger; more runs than this in a week indicate a loop. */
+export const LEDGER_ENTRIES_MAX = 128;
+/** Maximum size of the ledger, in bytes: every entry at its longest, and one status. */
+export const LEDGER_MAX_BYTES = 98_304;
+
+/** Version of the ledger's body. A reader refuses a newer one. */
+export const LEDGER_SCHEMA = 1;
+
+/** Steps within a phase: `configuring` belongs to `checking`, and `auditing` to `upgrading`. */
+const LEDGER_STEPS = ["none", "configuring", "auditing"] as const;
+
+export type LedgerStep = (typeof LEDGER_STEPS)[number];
+
+/** The failures that the updater detects, and their classes. A test compares this table with the docs. */
+export const UPDATER_FAILURES = {
+  ClockInsane: "environment",
+  DiskFull: "environment",
+  ReadOnlyFileSystem: "environment",
+  LockTimeout: "environment",
+  DpkgBroken: "environment",
+  IndexRefreshFailed: "environment",
+  SignatureInvalid: "policy",
+  ReleaseNotYetValid: "environment",
+  ReleaseExpired: "environment",
+  ReleaseInfoChanged: "policy",
+  SimulationFailed: "policy",
+  ProtectedRemoval: "policy",
+  DownloadFailed: "environment",
+  HashMismatch: "policy",
+  UpgradeFailed: "policy",
+  UpgradeTimedOut: "policy",
+  OutOfMemory: "environment",
+  AuditFailed: "policy",
+  RebootRefused: "environment",
+  Interrupted: "environment",
+  Internal: "internal",
+} as const satisfies Partial<Record<SystemUpgradeReason, FailureClass>>;
+
+export type FailureReason = keyof typeof UPDATER_FAILURES;
+
+export interface UpgradeFailure {
+  readonly reason: SystemUpgradeReason;
+  readonly failureClass: FailureClass;
+  readonly error: string;
+  readonly failedCommand?: CommandReport;
+}
+
+export function upgradeFailure(reason: FailureReason, error: string, failedCommand?: CommandReport): UpgradeFailure {
+  return defined({ reason, failureClass: UPDATER_FAILURES[reason], error, failedCommand });
+}
+
+/**
+ * The end of a run that has upgraded from the other sources. Earlier updaters refuse a ledger with a reason that they do
+ * not know, so this is stored as a failed refresh, and {@link reasonOfRun} tells the two apart.
+ */
+export function skippedSourcesFailure(skippedSources: string): UpgradeFailure {
+  return upgradeFailure("IndexRefreshFailed", `upgraded without ${skippedSources}`);
+}
+
+/** The reason to report. A run that has skipped sources is past its refresh, so that step cannot have failed. */
+export function reasonOfRun(
+  { finding, reason, skippedSources }: Pick<LedgerRun, "reason" | "skippedSources"> & {
+    readonly finding?: UpgradeFailure | undefined;
+  },
+): SystemUpgradeReason | undefined {
+  if (finding === undefined) return reason;
+  return finding.reason === "IndexRefreshFailed" && skippedSources !== undefined ? "SourcesSkipped" : finding.reason;
+}
+
+export interface LedgerRun {
+  readonly attempt: SystemUpgradeAttempt;
+  /** SHA-256 over the canonical JSON of the attempt as received. */
+  readonly digest: string;
+  readonly phase: SystemUpgradePhase;
+  readonly step: LedgerStep;
+  /** The boot in which the attempt was accepted. */
+  readonly bootId: string;
+  readonly startedAt: string;
+  readonly updatedAt: string;
+  readonly transitions: readonly SystemUpgradeTransition[];
+  /** Whether the run may have changed packages. */
+  readonly touched: boolean;
+  /** Whether the upgrade may remove packages: only when the checked simulation did. */
+  readonly mayRemove: boolean;
+  /** The apt sources that the run goes on without, each with its problem. */
+  readonly skippedSources?: string | undefined;
+  readonly summary: SystemUpgradeSummary;
+  /** Why the run succeeded. */
+  readonly reason?: SystemUpgradeReason;
+  /** Why the run failed. */
+  readonly finding?: UpgradeFailure;
+  readonly detail?: string;
+}
+
+/** A finished attempt, which never runs again. */
+export interface LedgerEntry {
+  /** The attempt's UUID. */
+  readonly attemptId: string;
+  /** SHA-256 over the canonical JSON of the attempt as received. */
+  readonly attemptDigest: string;
+  /** The phase in which it ended. */
+  readonly phase: SystemUpgradePhase;
+  /** Why it ended that way, as one word. */
+  readonly reason: string;
+  /** When the updater accepted it. */
+  readonly startedAt: string;
+  /** When it ended. */
+  readonly at: string;
+  /** When the attempt expires. After that, the updater may drop this entry. */
+  readonly expiresAt: string;
+}
+
+export interface Ledger {
+  /** The latest time at which an attempt was accepted, in ms since the epoch. It never decreases. */
+  readonly clockMs: number;
+  /** When the ledger was last renewed, in ms since the epoch. Older attempts may have run, so they are refused. */
+  readonly lostUntilMs: number;
+  /** The boot in which packages were changed. A reboot is due for as long as it lasts. */
+  readonly rebootOwedBootId?: string;
+  readonly run: LedgerRun | null;
+  /** Oldest first. Includes the last run once it has ended. */
+  readonly entries: readonly LedgerEntry[];
+}
+
+/** The ledger of a device that has never upgraded, and so has no ledger file. */
+export const EMPTY_LEDGER: Ledger = { clockMs: 0, lostUntilMs: 0, run: null, entries: [] };
+
+const failure = object({
+  reason: oneOf(SYSTEM_UPGRADE_REASONS),
+  failureClass: oneOf(FAILURE_CLASSES),
+  error: detail,
+  failedCommand: optional(commandReport),
+});
+
+const run = object({
+  attempt: systemUpgradeAttempt,
+  digest: sha256Hex,
+  phase: oneOf(SYSTEM_UPGRADE_PHASES),
+  step: oneOf(LEDGER_STEPS),
+  bootId: shortText,
+  startedAt: instant,
+  updatedAt: instant,
+  transitions: list(systemUpgradeTransition, TRANSITIONS_MAX),
+  touched: flag,
+  mayRemove: flag,
+  skippedSources: optional(detail),
+  summary: systemUpgradeSummary,
+  reason: optional(oneOf(SYSTEM_UPGRADE_REASONS)),
+  finding: optional(failure),
+  detail: optional(detail),
+});
+
+const entry = object({
+  attemptId: uuid,
+  attemptDigest: sha256Hex,
+  phase: oneOf(SYSTEM_UPGRADE_PHASES),
+  reason,
+  startedAt: instant,
+  at: instant,
+  expiresAt: instant,
+});
+
+const shape = object({
+  clockMs: integer(0),
+  lostUntilMs: integer(0),
+  rebootOwedBootId: optional(shortText),
+  run: nullable(run),
+  entries: list(entry, LEDGER_ENTRIES_MAX),
+});
+
+const STEP_PHASES: Readonly<Record<Exclude<LedgerStep, "none">, SystemUpgradePhase>> = {
+  configuring: "checking",
+  auditing: "upgrading",
+};
+
+/** Decodes a ledger and checks its invariants. */
+export const ledgerDecoder: Decoder<Ledger> = (value, path) => {
+  const ledger = shape(value, path);
+  const now = ledger.run;
+  if (now === null) return ledger;
+  if (now.step !== "none" && STEP_PHASES[now.step] !== now.phase) {
+    throw decodeError("run.step", `is ${now.step}, which ${now.phase} does not have`);
+  }
+  const outcome = ledger.entries.some(({ attemptId }) => attemptId === now.attempt.attemptId);
+  // A finished run's entry may have expired, but a run in progress cannot have one.
+  if (outcome && !isTerminalSystemPhase(now.phase)) {
+    throw decodeError("entries", "hold the outcome of the attempt that is still under way");
+  }
+  return ledger;
+};
+
+export function isUpgrading({ run }: Ledger): boolean {
+  return run !== null && !isTerminalSystemPhase(run.phase);
+}
+
+/** The entries that must still be kept. `clockMs` must never decrease, or a forgotten attempt could run again. */
+export function unexpired(entries: readonly LedgerEntry[], clockMs: number): LedgerEntry[] {
+  return entries.filter(({ expiresAt }) => Date.parse(expiresAt) > clockMs);
+}
+
+/** The unit in which a run upgrades packages. `attemptId` must be a validated UUID. */
+export function upgradeUnit(attemptId: string): string {
+  return `fleet-system-upgrade-${attemptId}.service`;
+}
+
+export function statusOfRun(run: LedgerRun): SystemUpgradeStatus {
+  const { attempt, finding: failure, phase } = run;
+  return defined({
+    schema: SYSTEM_UPGRADE_SCHEMA,
+    attemptId: attempt.attemptId,
+    runId: attempt.runId,
+    deviceId: attempt.deviceId,
+    attemptDigest: run.digest,
+    operation: attempt.operation,
+    phase,
+    startedAt: run.startedAt,
+    updatedAt: run.updatedAt,
+    transitions: run.transitions.slice(),
+    summary: run.summary,
+    journalUnit: run.touched ? upgradeUnit(attempt.attemptId) : undefined,
+    reason: reasonOfRun(run),
+    detail: run.detail,
+    failureClass: failure?.failureClass,
+    error: failure?.error,
+    failedCommand: failure?.failedCommand,
+    completedAt: isTerminalSystemPhase(phase) ? run.updatedAt : undefined,
+  });
+}
+
+/** The status of an earlier attempt, of which only the entry is left. */
+export function statusOfEntry(entry: LedgerEntry, deviceId: string): SystemUpgradeStatus {
+  const { attemptId, attemptDigest, phase, reason, startedAt, at } = entry;
+  return {
+    schema: SYSTEM_UPGRADE_SCHEMA,
+    attemptId,
+    runId: attemptId,
+    deviceId,
+    attemptDigest,
+    operation: APT_FULL_UPGRADE_V1,
+    phase,
+    reason,
+    detail: "a later attempt has run, so the details of this one are no longer kept",
+    startedAt,
+    updatedAt: at,
+    completedAt: at,
+    transitions: [{ phase, at, code: reason }],
+  };
+}

@@ -1,0 +1,51 @@
+/**
+ * The documents of a reboot task. Its intents and statuses share the buckets, the keys and the status document of system
+ * upgrades, so that a device needs no further watch or permission. See docs/design/system-upgrades.md#reboots.
+ *
+ * @module
+ */
+import { type Decoded, type Decoder, integer, object, oneOf } from "../core/codec.ts";
+import { deviceId, instant, shortText, uuid } from "../core/formats.ts";
+import { type SystemUpgradeAttempt, systemUpgradeAttempt } from "./system_upgrade.ts";
+import { UPDATER_PROTOCOL } from "./updater_protocol.ts";
+
+/** The operation, and the capability that an agent reports if both it and its updater can perform it. */
+export const REBOOT_V1 = "RebootV1";
+/** The updater's own capability. It has another name, because older agents pass on whatever their updater reports. */
+export const REBOOT_REQUEST = "system-reboot";
+/** Stands for a boot id that could not be read. */
+export const UNKNOWN_BOOT = "unknown";
+
+export const rebootAttempt = object({
+  schema: integer(1),
+  attemptId: uuid,
+  runId: uuid,
+  deviceId,
+  operation: oneOf([REBOOT_V1] as const),
+  /** The last boot that the operator knows of. A device that cannot tell its uptime ends only this boot. */
+  bootId: shortText,
+  /** When the run was created, by the broker's clock. */
+  createdAt: instant,
+  expiresAt: instant,
+});
+export type RebootAttempt = Decoded<typeof rebootAttempt>;
+
+export type TaskAttempt = SystemUpgradeAttempt | RebootAttempt;
+
+/** Whether an attempt, a status or a plan belongs to a reboot. */
+export function isReboot(document: unknown): boolean {
+  return (document as { operation?: unknown } | null | undefined)?.operation === REBOOT_V1;
+}
+
+/** Decodes the intent of either workload. */
+export const taskAttempt: Decoder<TaskAttempt> = (value, path) =>
+  isReboot(value) ? rebootAttempt(value, path) : systemUpgradeAttempt(value, path);
+
+/** The agent judges the attempt's times by the broker's clock, so the updater gets none. */
+export const rebootRequest = object({
+  protocol: integer(UPDATER_PROTOCOL, UPDATER_PROTOCOL),
+  request: oneOf([REBOOT_REQUEST] as const),
+  attemptId: uuid,
+  bootId: shortText,
+});
+export type RebootRequest = Decoded<typeof rebootRequest>;

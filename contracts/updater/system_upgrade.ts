@@ -1,0 +1,314 @@
+/**
+ * The documents of a system upgrade: the operator's attempt, and the status that the updater owns and the agent
+ * publishes. `docs/reference/wire/README.md` describes both for other languages.
+ *
+ * @module
+ */
+import {
+  boundedJson,
+  decodeError,
+  type Decoder,
+  flag,
+  integer,
+  list,
+  object,
+  oneOf,
+  oneOfOr,
+  optional,
+  refined,
+  text,
+} from "../core/codec.ts";
+import { FAILURE_CLASSES, type FailureClass } from "../core/errors.ts";
+import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "../core/formats.ts";
+import {
+  COMMAND_NAME_MAX_CHARS,
+  COMMAND_REPORT_MAX_BYTES,
+  PACKAGE_NAME_MAX_CHARS,
+  PACKAGES_NAMED_MAX,
+  POST_MORTEM_LINE_MAX_CHARS,
+  POST_MORTEM_LINES_MAX,
+  TRANSITIONS_MAX,
+} from "../core/limits.ts";
+
+/** Schema version of the documents in this file. */
+export const SYSTEM_UPGRADE_SCHEMA = 1;
+
+/**
+ * The operation that upgrades every apt package and reboots, and the name of the matching updater capability. The apt
+ * and dpkg policy is compiled into the updater.
+ */
+export const APT_FULL_UPGRADE_V1 = "AptFullUpgradeV1";
+
+/** Decodes the members of an attempt, without cross-field checks. */
+export const systemUpgradeAttemptShape: Decoder<SystemUpgradeAttempt> = object({
+  schema: integer(1),
+  attemptId: uuid,
+  runId: uuid,
+  deviceId,
+  operation: oneOf([APT_FULL_UPGRADE_V1]),
+  createdAt: instant,
+  expiresAt: instant,
+});
+/** An attempt of a system upgrade. */
+export type SystemUpgradeAttempt = {
+  readonly schema: number;
+  /** Equal to the run's UID. */
+  readonly attemptId: string;
+  /** UID of the run. */
+  readonly runId: string;
+  /** The target device. */
+  readonly deviceId: string;
+  readonly operation: string;
+  /** When the plan was made, by the broker's clock. */
+  readonly createdAt: string;
+  /** The attempt must not be accepted from this time on. One that was already accepted continues. */
+  readonly expiresAt: string;
+};
+
+/** Decodes an attempt of a system upgrade. Its digest is taken over the whole document as received. */
+export const systemUpgradeAttempt: Decoder<SystemUpgradeAttempt> = refined(
+  systemUpgradeAttemptShape,
+  (attempt, path) => {
+    if (attempt.attemptId !== attempt.runId) {
+      throw decodeError(path === "" ? "attemptId" : `${path}.attemptId`, "must be the same as runId");
+    }
+    return attempt;
+  },
+);
+
+/** Phases of a system upgrade, as recorded in the updater's ledger; the last two are terminal. */
+export const SYSTEM_UPGRADE_PHASES = [
+  "accepted",
+  "checking",
+  "refreshing",
+  "simulating",
+  "downloading",
+  "upgrading",
+  "rebooting",
+  "succeeded",
+  "failed",
+] as const;
+/** One of {@link SYSTEM_UPGRADE_PHASES}. */
+export type SystemUpgradePhase = (typeof SYSTEM_UPGRADE_PHASES)[number];
+
+/**
+ * Whether a phase is terminal.
+ *
+ * @param phase A phase
+ */
+export function isTerminalSystemPhase(phase: SystemUpgradePhase): boolean {
+  return phase === "succeeded" || phase === "failed";
+}
+
+/** Reasons of a terminal phase; the list is closed. `docs/guides/system-upgrades.md` explains them. */
+export const SYSTEM_UPGRADE_REASONS = [
+  // Succeeded.
+  "Upgraded",
+  "Rebooted",
+  "NothingToDo",
+  // Refused: nothing was started.
+  "InvalidAttempt",
+  "SchemaUnsupported",
+  "WrongDevice",
+  "UnsupportedOperation",
+  "AttemptReused",
+  "Expired",
+  "Withdrawn",
+  "UpdaterRefused",
+  // Before a package was touched.
+  "ClockInsane",
+  "DiskFull",
+  "ReadOnlyFileSystem",
+  "LockTimeout",
+  "DpkgBroken",
+  "IndexRefreshFailed",
+  "SignatureInvalid",
+  "ReleaseNotYetValid",
+  "ReleaseExpired",
+  "ReleaseInfoChanged",
+  "SimulationFailed",
+  "ProtectedRemoval",
+  "DownloadFailed",
+  "HashMismatch",
+  // While or after packages were changed.
+  "UpgradeFailed",
+  "UpgradeTimedOut",
+  "OutOfMemory",
+  "AuditFailed",
+  "RebootRefused",
+  "Interrupted",
+  // Every step went well, but without some of the sources.
+  "SourcesSkipped",
+  // The updater itself.
+  "LedgerLost",
+  "Internal",
+] as const;
+/** One of {@link SYSTEM_UPGRADE_REASONS}. */
+export type SystemUpgradeReason = (typeof SYSTEM_UPGRADE_REASONS)[number];
+
+/** Whether an upgrade has done all that it could, but counts as failed because it had to skip an apt source. */
+export function isPartialUpgrade({ phase, reason }: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
+  return phase === "failed" && reason === "SourcesSkipped";
+}
+
+/** Decodes an apt package name: `name`, or `name:arch` for a foreign architecture. */
+export const packageName: Decoder<string> = text({
+  what: "a package name such as libc6 or libc6:armhf",
+  maxChars: PACKAGE_NAME_MAX_CHARS,
+  pattern: /^[a-z0-9][a-z0-9+.-]*(?::[a-z0-9-]+)?$/,
+});
+
+/** Decodes a group of packages: the total count and the first few names. */
+export const packageGroup: Decoder<PackageGroup> = object({
+  count: integer(0),
+  names: list(packageName, PACKAGES_NAMED_MAX),
+});
+/** A package count and the first few names. */
+export type PackageGroup = { readonly count: number; readonly names: string[] };
+
+/** Decodes what an upgrade has changed so far. */
+export const systemUpgradeSummary: Decoder<SystemUpgradeSummary> = object({
+  upgraded: optional(packageGroup),
+  installed: optional(packageGroup),
+  removed: optional(packageGroup),
+  kept: optional(packageGroup),
+  downloadedBytes: optional(integer(0)),
+  kernelBefore: optional(shortText),
+  kernelAfter: optional(shortText),
+  bootIdBefore: optional(shortText),
+  bootIdAfter: optional(shortText),
+  bootFallback: optional(flag),
+  bootRisk: optional(detail),
+});
+/** What an upgrade changed. */
+export type SystemUpgradeSummary = {
+  /** Packages whose version changed. */
+  readonly upgraded?: PackageGroup;
+  /** Newly installed packages. */
+  readonly installed?: PackageGroup;
+  readonly removed?: PackageGroup;
+  /** Held, kept back or deferred by phasing. */
+  readonly kept?: PackageGroup;
+  /** Bytes of the archives that were fetched. */
+  readonly downloadedBytes?: number;
+  /** Release of the running kernel. */
+  readonly kernelBefore?: string;
+  readonly kernelAfter?: string;
+  readonly bootIdBefore?: string;
+  readonly bootIdAfter?: string;
+  /** True while the device boots a copy of its earlier kernel, because the new one may be incomplete. */
+  readonly bootFallback?: boolean;
+  /** Why a power cut during this upgrade could leave the device unable to boot. */
+  readonly bootRisk?: string;
+};
+
+const outputLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
+/** Decodes a failed command's report, without the overall size limit. */
+export const commandReportShape: Decoder<CommandReport> = object({
+  command: text({ what: "a command", maxChars: COMMAND_NAME_MAX_CHARS }),
+  exitCode: optional(integer(0, 255)),
+  signal: optional(shortText),
+  timedOut: optional(flag),
+  durationMs: optional(integer(0)),
+  lastLines: optional(list(outputLine, POST_MORTEM_LINES_MAX)),
+});
+/** The report of a failed command. */
+export type CommandReport = {
+  /** The command with its verb, such as `apt-get update`. */
+  readonly command: string;
+  readonly exitCode?: number;
+  readonly signal?: string;
+  /** Whether it was killed for exceeding its timeout. */
+  readonly timedOut?: boolean;
+  readonly durationMs?: number;
+  /** Last lines of output, oldest first. */
+  readonly lastLines?: string[];
+};
+
+/** Decodes a failed command's report; at most 8 KiB as JSON. */
+export const commandReport: Decoder<CommandReport> = boundedJson(commandReportShape, COMMAND_REPORT_MAX_BYTES);
+
+/** Decodes one timestamped phase change. */
+export const systemUpgradeTransition: Decoder<SystemUpgradeTransition> = object({
+  phase: oneOf(SYSTEM_UPGRADE_PHASES),
+  at: instant,
+  code: optional(reason),
+});
+/** One timestamped phase change. */
+export type SystemUpgradeTransition = {
+  readonly phase: SystemUpgradePhase;
+  readonly at: string;
+  readonly code?: string;
+};
+
+/** Decodes the agent's record of the first heartbeat that the broker acknowledged after a successful upgrade. */
+export const firstHeartbeat: Decoder<FirstHeartbeat> = object({
+  sequence: integer(1),
+  bootId: shortText,
+  at: instant,
+});
+/** The agent's record of the first heartbeat after success. */
+export type FirstHeartbeat = {
+  /** The heartbeat's sequence number. */
+  readonly sequence: number;
+  /** The heartbeat's boot. */
+  readonly bootId: string;
+  /** By the device's clock, and informational: the operator uses the broker's receive time. */
+  readonly at: string;
+};
+
+/**
+ * Decodes the status of a system upgrade. The updater owns everything except `firstHeartbeat`; the agent creates a
+ * status only for an intent that never reached the updater.
+ */
+export const systemUpgradeStatus: Decoder<SystemUpgradeStatus> = object({
+  schema: integer(1),
+  attemptId: uuid,
+  runId: uuid,
+  deviceId,
+  attemptDigest: optional(sha256Hex),
+  operation: optional(shortText),
+  phase: oneOf(SYSTEM_UPGRADE_PHASES),
+  reason: optional(reason),
+  failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
+  detail: optional(detail),
+  error: optional(detail),
+  startedAt: instant,
+  updatedAt: instant,
+  completedAt: optional(instant),
+  transitions: list(systemUpgradeTransition, TRANSITIONS_MAX),
+  summary: optional(systemUpgradeSummary),
+  failedCommand: optional(commandReport),
+  journalUnit: optional(shortText),
+  firstHeartbeat: optional(firstHeartbeat),
+});
+/** The status of a system upgrade. */
+export type SystemUpgradeStatus = {
+  readonly schema: number;
+  readonly attemptId: string;
+  readonly runId: string;
+  readonly deviceId: string;
+  /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
+  readonly attemptDigest?: string;
+  readonly operation?: string;
+  readonly phase: SystemUpgradePhase;
+  /** One of {@link SYSTEM_UPGRADE_REASONS}, or a reason added by a newer updater. */
+  readonly reason?: string;
+  readonly failureClass?: FailureClass;
+  /** What it waits for. */
+  readonly detail?: string;
+  /** The first cause of a failure. */
+  readonly error?: string;
+  readonly startedAt: string;
+  readonly updatedAt: string;
+  /** When it ended. */
+  readonly completedAt?: string;
+  readonly transitions: SystemUpgradeTransition[];
+  readonly summary?: SystemUpgradeSummary;
+  /** The command that failed. */
+  readonly failedCommand?: CommandReport;
+  /** The systemd unit whose journal has the details. */
+  readonly journalUnit?: string;
+  /** Added by the agent after a success, which does not count without it, and after `SourcesSkipped`. */
+  readonly firstHeartbeat?: FirstHeartbeat;
+};

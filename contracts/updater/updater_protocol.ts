@@ -1,0 +1,306 @@
+/**
+ * The protocol of the updater's Unix socket. Each connection carries one request: the client writes a JSON document and
+ * shuts down its sending side; the server replies with a JSON document and closes.
+ * `docs/reference/wire/updater-socket.md` describes it for other languages.
+ *
+ * @module
+ */
+import {
+  AGENT_UPGRADE_SCHEMA,
+  type AgentUpgradeAttempt,
+  agentUpgradeAttempt,
+  type AgentUpgradeStatus,
+  agentUpgradeStatus,
+  UPGRADE_PHASES,
+  type UpgradePhase,
+} from "../releases/agent_upgrade.ts";
+import {
+  decodeError,
+  type Decoder,
+  flag,
+  integer,
+  list,
+  nullable,
+  object,
+  oneOf,
+  oneOfOr,
+  optional,
+} from "../core/codec.ts";
+import { defined } from "../core/defined.ts";
+import { type DeviceHold, deviceHold } from "../devices/device.ts";
+import { FAILURE_CLASSES, type FailureClass } from "../core/errors.ts";
+import { absolutePath, detail, instant, reason, sha256Hex, shortText, uuid, version } from "../core/formats.ts";
+import { type Inventory, inventory } from "../devices/inventory.ts";
+import { CAPABILITIES_MAX } from "../core/limits.ts";
+import {
+  SYSTEM_UPGRADE_SCHEMA,
+  type SystemUpgradeAttempt,
+  systemUpgradeAttempt,
+  type SystemUpgradeStatus,
+  systemUpgradeStatus,
+} from "./system_upgrade.ts";
+
+/** Version of the protocol. */
+export const UPDATER_PROTOCOL = 1;
+
+/** Durable phases of a transaction in the journal. */
+export const DURABLE_PHASES = [
+  "preparing",
+  "activating",
+  "committed",
+  "rolling-back",
+  "failed",
+  "rollback-failed",
+] as const;
+/** One of {@link DURABLE_PHASES}. */
+export type DurablePhase = (typeof DURABLE_PHASES)[number];
+
+/** Reason of the transaction left by repairing a corrupt journal. The history of earlier attempts is lost. */
+export const JOURNAL_CORRUPT = "JournalCorrupt";
+
+/** Codes of a refused request. `docs/reference/wire/updater-socket.md` explains them and how a client should react. */
+export const UPDATER_ERROR_CODES = [
+  "E_REQUEST_TOO_LARGE",
+  "E_REQUEST_TIMEOUT",
+  "E_REQUEST_INVALID",
+  "E_RESPONSE_TIMEOUT",
+  "E_TOO_MANY_CLIENTS",
+  "E_BUSY",
+  "E_QUARANTINED",
+  "E_ON_HOLD",
+  "E_NO_RESERVE",
+  "E_UUID_REUSED",
+  "E_WRONG_DEVICE",
+  "E_WRONG_BOOT",
+  "E_WRONG_ARCH",
+  "E_UNSUPPORTED_SCHEME",
+  "E_VERSION_SELECTED",
+  "E_LINK_UNUSABLE",
+  "E_STOPPING",
+  "E_EXPIRED",
+  "E_CLOCK_INSANE",
+  "E_LEDGER_FULL",
+  "E_LEDGER_CORRUPT",
+  "E_LEDGER_LOST",
+  "E_UNSUPPORTED_OPERATION",
+  "E_INTERNAL",
+] as const;
+/** One of {@link UPDATER_ERROR_CODES}. */
+export type UpdaterErrorCode = (typeof UPDATER_ERROR_CODES)[number];
+
+const REQUESTS = ["status", "upgrade", "system-upgrade"] as const;
+
+const statusRequest = object({
+  protocol: integer(1),
+  request: oneOf(["status"]),
+  knownDigest: optional(sha256Hex),
+  withdraw: optional(uuid),
+});
+const systemUpgradeRequest = object({
+  protocol: integer(1),
+  request: oneOf(["system-upgrade"]),
+  attempt: systemUpgradeAttempt,
+});
+const upgradeRequest = object({
+  protocol: integer(1),
+  request: oneOf(["upgrade"]),
+  attempt: agentUpgradeAttempt,
+  /** Version compiled into the requesting agent, which is READY. */
+  agentVersion: optional(version),
+});
+
+/** A request. Upgrade requests also carry the attempt as received, because its digest covers the whole document. */
+export type UpdaterRequest =
+  | {
+    readonly request: "status";
+    /** Digest of the state that the client has. The response then waits for a change. */
+    readonly knownDigest?: string;
+    /** UUID of an attempt that is no longer wanted. If that is still downloading, it ends as `Withdrawn`. */
+    readonly withdraw?: string;
+  }
+  | {
+    readonly request: "upgrade";
+    readonly attempt: AgentUpgradeAttempt;
+    readonly document: unknown;
+    /** Version of the requesting agent, if it sent one. */
+    readonly agentVersion?: string;
+  }
+  | {
+    readonly request: "system-upgrade";
+    readonly attempt: SystemUpgradeAttempt;
+    readonly document: unknown;
+  };
+
+/** Decodes a request, keeping the original attempt document alongside the decoded one. */
+export const updaterRequest: Decoder<UpdaterRequest> = (value: unknown, path: string): UpdaterRequest => {
+  const kind = object({ protocol: integer(1), request: oneOf(REQUESTS) })(value, path);
+  if (kind.protocol !== UPDATER_PROTOCOL) {
+    throw decodeError("protocol", `is ${kind.protocol}, this updater speaks ${UPDATER_PROTOCOL}`);
+  }
+  if (kind.request === "status") {
+    const { request, knownDigest, withdraw } = statusRequest(value, path);
+    return defined({ request, knownDigest, withdraw });
+  }
+  if (kind.request === "system-upgrade") {
+    const { request, attempt } = systemUpgradeRequest(value, path);
+    checkSchema(attempt.schema, SYSTEM_UPGRADE_SCHEMA);
+    return { request, attempt, document: attemptDocument(value) };
+  }
+  const { request, attempt, agentVersion } = upgradeRequest(value, path);
+  checkSchema(attempt.schema, AGENT_UPGRADE_SCHEMA);
+  return {
+    request,
+    attempt,
+    document: attemptDocument(value),
+    ...(agentVersion === undefined ? {} : { agentVersion }),
+  };
+};
+
+function attemptDocument(request: unknown): unknown {
+  return (request as { attempt: unknown }).attempt;
+}
+
+/** Adding members needs no new schema, so a newer schema means that this reader would misread the document. */
+function checkSchema(schema: number, newest: number): void {
+  if (schema > newest) throw decodeError("attempt.schema", `is ${schema}, this updater reads up to ${newest}`);
+}
+
+/** Decodes the part of the journal that a starting agent needs. */
+export const transactionView: Decoder<TransactionView> = object({
+  phase: oneOf(DURABLE_PHASES),
+  attemptId: uuid,
+  attemptDigest: sha256Hex,
+  targetVersion: version,
+  targetPath: absolutePath,
+  previousPath: absolutePath,
+  status: agentUpgradeStatus,
+});
+/** The part of the journal that a starting agent needs. */
+export type TransactionView = {
+  readonly phase: DurablePhase;
+  readonly attemptId: string;
+  readonly attemptDigest: string;
+  readonly targetVersion: string;
+  readonly targetPath: string;
+  readonly previousPath: string;
+  readonly status: AgentUpgradeStatus;
+};
+
+/** Decodes the updater's state, returned for `status` and at the end of `upgrade`. */
+export const updaterState: Decoder<UpdaterState> = object({
+  updaterVersion: version,
+  capabilities: list(shortText, CAPABILITIES_MAX),
+  busy: flag,
+  quarantined: flag,
+  transaction: nullable(transactionView),
+  systemUpgrade: optional(systemUpgradeStatus),
+  reboot: optional(object({ attemptId: uuid, error: optional(detail) })),
+  ledgerProblem: optional(detail),
+  linkProblem: optional(detail),
+  journalProblem: optional(detail),
+  packageProblem: optional(detail),
+  hold: optional(deviceHold),
+  inventory: optional(inventory),
+});
+/** The updater's state. */
+export type UpdaterState = {
+  /** The updater's own version. */
+  readonly updaterVersion: string;
+  /** What this updater can do: `https`, `oci`, `AptFullUpgradeV1`, `system-reboot`. */
+  readonly capabilities: string[];
+  /** Whether a new attempt of either kind would be refused as busy. */
+  readonly busy: boolean;
+  /** Whether every new attempt is refused until root repairs the device. */
+  readonly quarantined: boolean;
+  /** Null when there has been no transaction. */
+  readonly transaction: TransactionView | null;
+  /**
+   * The current or most recently accepted system upgrade; absent if there was none or the updater does not support
+   * them.
+   */
+  readonly systemUpgrade?: SystemUpgradeStatus;
+  /** The last reboot that this updater process accepted for a task. It is under way unless it has an `error`. */
+  readonly reboot?: { readonly attemptId: string; readonly error?: string };
+  /** Why the ledger cannot be trusted. System upgrades are refused until root repairs it. */
+  readonly ledgerProblem?: string;
+  /** Why no attempt can begin until root corrects the link that selects the agent. */
+  readonly linkProblem?: string;
+  /** Why no attempt can begin until the journal can be written again, as on a disk that went read-only. */
+  readonly journalProblem?: string;
+  /** Why the installed updater package has not replaced this updater. Blocks nothing. */
+  readonly packageProblem?: string;
+  /** Set by `fleet-updater hold`. No attempt of either kind begins while it is in force. */
+  readonly hold?: DeviceHold;
+  /** The part of the inventory that only root can read; absent for older updaters. */
+  readonly inventory?: Inventory;
+};
+
+/** Decodes a refusal. */
+export const updaterRefusal: Decoder<UpdaterRefusal> = object({
+  code: oneOfOr(UPDATER_ERROR_CODES, "E_INTERNAL"),
+  message: detail,
+  field: optional(shortText),
+  failureClass: oneOfOr(FAILURE_CLASSES, "internal"),
+  retryable: flag,
+});
+/** A refusal. */
+export type UpdaterRefusal = {
+  readonly code: UpdaterErrorCode;
+  readonly message: string;
+  readonly field?: string;
+  readonly failureClass: FailureClass;
+  /** Whether the same request may succeed later. */
+  readonly retryable: boolean;
+};
+
+/** Decodes the outcome of an earlier attempt. */
+export const attemptOutcome: Decoder<AttemptOutcome> = object({
+  attemptId: uuid,
+  attemptDigest: sha256Hex,
+  phase: oneOf(UPGRADE_PHASES),
+  reason: optional(reason),
+  at: instant,
+});
+/** The outcome of an earlier attempt. */
+export type AttemptOutcome = {
+  readonly attemptId: string;
+  readonly attemptDigest: string;
+  readonly phase: UpgradePhase;
+  readonly reason?: string;
+  readonly at: string;
+};
+
+const answered = object({ protocol: integer(1), ok: flag });
+const success = object({
+  state: updaterState,
+  /** For `upgrade`: the attempt's outcome. */
+  outcome: optional(attemptOutcome),
+  /** For `system-upgrade`: the attempt's ledger entry, whether just accepted, in progress or long finished. */
+  systemUpgrade: optional(systemUpgradeStatus),
+});
+const failure = object({ error: updaterRefusal });
+
+/** A response: the updater's state, plus the attempt's outcome for an upgrade, or a refusal. */
+export type UpdaterResponse =
+  | {
+    readonly ok: true;
+    readonly state: UpdaterState;
+    readonly outcome?: AttemptOutcome;
+    readonly systemUpgrade?: SystemUpgradeStatus;
+  }
+  | { readonly ok: false; readonly error: UpdaterRefusal };
+
+/** Decodes a response. */
+export const updaterResponse: Decoder<UpdaterResponse> = (value: unknown, path: string): UpdaterResponse => {
+  const { ok } = answered(value, path);
+  return ok ? { ok, ...success(value, path) } : { ok, error: failure(value, path).error };
+};
+
+/**
+ * Converts a response to its wire document.
+ *
+ * @param response The response
+ */
+export function encodeUpdaterResponse(response: UpdaterResponse): Record<string, unknown> {
+  return { protocol: UPDATER_PROTOCOL, ...response };
+}
