@@ -6,8 +6,8 @@
 import { defined } from "../contracts/core/defined.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/core/limits.ts";
 import { formatReadinessStatus } from "../contracts/devices/readiness.ts";
-import { askCallout } from "../lib/bus/ask_callout.ts";
-import { connectBus, connectBusWithin } from "../lib/bus/connect.ts";
+import { askCallout } from "../lib/bus/client/ask_callout.ts";
+import { connectBus, connectBusWithin } from "../lib/bus/client/connect.ts";
 import { type BusAuth, type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";
 import { writeAll } from "../lib/byte_io.ts";
 import { ConfigError } from "../lib/config/read_config.ts";

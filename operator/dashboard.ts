@@ -13,7 +13,7 @@ import { Dashboard, isLoopbackHost } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
-import { connectBus } from "../lib/bus/connect.ts";
+import { connectBus } from "../lib/bus/client/connect.ts";
 import { NATS_REQUEST_TIMEOUT_MS, natsAuth, natsSecretFiles, natsSettings } from "../lib/bus/nats_settings.ts";
 import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";

@@ -5,8 +5,8 @@
  */
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/core/build_info.ts";
 import { errorText } from "../contracts/core/errors.ts";
-import { AdminBus } from "../lib/bus/admin_bus.ts";
-import { connectBusWithin } from "../lib/bus/connect.ts";
+import { AdminBus } from "../lib/bus/admin/admin_bus.ts";
+import { connectBusWithin } from "../lib/bus/client/connect.ts";
 import { type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { ConfigError } from "../lib/config/read_config.ts";

@@ -9,7 +9,7 @@ import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { CLOCK_EARLIEST_MS } from "../../contracts/core/limits.ts";
 import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
-import type { FailedAttempt } from "../../lib/bus/connect.ts";
+import type { FailedAttempt } from "../../lib/bus/client/connect.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { type ReadinessReporter, type RetryWindow, StartupError } from "./readiness.ts";

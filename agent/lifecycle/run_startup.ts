@@ -8,7 +8,7 @@ import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { type ManagedPaths, versionOfBinary } from "../../contracts/core/managed_paths.ts";
 import type { TransactionView, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { untilAborted } from "../../lib/async.ts";
-import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
+import { warnOfClearLogin } from "../../lib/bus/transport/clear_login.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import type { ProcessLock } from "../../lib/durable/process_lock.ts";

@@ -10,7 +10,7 @@ import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
-import { NOTICE_READS_MAX } from "../../lib/bus/notice_follower.ts";
+import { NOTICE_READS_MAX } from "../../lib/bus/buckets/notice_follower.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { isSameWrite } from "../../lib/bus/position.ts";
 import type { Clock } from "../../lib/deadline.ts";

@@ -9,7 +9,7 @@ import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import { keySubject } from "../../contracts/subjects.ts";
 import { readHeartbeatTimes } from "../../fleet/access/read_buckets.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
-import { type AdminBus, connectAdminBus } from "../../lib/bus/admin_bus.ts";
+import { type AdminBus, connectAdminBus } from "../../lib/bus/admin/admin_bus.ts";
 import { spanLimit } from "../../operator/cleanup/heartbeat_compactor.ts";
 import { startChild } from "../../testing/child_process.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";

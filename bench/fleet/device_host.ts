@@ -11,7 +11,7 @@
 import { createInterface } from "node:readline";
 import process from "node:process";
 import { deliveryPrefix } from "../../contracts/subjects.ts";
-import { connectBus } from "../../lib/bus/connect.ts";
+import { connectBus } from "../../lib/bus/client/connect.ts";
 import { deviceIds, deviceLogin, SimulatedDevice } from "./simulated_device.ts";
 import { forEachInTurn, IN_FLIGHT, turns } from "./turns.ts";
 import { WatchTally } from "./watch_tally.ts";

@@ -11,7 +11,7 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { askerId, type Credential, joinFile, readAnswer } from "../../contracts/membership/joining.ts";
 import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
-import { connectBusWithin } from "../../lib/bus/connect.ts";
+import { connectBusWithin } from "../../lib/bus/client/connect.ts";
 import { DeviceKey, newDeviceSeed } from "../../lib/bus/device_key.ts";
 import type { BusAuth } from "../../lib/bus/nats_settings.ts";
 import { forEachInTurn } from "./turns.ts";

@@ -10,7 +10,7 @@
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { connectBusWithin } from "../../lib/bus/connect.ts";
+import { connectBusWithin } from "../../lib/bus/client/connect.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { forEachInTurn } from "./turns.ts";
 

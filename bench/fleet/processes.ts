@@ -8,7 +8,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
-import { connectBus } from "../../lib/bus/connect.ts";
+import { connectBus } from "../../lib/bus/client/connect.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";
 import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";

@@ -12,7 +12,7 @@ import { selfTestRun } from "../../agent/lifecycle/self_test_run.ts";
 import type { ContainerEngine } from "../../agent/podman/port.ts";
 import { updaterClient } from "../../agent/upgrade/updater_client.ts";
 import { defined } from "../../contracts/core/defined.ts";
-import { connectBusWithin } from "../../lib/bus/connect.ts";
+import { connectBusWithin } from "../../lib/bus/client/connect.ts";
 import type { BusOptions } from "../../lib/bus/nats_settings.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { createLogger } from "../../lib/log.ts";

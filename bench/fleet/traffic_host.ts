@@ -10,8 +10,8 @@
 import { createInterface } from "node:readline";
 import process from "node:process";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
-import { SILENT_SERVER } from "../../lib/bus/reconnector.ts";
-import { BusTransport } from "../../lib/bus/transport.ts";
+import { SILENT_SERVER } from "../../lib/bus/connection/reconnector.ts";
+import { BusTransport } from "../../lib/bus/transport/transport.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
 import { deviceIds, SimulatedDevice } from "./simulated_device.ts";

@@ -1,6 +1,6 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { keySubject } from "../../contracts/subjects.ts";
-import type { NatsBus } from "../../lib/bus/nats_bus.ts";
+import type { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 
 const HEARTBEATS = keySubject(BUCKETS.deviceHeartbeat, "");

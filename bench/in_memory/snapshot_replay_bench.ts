@@ -6,15 +6,15 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
-import { createAuthenticator } from "../../lib/bus/authenticator.ts";
-import { BusCore } from "../../lib/bus/bus_core.ts";
-import { Connection } from "../../lib/bus/connection.ts";
-import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
+import { createAuthenticator } from "../../lib/bus/connection/authenticator.ts";
+import { BusCore } from "../../lib/bus/messaging/bus_core.ts";
+import { Connection } from "../../lib/bus/connection/connection.ts";
+import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { createInbox, logIn } from "../../lib/bus/nats_core.ts";
 import { resolveBusOptions } from "../../lib/bus/nats_settings.ts";
-import { ServerPool } from "../../lib/bus/server_pool.ts";
+import { ServerPool } from "../../lib/bus/connection/server_pool.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { BusTransport } from "../../lib/bus/transport.ts";
+import { BusTransport } from "../../lib/bus/transport/transport.ts";
 import { compare, type Way } from "../measure/comparison.ts";
 import { GREETING, ReplayedBucket } from "./support/replayed_bucket.ts";
 

@@ -16,8 +16,8 @@ import {
 } from "../../contracts/history/history.ts";
 import { ATTEMPT_MAX_BYTES, DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/resources/operator_info.ts";
-import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
-import type { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { NatsBucketSpace } from "../../lib/bus/admin/bucket_space.ts";
+import type { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import { decodeEntry, type FleetAccess } from "../fleet_access.ts";
 import { getHeartbeat } from "../heartbeat_copies.ts";

@@ -7,9 +7,9 @@ import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { accepts } from "../../contracts/core/codec.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { deviceId } from "../../contracts/core/formats.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import type { Bus, RestoreHold } from "../../lib/bus/port.ts";
-import { readRestoreHold } from "../../lib/bus/restore_hold.ts";
+import { readRestoreHold } from "../../lib/bus/admin/restore_hold.ts";
 import { decodeEntry } from "../fleet_access.ts";
 import type { ResourceOf, ResourceStore } from "../resource_store.ts";
 import {

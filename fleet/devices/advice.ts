@@ -8,7 +8,7 @@ import { NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/core/li
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
 import type { SystemUpgradeReason } from "../../contracts/updater/system_upgrade.ts";
-import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
+import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/transport/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import type { Advice } from "../display/blocks.ts";

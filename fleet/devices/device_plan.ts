@@ -9,7 +9,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceInfo } from "../../contracts/devices/device.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { soonest } from "../../lib/async.ts";
-import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
+import { CLEAR_LOGIN } from "../../lib/bus/transport/clear_login.ts";
 import { type ConditionInput, conditionOf } from "../conditions.ts";
 import {
   type AttemptContent,

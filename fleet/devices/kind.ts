@@ -7,7 +7,7 @@
 import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
 import { type Device, deviceStatus } from "../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
+import { CLEAR_LOGIN } from "../../lib/bus/transport/clear_login.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { conditionOf } from "../conditions.ts";
 import { type Cell, type Column, type Field, section, tableBlock, toned } from "../display/blocks.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { DISK_NEARLY_FULL_PERCENT } from "../../contracts/devices/machine_health.ts";
-import { CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
+import { CLEAR_LOGIN_HINT } from "../../lib/bus/transport/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { DAMAGE_SHOWN_MS } from "../devices/damage.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../devices/health.ts";

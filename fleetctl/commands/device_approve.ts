@@ -13,7 +13,7 @@ import type { Labels } from "../../fleet/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { approve } from "../../fleet/logins/admission.ts";
 import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { checkedName, outputOption, type OutputOptions, suggestion } from "../arguments.ts";
 import { EXIT } from "../errors.ts";

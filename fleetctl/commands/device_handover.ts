@@ -28,7 +28,7 @@ import {
   TOKENS,
 } from "../../fleet/logins/records.ts";
 import { awaitEviction, HANDOVER_REASON, revokeDevice, revokedSince } from "../../fleet/logins/revocations.ts";
-import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { conflictError } from "../changes/plan.ts";

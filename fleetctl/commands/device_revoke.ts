@@ -18,7 +18,7 @@ import { type KeyRecord, KEYS, REVOCATIONS, type Stored, tokenRefusal, TOKENS } 
 import { awaitEviction, liftRevocation, revokeDevice } from "../../fleet/logins/revocations.ts";
 import { revokeToken } from "../../fleet/logins/tokens.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { printableJson } from "../../lib/printable.ts";

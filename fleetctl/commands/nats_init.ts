@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { join, resolve } from "node:path";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { kebab } from "../../fleet/display/format.ts";
-import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { inputError } from "../../lib/program.ts";

@@ -13,9 +13,9 @@ import { errorText, FleetError, isFleetError } from "../../contracts/core/errors
 import { MOVE_AUTHORITIES_MAX, type ServerMove, serverMove } from "../../contracts/devices/server_move.ts";
 import { counted, joined, someNames } from "../../fleet/display/format.ts";
 import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
-import { connectBus } from "../../lib/bus/connect.ts";
-import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
+import { connectBus } from "../../lib/bus/client/connect.ts";
+import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../lib/http/trusted_authorities.ts";

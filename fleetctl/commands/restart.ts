@@ -21,8 +21,8 @@ import {
 } from "../../contracts/history/restart.ts";
 import { restartSubject } from "../../contracts/subjects.ts";
 import { restartTargetText } from "../../fleet/history/restarts.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
-import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
+import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { checkedName } from "../arguments.ts";
 import { DeviceRequests } from "../connection/device_requests.ts";

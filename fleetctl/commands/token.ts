@@ -30,9 +30,9 @@ import {
 } from "../../fleet/logins/records.ts";
 import { refusedCount } from "../../fleet/logins/refusals.ts";
 import { confirmToken, createToken, extendToken, revokeToken } from "../../fleet/logins/tokens.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
-import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";

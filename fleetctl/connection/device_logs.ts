@@ -6,7 +6,7 @@
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { LOG_ANSWER_MAX_BYTES, type LogAnswer, logAnswer, type LogRequest } from "../../contracts/containers/logs.ts";
 import { logsSubject } from "../../contracts/subjects.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { DeviceRequests } from "./device_requests.ts";
 
 function requestsTo(core: BusCore, device: string): DeviceRequests {

@@ -14,9 +14,9 @@ import { hostNameHint } from "../../fleet/devices/search.ts";
 import { age } from "../../fleet/display/format.ts";
 import { getHeartbeat } from "../../fleet/heartbeat_copies.ts";
 import { staleAtMs } from "../../fleet/liveness.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
-import { NatsBucket } from "../../lib/bus/kv_bucket.ts";
-import { measureClockSkewMs } from "../../lib/bus/nats_bus.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
+import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
+import { measureClockSkewMs } from "../../lib/bus/client/nats_bus.ts";
 import { ReadOnlyError, readOnlyUser } from "../../lib/bus/read_only.ts";
 import { ACCOUNTS } from "../nats/accounts.ts";
 

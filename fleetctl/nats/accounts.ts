@@ -21,7 +21,7 @@ import {
 } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
 import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
-import { kickSubject } from "../../lib/bus/server_connections.ts";
+import { kickSubject } from "../../lib/bus/admin/server_connections.ts";
 
 export const ACCOUNTS = {
   fleet: "FLEET",

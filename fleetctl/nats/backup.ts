@@ -24,19 +24,19 @@ import {
 } from "../../fleet/logins/records.ts";
 import { keepReplacedKeys, keepRevocations } from "../../fleet/logins/revocations.ts";
 import { distrustTokens } from "../../fleet/logins/tokens.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
-import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
-import { isFollowed } from "../../lib/bus/republish.ts";
-import { readRestoreHold, setRestoreHold } from "../../lib/bus/restore_hold.ts";
+import { isFollowed } from "../../lib/bus/buckets/republish.ts";
+import { readRestoreHold, setRestoreHold } from "../../lib/bus/admin/restore_hold.ts";
 import {
   BACKUP_CHUNK_BYTES,
   readArchive,
   type StreamFacts,
   streamFacts,
   writeArchive,
-} from "../../lib/bus/stream_archive.ts";
+} from "../../lib/bus/admin/stream_archive.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFileWith } from "../../lib/durable/replace_file.ts";
 import type { Folder } from "./folder.ts";

@@ -6,8 +6,8 @@
 import { Buffer } from "node:buffer";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
-import type { EncryptionKey } from "../../lib/bus/callout_keys.ts";
-import type { NatsBus } from "../../lib/bus/nats_bus.ts";
+import type { EncryptionKey } from "../../lib/bus/admin/callout_keys.ts";
+import type { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { BusOptions } from "../../lib/bus/nats_settings.ts";
 import { ACCOUNTS, namedUsers, USERS } from "./accounts.ts";
 import {

@@ -9,7 +9,7 @@ import { accepts } from "../../contracts/core/codec.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
 import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/callout_settings.ts";
-import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/callout_keys.ts";
+import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/admin/callout_keys.ts";
 import { viewerUser } from "../../lib/bus/read_only.ts";
 import { EVICTOR_USER, REGISTRY_USER, USERS } from "./accounts.ts";
 import { certificateProblem, certify, needsRenewal, newKey, validity } from "./certificates.ts";

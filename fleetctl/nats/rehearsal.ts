@@ -7,8 +7,13 @@
 import { randomBytes } from "node:crypto";
 import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { API_PREFIX, RESTORE_HOLD_STREAM } from "../../contracts/subjects.ts";
-import type { BusCore } from "../../lib/bus/bus_core.ts";
-import { BACKUP_CHUNK_BYTES, BACKUP_STALL_MS, type StreamFacts, writeArchive } from "../../lib/bus/stream_archive.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
+import {
+  BACKUP_CHUNK_BYTES,
+  BACKUP_STALL_MS,
+  type StreamFacts,
+  writeArchive,
+} from "../../lib/bus/admin/stream_archive.ts";
 
 const TRIAL_PREFIX = "FLEET_RESTORE_TRIAL_";
 

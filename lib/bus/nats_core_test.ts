@@ -2,7 +2,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { aborted } from "../async.ts";
 import { errors, isOlderVersion, logIn, type ProtocolStream } from "./nats_core.ts";
-import { AbortableQueue } from "./watch.ts";
+import { AbortableQueue } from "./buckets/watch.ts";
 
 /** Plays the server in memory. */
 class ScriptedStream implements ProtocolStream {

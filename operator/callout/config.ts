@@ -10,7 +10,7 @@ import { errorText } from "../../contracts/core/errors.ts";
 import { absolutePath } from "../../contracts/core/formats.ts";
 import { described } from "../../contracts/core/schema.ts";
 import { REGISTRY_SETTINGS_FILE, registrySettings, tokenSettings } from "../../fleet/callout_settings.ts";
-import { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
+import { EncryptionKey, SigningKey } from "../../lib/bus/admin/callout_keys.ts";
 import { natsSecretFiles, type NatsSettings, natsSettings } from "../../lib/bus/nats_settings.ts";
 import { boundsDecoder } from "../../lib/config/bounds.ts";
 import { ConfigError, readConfig, readSecretFile, requireSecrets } from "../../lib/config/read_config.ts";

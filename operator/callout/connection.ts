@@ -1,8 +1,8 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/core/defined.ts";
-import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
-import { connectBusWithin } from "../../lib/bus/connect.ts";
-import type { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { warnOfClearLogin } from "../../lib/bus/transport/clear_login.ts";
+import { connectBusWithin } from "../../lib/bus/client/connect.ts";
+import type { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import { natsAuth, type NatsSettings, type ServerCheck } from "../../lib/bus/nats_settings.ts";
 import type { Logger } from "../../lib/log.ts";
 

@@ -8,7 +8,7 @@ import { errorText } from "../../contracts/core/errors.ts";
 import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
 import { type Eviction, type RevocationRecord, REVOCATIONS } from "../../fleet/logins/records.ts";
 import type { NatsSettings } from "../../lib/bus/nats_settings.ts";
-import { type Connection, type Connections, findConnections, kick } from "../../lib/bus/server_connections.ts";
+import { type Connection, type Connections, findConnections, kick } from "../../lib/bus/admin/server_connections.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { WorkQueue } from "../runtime/work_queue.ts";

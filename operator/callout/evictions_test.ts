@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { REVOCATIONS } from "../../fleet/logins/records.ts";
-import type { Connection } from "../../lib/bus/server_connections.ts";
+import type { Connection } from "../../lib/bus/admin/server_connections.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";

@@ -10,7 +10,7 @@ import { answerPermissions, type JoinAnswer } from "../../contracts/membership/j
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { devicePermissions, type SubjectPermissions } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
-import type { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
+import type { EncryptionKey, SigningKey } from "../../lib/bus/admin/callout_keys.ts";
 import type { Admission, Verdict } from "./verify_token.ts";
 
 /** Maximum size of an authorization request, in bytes: the longest login and a certificate chain, in Base64. */

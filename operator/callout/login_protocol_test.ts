@@ -1,6 +1,6 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { decodeJwt } from "jose";
-import { EncryptionKey, newCalloutSeed, SigningKey } from "../../lib/bus/callout_keys.ts";
+import { EncryptionKey, newCalloutSeed, SigningKey } from "../../lib/bus/admin/callout_keys.ts";
 import { CALLOUT_REQUEST_MAX_BYTES, openRequest, sealAnswer } from "./login_protocol.ts";
 
 const server = new EncryptionKey(newCalloutSeed("encryption"));

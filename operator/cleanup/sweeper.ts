@@ -9,7 +9,7 @@ import { accepts } from "../../contracts/core/codec.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { deviceId } from "../../contracts/core/formats.ts";
 import { pause } from "../../lib/async.ts";
-import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin/admin_bus.ts";
 import type { BucketSpace, BucketUsage } from "../../lib/bus/port.ts";
 import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";

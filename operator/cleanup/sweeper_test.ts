@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { DEPLOYMENT_STATUS_AVERAGE_BYTES } from "../../contracts/core/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin/admin_bus.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";

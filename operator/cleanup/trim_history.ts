@@ -7,7 +7,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin/admin_bus.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { type Listed, listEntries, purgeEntries } from "./entries.ts";
 

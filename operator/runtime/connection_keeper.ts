@@ -9,7 +9,7 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
-import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
+import { warnOfClearLogin } from "../../lib/bus/transport/clear_login.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { FleetError } from "../../contracts/core/errors.ts";
-import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
+import { CLEAR_LOGIN } from "../../lib/bus/transport/clear_login.ts";
 import { createLogger } from "../../lib/log.ts";
 import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../../testing/fakes/memory_bus.ts";

@@ -5,7 +5,7 @@
  */
 import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import { AbortableQueue } from "../../lib/bus/watch.ts";
+import { AbortableQueue } from "../../lib/bus/buckets/watch.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { checkFilter, checkKey, matchesFilter } from "../../lib/bus/key.ts";
 import type { BusEntry, BusStatus, KvBucket, ReadAnnounced, WatchEvent, WriteResult } from "../../lib/bus/port.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import type { BucketSpec } from "../../contracts/buckets.ts";
-import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin/admin_bus.ts";
 import { storeError } from "../../lib/bus/bus_error.ts";
 import { matchesFilter } from "../../lib/bus/key.ts";
 import type { BucketExtent, BusEntry, EntryVersion, WriteResult } from "../../lib/bus/port.ts";

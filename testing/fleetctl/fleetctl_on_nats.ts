@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../lib/bus/admin/admin_bus.ts";
 import type { Bus, BusAdmin } from "../../lib/bus/port.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { resolveConnection } from "../../fleetctl/connection/settings.ts";

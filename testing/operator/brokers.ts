@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../lib/bus/admin/admin_bus.ts";
 import type { BusBounds } from "../../lib/bus/nats_settings.ts";
 import { MemoryBroker } from "../fakes/memory_bus.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";

@@ -57,9 +57,9 @@ import {
   SNAPSHOT_STALL_TIMEOUT_MS,
   WATCH_HEARTBEAT_MS,
 } from "../../lib/bus/nats_settings.ts";
-import { CONSUMER_IDLE_MS } from "../../lib/bus/push_reader.ts";
-import { SNAPSHOT_HEARTBEAT_MS } from "../../lib/bus/snapshot.ts";
-import { WATCH_HEARTBEATS_MISSED_MAX } from "../../lib/bus/watch.ts";
+import { CONSUMER_IDLE_MS } from "../../lib/bus/buckets/push_reader.ts";
+import { SNAPSHOT_HEARTBEAT_MS } from "../../lib/bus/buckets/snapshot.ts";
+import { WATCH_HEARTBEATS_MISSED_MAX } from "../../lib/bus/buckets/watch.ts";
 import { TIMER_MAX_MS } from "../../lib/deadline.ts";
 import { DIGEST_CHUNK_BYTES } from "../../lib/durable/file_system.ts";
 import {

@@ -102,7 +102,7 @@ const CASES: readonly Case[] = [
     good: [
       file("agent/main.ts", ["lib/bus/nats_core.ts"]),
       file("lib/bus/nats_core.ts", ["npm:@nats-io/nats-core/internal"]),
-      file("lib/bus/admin_bus.ts", ["npm:@nats-io/jetstream"]),
+      file("lib/bus/admin/admin_bus.ts", ["npm:@nats-io/jetstream"]),
     ],
   },
   {

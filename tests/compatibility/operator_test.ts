@@ -4,7 +4,7 @@ import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/tasks/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { republishes } from "../../lib/bus/republish.ts";
+import { republishes } from "../../lib/bus/buckets/republish.ts";
 import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
 import { ScriptedSystem } from "../../testing/scripted/scripted_system.ts";
 import { FleetOperator } from "../../testing/operator/fleet_operator.ts";

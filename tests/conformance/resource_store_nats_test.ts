@@ -1,5 +1,5 @@
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
-import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../lib/bus/admin/admin_bus.ts";
 import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { testResourceStore } from "./resource_store.ts";
 import { embeddedSubject } from "../../testing/conformance/store_subject.ts";

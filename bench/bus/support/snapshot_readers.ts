@@ -9,7 +9,7 @@ import { Kvm } from "@nats-io/kv";
 import { connect } from "@nats-io/transport-node";
 import type { BucketName } from "../../../contracts/buckets.ts";
 import { streamName } from "../../../contracts/subjects.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 
 /** Reads a bucket once and gives the number of its keys. */

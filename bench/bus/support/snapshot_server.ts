@@ -8,7 +8,7 @@
  */
 import { join } from "node:path";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
-import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { SNAPSHOT_SIZES } from "./snapshot_sizes.ts";

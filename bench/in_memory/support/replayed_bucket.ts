@@ -5,7 +5,7 @@
  */
 import type { BucketName } from "../../../contracts/buckets.ts";
 import { keySubject, streamName } from "../../../contracts/subjects.ts";
-import type { ByteStream } from "../../../lib/bus/websocket.ts";
+import type { ByteStream } from "../../../lib/bus/transport/websocket.ts";
 
 const utf8 = new TextEncoder();
 const text = new TextDecoder();

@@ -9,7 +9,7 @@
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadPlan } from "../../../fleet/tasks/plan.ts";
-import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";

@@ -10,7 +10,7 @@
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { ORPHAN_SETTLE_MS } from "../../../contracts/core/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { Informer, type RunnableInformer } from "../../../lib/informer.ts";
 import { silentLogger } from "../../../lib/log.ts";

@@ -11,7 +11,7 @@ import {
   type JoinFile,
   joinFile,
 } from "../../../contracts/membership/joining.ts";
-import { askCallout } from "../../../lib/bus/ask_callout.ts";
+import { askCallout } from "../../../lib/bus/client/ask_callout.ts";
 import { DeviceKey, type KeyLogin, newDeviceSeed } from "../../../lib/bus/device_key.ts";
 import type { KeyAuth } from "../../../lib/bus/nats_settings.ts";
 import { asAdmin, succeeds } from "../../fleetctl/run_command.ts";

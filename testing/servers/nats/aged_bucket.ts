@@ -5,7 +5,7 @@
  */
 import type { BucketName } from "../../../contracts/buckets.ts";
 import { API_PREFIX, keySubject, streamName } from "../../../contracts/subjects.ts";
-import type { AdminBus } from "../../../lib/bus/admin_bus.ts";
+import type { AdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { waitUntil } from "../../wait_until.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { closeQuietly } from "../../../lib/bus/dial.ts";
+import { closeQuietly } from "../../../lib/bus/transport/dial.ts";
 import { writeAll } from "../../../lib/byte_io.ts";
 
 /** The first byte of a TLS record is its type. No line of NATS starts with one of these. */

@@ -6,8 +6,8 @@
 import { type JetStreamManager, jetstreamManager } from "@nats-io/jetstream";
 import type { BucketName } from "../../../contracts/buckets.ts";
 import { streamName } from "../../../contracts/subjects.ts";
-import { AdminBus } from "../../../lib/bus/admin_bus.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { AdminBus } from "../../../lib/bus/admin/admin_bus.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
 import type { BusBounds, BusOptions } from "../../../lib/bus/nats_settings.ts";
 import type { NatsServer } from "./nats_server.ts";
 

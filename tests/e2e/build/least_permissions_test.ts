@@ -9,7 +9,7 @@ import { type ProgramName, PROGRAMS } from "../../../build/programs.ts";
 import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { errorText } from "../../../contracts/core/errors.ts";
 import { REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
-import { newCalloutSeed } from "../../../lib/bus/callout_keys.ts";
+import { newCalloutSeed } from "../../../lib/bus/admin/callout_keys.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { serveEngine } from "../../../testing/fakes/engine_socket.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { CLEAR_LOGIN } from "../../../lib/bus/clear_login.ts";
+import { CLEAR_LOGIN } from "../../../lib/bus/transport/clear_login.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 

@@ -2,7 +2,7 @@
 import { assertEquals } from "@std/assert";
 import { DEFAULT_BOUNDS } from "../../../agent/config.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import { brokerConfig, DEVICE_PASSWORD, OPERATOR } from "../../../testing/agent/agent_process.ts";

@@ -12,11 +12,11 @@ import {
   registryPermissions,
   USERS,
 } from "../../../fleetctl/nats/accounts.ts";
-import { attemptConnection } from "../../../lib/bus/attempt.ts";
-import { createAuthenticator } from "../../../lib/bus/authenticator.ts";
-import type { NatsBus } from "../../../lib/bus/nats_bus.ts";
+import { attemptConnection } from "../../../lib/bus/connection/attempt.ts";
+import { createAuthenticator } from "../../../lib/bus/connection/authenticator.ts";
+import type { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import { type BusOptions, resolveBusOptions } from "../../../lib/bus/nats_settings.ts";
-import { checkServer } from "../../../lib/bus/server_check.ts";
+import { checkServer } from "../../../lib/bus/connection/server_check.ts";
 import { replicaCheck } from "../../../operator/control_plane/checks.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";

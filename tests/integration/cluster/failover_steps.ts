@@ -4,7 +4,7 @@ import { streamName } from "../../../contracts/subjects.ts";
 import { WATCH_HEARTBEAT_MS } from "../../../lib/bus/nats_settings.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
-import { CLUSTER_WATCH_HEARTBEAT_MS } from "../../../lib/bus/watch.ts";
+import { CLUSTER_WATCH_HEARTBEAT_MS } from "../../../lib/bus/buckets/watch.ts";
 import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../../testing/servers/nats/nats_cluster.ts";
 import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { randomBytes, randomInt } from "node:crypto";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { setRestoreHold } from "../../../lib/bus/restore_hold.ts";
+import { setRestoreHold } from "../../../lib/bus/admin/restore_hold.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";

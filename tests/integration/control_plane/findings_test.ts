@@ -7,8 +7,8 @@ import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/
 import { basename } from "node:path";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { explainError } from "../../../fleetctl/errors.ts";
-import { setRestoreHold } from "../../../lib/bus/restore_hold.ts";
-import { certificateExpiryMs } from "../../../lib/bus/server_certificate.ts";
+import { setRestoreHold } from "../../../lib/bus/admin/restore_hold.ts";
+import { certificateExpiryMs } from "../../../lib/bus/admin/server_certificate.ts";
 import { loadConfig, type OperatorConfig } from "../../../operator/config.ts";
 import { diskCheck } from "../../../operator/control_plane/checks.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";

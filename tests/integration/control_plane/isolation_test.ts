@@ -11,7 +11,7 @@ import { askerId } from "../../../contracts/membership/joining.ts";
 import { devicePermissions, USER_INFO_SUBJECT } from "../../../contracts/subjects.ts";
 import { EVICTOR_USER } from "../../../fleetctl/nats/accounts.ts";
 import type { DeviceKey, KeyLogin } from "../../../lib/bus/device_key.ts";
-import { NatsBucket } from "../../../lib/bus/kv_bucket.ts";
+import { NatsBucket } from "../../../lib/bus/buckets/kv_bucket.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import type { RefusalReason } from "../../../operator/callout/verify_token.ts";
 import { bytes } from "../../../testing/bytes.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import type { FleetctlOnNats } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 

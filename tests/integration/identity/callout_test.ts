@@ -3,7 +3,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { devicePermissions, type SubjectPermissions, USER_INFO_SUBJECT } from "../../../contracts/subjects.ts";
 import { zitadelRolesClaim } from "../../../lib/identity/identity_settings.ts";
-import { EncryptionKey, newCalloutSeed, SigningKey } from "../../../lib/bus/callout_keys.ts";
+import { EncryptionKey, newCalloutSeed, SigningKey } from "../../../lib/bus/admin/callout_keys.ts";
 import { ConfigError } from "../../../lib/config/read_config.ts";
 import { loadCalloutConfig } from "../../../operator/callout/config.ts";
 import { REFUSAL_REASONS, type RefusalReason } from "../../../operator/callout/verify_token.ts";

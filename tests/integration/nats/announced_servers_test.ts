@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { connectBus } from "../../../lib/bus/connect.ts";
-import { dial } from "../../../lib/bus/dial.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
+import { dial } from "../../../lib/bus/transport/dial.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import {
   type FakePeer,

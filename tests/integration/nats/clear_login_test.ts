@@ -6,7 +6,7 @@
  */
 import { assertEquals } from "@std/assert";
 import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
-import { CLEAR_LOGIN, warnOfClearLogin } from "../../../lib/bus/clear_login.ts";
+import { CLEAR_LOGIN, warnOfClearLogin } from "../../../lib/bus/transport/clear_login.ts";
 import { greetingWith, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { nkeys } from "@nats-io/nats-core";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
 import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus } from "../../../lib/bus/port.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../../lib/config/read_config.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import { CA_BUNDLE_MAX_BYTES } from "../../../lib/http/trusted_authorities.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { NATS_RETRY_WINDOW_MS } from "../../../contracts/core/limits.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
-import { connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
+import { connectBusWithin, type FailedAttempt } from "../../../lib/bus/client/connect.ts";
 import { NATS_RECONNECT_MAX_MS, NATS_RECONNECT_MIN_MS } from "../../../lib/bus/nats_settings.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";

@@ -5,7 +5,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, desiredStateFilter } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import { connectBusWithin } from "../../../lib/bus/connect.ts";
+import { connectBusWithin } from "../../../lib/bus/client/connect.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import type { Bus, KvBucket } from "../../../lib/bus/port.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
-import { RECONNECT_SPREAD_PER_DEVICE_MS } from "../../../lib/bus/reconnect_pace.ts";
+import { connectBusWithin, type FailedAttempt } from "../../../lib/bus/client/connect.ts";
+import { RECONNECT_SPREAD_PER_DEVICE_MS } from "../../../lib/bus/connection/reconnect_pace.ts";
 import { openTestBus, testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
 import { openTestFleet } from "../../../testing/servers/nats/test_fleet.ts";
 

@@ -1,7 +1,7 @@
 /** What a connection outlasts, and what happens if the reconnect loop itself fails. */
 import { setImmediate } from "node:timers";
 import { assertEquals, assertRejects } from "@std/assert";
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus } from "../../../lib/bus/port.ts";
 import { TIMER_MAX_MS } from "../../../lib/deadline.ts";

@@ -2,8 +2,8 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { explainError } from "../../../fleetctl/errors.ts";
 import { BusConnectError, ServerFullError } from "../../../lib/bus/bus_error.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
-import { dial } from "../../../lib/bus/dial.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
+import { dial } from "../../../lib/bus/transport/dial.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import { CuttingRelay } from "../../../testing/servers/nats/cutting_relay.ts";
 import { saying, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";

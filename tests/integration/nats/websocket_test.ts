@@ -1,10 +1,10 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { randomBytes } from "node:crypto";
 import { storedRoute } from "../../../agent/lifecycle/last_route.ts";
-import { AdminBus } from "../../../lib/bus/admin_bus.ts";
+import { AdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
-import type { NatsBus } from "../../../lib/bus/nats_bus.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
+import type { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import { errorOf } from "../../../testing/assert/rejection.ts";
 import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";

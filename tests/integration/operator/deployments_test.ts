@@ -2,7 +2,7 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { SecretStore } from "../../../fleet/secrets/secret_store.ts";
-import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";

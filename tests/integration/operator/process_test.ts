@@ -3,7 +3,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { BUILD_VERSION } from "../../../contracts/core/build_info.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/resources/operator_info.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { connectAdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { fromBundle } from "../../../testing/builds/from_bundle.ts";
 import { fromSource } from "../../../testing/builds/from_source.ts";
 import { startChild } from "../../../testing/child_process.ts";

@@ -13,7 +13,7 @@ import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { BusEntry } from "../../../lib/bus/port.ts";
-import { isFollowed } from "../../../lib/bus/republish.ts";
+import { isFollowed } from "../../../lib/bus/buckets/republish.ts";
 import { STATUS_WRITE_INTERVAL_MS } from "../../../operator/config.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";

@@ -1,0 +1,37 @@
+/**
+ * The hold that a restore puts on operators. It is an empty stream, so that it outlives the buckets being replaced and
+ * reaches every operator, wherever it runs.
+ *
+ * @module
+ */
+import { API_PREFIX, RESTORE_HOLD_STREAM } from "../../../contracts/subjects.ts";
+import type { BusCore } from "../messaging/bus_core.ts";
+import type { RestoreHold } from "../port.ts";
+import { streamFacts } from "./stream_archive.ts";
+
+export async function readRestoreHold(core: BusCore): Promise<RestoreHold> {
+  const stream = await streamFacts(core, RESTORE_HOLD_STREAM);
+  if (stream === null) return "none";
+  return stream.config.description === "restored" ? "restored" : "restoring";
+}
+
+/** When the restore began, by the server's clock. Undefined if there is no hold. */
+export async function restoreHoldSince(core: BusCore): Promise<string | undefined> {
+  if (await readRestoreHold(core) === "none") return undefined;
+  const { created } = await core.apiCall(`${API_PREFIX}.STREAM.INFO.${RESTORE_HOLD_STREAM}`, null, "look up the hold");
+  return new Date(String(created)).toISOString();
+}
+
+export async function setRestoreHold(
+  core: BusCore,
+  hold: Exclude<RestoreHold, "none">,
+  replicas: number,
+): Promise<void> {
+  const verb = await readRestoreHold(core) === "none" ? "CREATE" : "UPDATE";
+  const config = { name: RESTORE_HOLD_STREAM, description: hold, storage: "file", num_replicas: replicas };
+  await core.apiCall(`${API_PREFIX}.STREAM.${verb}.${RESTORE_HOLD_STREAM}`, config, "put the operators on hold");
+}
+
+export async function endRestoreHold(core: BusCore): Promise<void> {
+  await core.apiCall(`${API_PREFIX}.STREAM.DELETE.${RESTORE_HOLD_STREAM}`, null, "resume the operators");
+}

@@ -1,0 +1,90 @@
+/**
+ * Asks real servers about their replicas and certificates.
+ *
+ * @module
+ */
+import type { BucketName } from "../../../contracts/buckets.ts";
+import { API_PREFIX, streamName } from "../../../contracts/subjects.ts";
+import type { BusCore } from "../messaging/bus_core.ts";
+import type { Replica, ServerFacts } from "../port.ts";
+import { certificateExpiryMs } from "./server_certificate.ts";
+
+/** A leader hears from its replicas every second, and gives its own quorum up after this long, in ns. */
+const SILENT_AFTER_NS = 10e9;
+/**
+ * A cluster marks a crashed server offline within four minutes. If a replica is silent for longer than this, in ns, and
+ * is not marked, its server is running and still answers devices.
+ */
+const MARKED_WITHIN_NS = 300e9;
+
+/** In the server's own format. It omits what is false or 0. */
+interface StreamInfo {
+  /** The time of the answer. */
+  readonly ts?: string;
+  readonly cluster?: {
+    readonly leader?: string;
+    /** Older servers leave it out. */
+    readonly leader_since?: string;
+    readonly replicas?: readonly {
+      name: string;
+      current?: boolean;
+      offline?: boolean;
+      active?: number;
+      lag?: number;
+    }[];
+  };
+}
+
+export function replicasIn({ cluster = {}, ts }: StreamInfo): Replica[] {
+  const { leader, leader_since: since, replicas = [] } = cluster;
+  // Only a leader knows how far the others are.
+  if (!leader) return [];
+  const ledForNs = ts && since ? (Date.parse(ts) - Date.parse(since)) * 1e6 : 0;
+  return replicas.map(({ active = 0, current = false, lag = 0, name, offline = false }) => {
+    // When a leader is cut off, its successor never hears from it, and reports no time at all.
+    const silentNs = active === 0 && !current ? ledForNs : active;
+    return {
+      name,
+      lag,
+      isCurrent: current,
+      isOffline: offline || (silentNs > SILENT_AFTER_NS && silentNs < MARKED_WITHIN_NS),
+    };
+  });
+}
+
+export class NatsServerFacts implements ServerFacts {
+  readonly #core: BusCore;
+  readonly #unavailable: ReadonlySet<BucketName>;
+
+  /** @param unavailable Buckets not to ask about: the server logs every refusal */
+  constructor(core: BusCore, unavailable: ReadonlySet<BucketName>) {
+    this.#core = core;
+    this.#unavailable = unavailable;
+  }
+
+  get expectsCallout(): boolean {
+    return this.#core.gotNonce;
+  }
+
+  async replicas(bucket: BucketName): Promise<Replica[]> {
+    if (!this.#core.clustered || this.#unavailable.has(bucket)) return [];
+    const subject = `${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`;
+    return replicasIn(
+      await this.#core.apiCall(subject, null, `look up the replicas of bucket ${bucket}`) as StreamInfo,
+    );
+  }
+
+  async certificates(signal: AbortSignal): Promise<Map<string, number>> {
+    const { isWebSocket, options: { bounds, servers }, serverInfo: info } = this.#core;
+    const found = new Map<string, number>();
+    if (!isWebSocket && !info?.tls_required && !info?.tls_available) return found;
+    // Devices also fail over to the servers that a cluster announces.
+    const announced = (isWebSocket ? [] : info?.connect_urls ?? []).map((address) => `tls://${address}`);
+    await Promise.all([...new Set([...servers, ...announced])].map(async (server) => {
+      const until = AbortSignal.any([signal, AbortSignal.timeout(bounds.requestTimeoutMs)]);
+      const atMs = await certificateExpiryMs(server, until).catch(() => undefined);
+      if (atMs !== undefined) found.set(server, atMs);
+    }));
+    return found;
+  }
+}

@@ -1,0 +1,85 @@
+/**
+ * Copies a stream out of a server and back, as the server's own archive. Unlike a copy of the values, it keeps
+ * revisions, receive times and delete markers. The NATS packages do not offer this API.
+ *
+ * @module
+ */
+import type { Msg } from "@nats-io/nats-core";
+import { API_PREFIX } from "../../../contracts/subjects.ts";
+import { withDeadline } from "../../deadline.ts";
+import { type BusCore, jsonAnswer } from "../messaging/bus_core.ts";
+import { API_ERROR, apiError, busError } from "../bus_error.ts";
+import { createInbox } from "../nats_core.ts";
+
+/** Size of one message of a backup or restore, in bytes; well below the default `max_payload`. */
+export const BACKUP_CHUNK_BYTES = 131_072;
+/** Longest silence in a backup or restore, in ms. The server unpacks a whole bucket before its last answer. */
+export const BACKUP_STALL_MS = 300_000;
+
+/** In the server's own format. */
+export interface StreamFacts {
+  readonly config: Readonly<Record<string, unknown>>;
+  readonly state: Readonly<Record<string, unknown>>;
+}
+
+/** Null if there is no such stream. */
+export async function streamFacts(core: BusCore, stream: string): Promise<StreamFacts | null> {
+  const what = `look up ${stream}`;
+  const { error, config, state } = jsonAnswer(
+    await core.request({ subject: `${API_PREFIX}.STREAM.INFO.${stream}`, what }),
+    what,
+  );
+  if (error?.err_code === API_ERROR.streamNotFound) return null;
+  if (error) throw apiError(error, what);
+  return { config, state } as StreamFacts;
+}
+
+/** The server sends no faster than `write` accepts. */
+export async function readArchive(
+  core: BusCore,
+  stream: string,
+  write: (chunk: Uint8Array) => Promise<void>,
+): Promise<StreamFacts> {
+  const what = `back up ${stream}`;
+  const inbox = createInbox(core.options.inboxPrefix);
+  core.requireConnected(what);
+  const subscription = core.connection.subscribe(inbox);
+  const messages = subscription[Symbol.asyncIterator]();
+  // Chunks are not sent twice, so a reconnect would leave a gap.
+  const unlisten = core.onStatus(({ kind }) => kind === "disconnected" && subscription.unsubscribe());
+  try {
+    const request = { deliver_subject: inbox, no_consumers: true, chunk_size: BACKUP_CHUNK_BYTES };
+    const { config, state } = await core.apiCall(`${API_PREFIX}.STREAM.SNAPSHOT.${stream}`, request, what);
+    while (true) {
+      const next = await withDeadline(BACKUP_STALL_MS, what, () => messages.next(), { code: "E_BUS_TIMEOUT" });
+      if (next.done) throw busError("E_BUS_UNREACHABLE", `Cannot ${what}: the connection was lost`);
+      const message: Msg = next.value;
+      if ((message.headers?.code ?? 0) >= 300) {
+        throw busError("E_BUS_SNAPSHOT_INCOMPLETE", `Cannot ${what}: ${message.headers?.status}`);
+      }
+      if (message.data.length === 0) return { config, state } as StreamFacts;
+      await write(message.data);
+      message.respond();
+    }
+  } finally {
+    unlisten();
+    subscription.unsubscribe();
+  }
+}
+
+/** The stream must not exist. No chunk may be empty or exceed {@link BACKUP_CHUNK_BYTES}. */
+export async function writeArchive(
+  core: BusCore,
+  stream: string,
+  facts: StreamFacts,
+  chunks: AsyncIterable<Uint8Array>,
+  what = `restore ${stream}`,
+): Promise<void> {
+  const answer = await core.apiCall(`${API_PREFIX}.STREAM.RESTORE.${stream}`, facts, what, BACKUP_STALL_MS);
+  const subject = String(answer.deliver_subject);
+  for await (const data of chunks) {
+    const refusal = (await core.request({ subject, what, data, timeoutMs: BACKUP_STALL_MS })).string();
+    if (refusal !== "") throw busError("E_BUS_REJECTED", `Cannot ${what}: ${refusal}`);
+  }
+  await core.apiCall(subject, null, what, BACKUP_STALL_MS);
+}

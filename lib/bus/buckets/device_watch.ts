@@ -1,0 +1,187 @@
+/**
+ * A device's watch of its own keys, which at rest costs the server one plain subscription. It starts as an ordinary
+ * watch. If the bucket republishes, it drops the consumer after the listing and follows the bucket's notices instead.
+ *
+ * @module
+ */
+import type { Msg } from "@nats-io/nats-core";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { keySubject, noticeSubject } from "../../../contracts/subjects.ts";
+import { Backoff, onAbort, pause } from "../../async.ts";
+import { backoffMs, systemClock } from "../../deadline.ts";
+import type { BusCore } from "../messaging/bus_core.ts";
+import { checkKey, matchesFilter } from "../key.ts";
+import { LastingSubscription } from "../messaging/lasting_subscription.ts";
+import { NoticeFollower, type ReadKeys } from "./notice_follower.ts";
+import type { BusEntry, WatchEvent } from "../port.ts";
+import type { KeyRange } from "./push_reader.ts";
+import { republishes } from "./republish.ts";
+import { untilConnected, watchKeys } from "./watch.ts";
+
+/**
+ * Longest times between a device's rereads of a bucket, in watch heartbeat intervals: the cost of a lost notice. They
+ * start at 5 minutes after a change, and double up to an hour, or 6 hours on a metered link.
+ */
+const REREAD_HEARTBEATS = { first: 10, atRest: 120, metered: 720 };
+
+interface DeviceWatchSource extends KeyRange {
+  readonly read: ReadKeys;
+}
+
+/** Implements `KvBucket.watch` for a filter that `hasNotices` accepts. */
+export class DeviceWatch {
+  readonly #core: BusCore;
+  readonly #source: DeviceWatchSource;
+  readonly #follower: NoticeFollower;
+  /** Aborted to list again. */
+  #round = new AbortController();
+  #isDenied = false;
+  /** Whether the bucket was found to republish after the last listing by a consumer. */
+  #republishes = false;
+
+  constructor(core: BusCore, source: DeviceWatchSource) {
+    this.#core = core;
+    this.#source = source;
+    this.#follower = new NoticeFollower({
+      ...source,
+      hasGeneration: source.bucket === BUCKETS.desiredState,
+      rereadMs: (quietRereads) => this.#rereadMs(quietRereads),
+      clock: systemClock,
+    });
+  }
+
+  async *events(signal: AbortSignal, onLoss?: () => void): AsyncGenerator<WatchEvent, void, undefined> {
+    const core = this.#core;
+    const ended = AbortSignal.any([signal, core.closing]);
+    if (ended.aborted) return;
+    // Subscribed before the listing, so that no write is missed between the listing and the subscription.
+    using _notices = new LastingSubscription(core, {
+      subject: noticeSubject(this.#source.bucket, this.#source.filter),
+      onMessage: (message) => this.#onNotice(message),
+      onDenied: () => this.#onDenied(),
+    });
+    const unlisten = core.onStatus(({ kind }) => {
+      if (kind === "disconnected") this.#round.abort();
+    });
+    using _ = onAbort(ended, () => this.#round.abort());
+    try {
+      let hasYielded = false;
+      while (!ended.aborted) {
+        this.#round = new AbortController();
+        let isRestart = hasYielded;
+        for await (const event of this.#listAndFollow(this.#round)) {
+          if (isRestart) yield { kind: "restarted" };
+          if (ended.aborted) return;
+          isRestart = false;
+          hasYielded = true;
+          yield event;
+        }
+        if (ended.aborted) return;
+        onLoss?.();
+        // Replicas that disagree must not cause listings in a tight loop.
+        await pause(systemClock, backoffMs(0, core.options.backoff), ended);
+      }
+    } finally {
+      unlisten();
+    }
+  }
+
+  async *#listAndFollow(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
+    await untilConnected(this.#core, round.signal);
+    const entries = await this.#repeatListing(round.signal);
+    if (round.signal.aborted) return;
+    if (entries === null) {
+      yield* this.#consume(round);
+    } else {
+      for (const entry of entries) yield { kind: "entry", entry };
+      yield { kind: "current" };
+    }
+    // A server without JetStream of its own passes requests on, perhaps to a cluster.
+    const mayLag = this.#core.clustered || this.#core.serverInfo?.jetstream !== true;
+    for await (const entry of this.#follower.changes(round.signal, mayLag)) yield { kind: "entry", entry };
+  }
+
+  /** @returns null if a consumer is needed */
+  async #repeatListing(signal: AbortSignal): Promise<BusEntry[] | null> {
+    const { backoff, bounds } = this.#core.options;
+    const retries = new Backoff(systemClock, { ...backoff, minMs: bounds.requestTimeoutMs });
+    while (this.#republishes && !this.#isDenied && !signal.aborted) {
+      try {
+        return await this.#follower.repeatListing();
+      } catch (error) {
+        // The consumer retries, and reports a failure that lasts.
+        if (!isFleetError(error) || error.code !== "E_BUS_TIMEOUT") break;
+        // The read is retried, because an overloaded server would never recover if a whole fleet asked it for consumers
+        // instead.
+        this.#core.emit({ kind: "error", message: error.message });
+        await retries.pause(signal);
+      }
+    }
+    return null;
+  }
+
+  /** An ordinary watch, until the round ends or notices can take over. */
+  async *#consume(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
+    const consuming = new AbortController();
+    using _ = onAbort(round.signal, () => consuming.abort());
+    const events = watchKeys(this.#core, this.#source, consuming.signal, () => round.abort());
+    // Frees the consumer even if the caller is not waiting for an event.
+    using _release = onAbort(consuming.signal, () => void events.return());
+    this.#republishes = false;
+    this.#follower.beginListing();
+    try {
+      for await (const event of events) {
+        if (event.kind === "entry") this.#follower.listed(event.entry);
+        if (event.kind === "current" && !this.#isDenied) void this.#abortOnceRepublished(consuming);
+        yield event;
+      }
+    } finally {
+      consuming.abort();
+    }
+  }
+
+  /** Keeps asking, because an operator may update the bucket at any time. */
+  async #abortOnceRepublished(consuming: AbortController): Promise<void> {
+    const backoff = new Backoff(systemClock, this.#core.options.backoff);
+    while (!consuming.signal.aborted) {
+      try {
+        const answer = await republishes(this.#core, this.#source.bucket, this.#source.filter);
+        if (consuming.signal.aborted) return;
+        this.#republishes = answer;
+        if (answer) return consuming.abort();
+        await pause(systemClock, this.#rereadMs(0), consuming.signal);
+      } catch {
+        // The consumer delivers meanwhile, and reports its own failures.
+        await backoff.pause(consuming.signal);
+      }
+    }
+  }
+
+  /** Jittered, so that devices that connected together do not read together. */
+  #rereadMs(quietRereads: number): number {
+    const { backoff, bounds, isMetered } = this.#core.options;
+    const { atRest, first, metered } = REREAD_HEARTBEATS;
+    const heartbeats = Math.min(first * 2 ** quietRereads, isMetered ? metered : atRest);
+    return bounds.watchHeartbeatMs * heartbeats * (1 - backoff.random() / 2);
+  }
+
+  #onNotice(message: Msg): void {
+    const { bucket, filter } = this.#source;
+    try {
+      const key = message.headers?.last("Nats-Subject").slice(keySubject(bucket, "").length) ?? "";
+      const revision = Number(message.headers?.last("Nats-Sequence"));
+      const receivedAtMs = Date.parse(message.headers?.last("Nats-Time-Stamp") ?? "");
+      checkKey(key);
+      if (!matchesFilter(filter, key) || !Number.isSafeInteger(revision)) return;
+      this.#follower.notice(key, { revision, receivedAtMs });
+    } catch {
+      // The bucket sends neither malformed headers nor invalid keys.
+    }
+  }
+
+  #onDenied(): void {
+    this.#isDenied = true;
+    this.#round.abort();
+  }
+}

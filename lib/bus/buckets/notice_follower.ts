@@ -1,0 +1,180 @@
+/**
+ * Follows a device's keys between two listings, without a consumer.
+ *
+ * A notice names a key and a revision. Another device could have sent it, so it only decides what to read and when:
+ * every entry comes from a direct get. Notices can also be lost, which a periodic reread makes up for.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { pause, WakeUp } from "../../async.ts";
+import type { Clock } from "../../deadline.ts";
+import type { BusEntry } from "../port.ts";
+import { isSameWrite, type Position, START } from "../position.ts";
+
+/** Time until the reread after a failed read or a listing, which a lagging replica may have served, in ms. */
+export const WATCH_RECHECK_MS = 10_000;
+/** Pause per read after a notice, in ms: a flood of forged notices causes at most 20 reads a second. */
+export const NOTICE_READ_GAP_MS = 50;
+/** Reads that look for an announced revision, which may be made up. Their pauses double, and add up to 51 s. */
+export const NOTICE_READS_MAX = 10;
+/** Keys that a device's watch remembers, and reads one by one; for more, a consumer needs fewer round trips. */
+export const NOTICE_KEYS_MAX = 16;
+
+/**
+ * Reads the newest value or deletion under a key or the filter, possibly from a replica that lags.
+ *
+ * @param announced The write of a single key that a notice has named. A reader that has it need not ask the server.
+ */
+export type ReadKeys = (keys: string, announced?: Position) => Promise<BusEntry | null>;
+
+interface NoticeFollowerOptions {
+  readonly filter: string;
+  readonly read: ReadKeys;
+  /** Whether every change ends with the write of a key that stays, so that no key can vanish unnoticed. */
+  readonly hasGeneration: boolean;
+  /** Returns the time until the next reread, given how many have passed since the last change. */
+  readonly rereadMs: (quietRereads: number) => number;
+  readonly clock: Clock;
+}
+
+/** An announced write that no read has shown yet. */
+interface Awaited {
+  readonly announced: Position;
+  reads: number;
+  dueMs: number;
+}
+
+export class NoticeFollower {
+  readonly #options: NoticeFollowerOptions;
+  readonly #wakeUp: WakeUp;
+  /** By key, or under the filter once there are too many keys. */
+  readonly #awaited = new Map<string, Awaited>();
+  /** By key: what has been yielded since the listing. */
+  readonly #yielded = new Map<string, Position>();
+  /** The end of the listing. */
+  #listed = START;
+  /** The listing in revision order, or null if it has too many keys. */
+  #listing: Map<string, BusEntry> | null = null;
+  #quietRereads = 0;
+
+  constructor(options: NoticeFollowerOptions) {
+    this.#options = options;
+    this.#wakeUp = new WakeUp(options.clock);
+  }
+
+  /** A listing begins. Notices are kept, since it may come from a replica that lags. */
+  beginListing(): void {
+    this.#listed = START;
+    this.#listing = new Map();
+    this.#yielded.clear();
+    this.#quietRereads = 0;
+  }
+
+  listed(entry: BusEntry): void {
+    const { key, revision, receivedAtMs } = entry;
+    this.#listing?.delete(key);
+    if (this.#listing?.size === NOTICE_KEYS_MAX) this.#listing = null;
+    this.#listing?.set(key, entry);
+    // The clocks of a cluster's servers differ, so the last write need not have the latest time.
+    this.#listed = { revision, receivedAtMs: Math.max(receivedAtMs, this.#listed.receivedAtMs) };
+  }
+
+  /**
+   * Repeats the listing from memory, which costs the server far less than a consumer. If the newest write under the
+   * filter is still the listing's last, no key can have been added or changed.
+   *
+   * @returns null unless everything is provably unchanged
+   * @throws {FleetError} `E_BUS_*`
+   */
+  async repeatListing(): Promise<BusEntry[] | null> {
+    const { filter, hasGeneration, read } = this.#options;
+    if (this.#listing === null || this.#yielded.size > 0) return null;
+    const entries = [...this.#listing.values()];
+    // An earlier value may have expired, or been deleted and its marker purged.
+    for (const entry of hasGeneration ? [] : entries.slice(0, -1)) {
+      if (!entry.deleted && !isSameWrite(await read(entry.key) ?? START, entry)) return null;
+    }
+    return isSameWrite(await read(filter) ?? START, entries.at(-1) ?? START) ? entries : null;
+  }
+
+  notice(key: string, write: Position): void {
+    const keys = this.#awaited.has(key) || this.#awaited.size < NOTICE_KEYS_MAX ? key : this.#options.filter;
+    // A forged low revision must not end the wait for a real one.
+    const earlier = this.#awaited.get(keys)?.announced ?? START;
+    const announced = earlier.revision > write.revision ? earlier : write;
+    this.#awaited.set(keys, { announced, reads: 0, dueMs: -Infinity });
+    this.#wakeUp.wake();
+  }
+
+  /**
+   * Yields the changes since the listing. Returns when a new listing is needed, or the signal aborts.
+   *
+   * @param mayLag Whether the listing may have come from a replica that lags
+   */
+  async *changes(signal: AbortSignal, mayLag: boolean): AsyncGenerator<BusEntry, void, undefined> {
+    const { clock, filter, read, rereadMs } = this.#options;
+    const soonMs = () => clock.monotonicMs() + Math.min(WATCH_RECHECK_MS, rereadMs(0));
+    let rereadAtMs = mayLag ? soonMs() : clock.monotonicMs() + rereadMs(this.#quietRereads);
+    while (!signal.aborted) {
+      const nowMs = clock.monotonicMs();
+      const due = new Set([...this.#awaited].filter(([, { dueMs }]) => dueMs <= nowMs).map(([keys]) => keys));
+      const isReread = rereadAtMs <= nowMs;
+      if (isReread) {
+        due.add(filter);
+        rereadAtMs = nowMs + rereadMs(this.#quietRereads++);
+      }
+      for (const keys of due) {
+        const awaited = this.#awaited.get(keys);
+        let entry: BusEntry | null = null;
+        try {
+          entry = await read(keys, keys === filter ? undefined : awaited?.announced);
+        } catch (error) {
+          if (!isFleetError(error)) throw error;
+          if (signal.aborted || error.code === "E_BUS_NO_BUCKET") return;
+          // A listing would only add to the load of a server that is too busy to answer.
+          rereadAtMs = Math.min(rereadAtMs, soonMs());
+          continue;
+        } finally {
+          if (awaited !== undefined) this.#countRead(keys, awaited, entry?.revision ?? 0);
+        }
+        if (signal.aborted || this.#needsListing(keys, entry, isReread && keys === filter)) return;
+        if (entry === null || entry.revision <= this.#known(keys).revision) continue;
+        // No notice announced this write, so the bucket may have stopped sending notices.
+        if (awaited === undefined) return;
+        // A filter without a wildcard has one key, whose newest write is the whole listing.
+        if (keys === filter) this.listed(entry);
+        else this.#yielded.set(keys, { revision: entry.revision, receivedAtMs: entry.receivedAtMs });
+        this.#quietRereads = 0;
+        rereadAtMs = Math.min(rereadAtMs, nowMs + rereadMs(0));
+        yield entry;
+      }
+      if (due.size > 0) await pause(clock, due.size * NOTICE_READ_GAP_MS, signal);
+      const nextMs = Math.min(rereadAtMs, ...[...this.#awaited.values()].map(({ dueMs }) => dueMs));
+      await this.#wakeUp.pause(Math.max(0, nextMs - clock.monotonicMs()), signal);
+    }
+  }
+
+  #known(keys: string): Position {
+    return this.#yielded.get(keys) ?? this.#listed;
+  }
+
+  #countRead(keys: string, awaited: Awaited, revision: number): void {
+    // A notice that arrived during the read needs a read of its own.
+    if (this.#awaited.get(keys) !== awaited) return;
+    if (revision >= awaited.announced.revision || ++awaited.reads >= NOTICE_READS_MAX) this.#awaited.delete(keys);
+    else awaited.dueMs = this.#options.clock.monotonicMs() + NOTICE_READ_GAP_MS * 2 ** awaited.reads;
+  }
+
+  #needsListing(keys: string, entry: BusEntry | null, isReread: boolean): boolean {
+    const known = this.#known(keys);
+    const { revision, receivedAtMs } = entry ?? START;
+    const isWildcard = /[*>]/.test(keys);
+    // The newest write under a wildcard says nothing about the writes before it, whose notices may have been lost.
+    if (isWildcard && this.#yielded.size > 0) return true;
+    if (revision > known.revision) return isWildcard;
+    const isRecreated = receivedAtMs > known.receivedAtMs;
+    // After a notice, an old answer means lag. Otherwise the value has expired, or the bucket was emptied or restored.
+    return isRecreated || (isReread && revision < known.revision);
+  }
+}

@@ -1,0 +1,79 @@
+/**
+ * How a bucket announces its writes to devices, and how a device learns that it does
+ * (docs/design/connections.md#a-device-at-rest-holds-no-consumer).
+ *
+ * @module
+ */
+import {
+  type BucketName,
+  BUCKETS,
+  desiredStateFilter,
+  deviceKey,
+  systemUpgradeFilter,
+} from "../../../contracts/buckets.ts";
+import { keySubject, noticeSubject, streamName } from "../../../contracts/subjects.ts";
+import { type BusCore, jsonAnswer } from "../messaging/bus_core.ts";
+import { apiError } from "../bus_error.ts";
+
+/** The buckets that agents follow, each with the filter for one device's keys. */
+const FOLLOWED: Partial<Record<BucketName, (deviceId: string) => string>> = {
+  [BUCKETS.desiredState]: desiredStateFilter,
+  [BUCKETS.upgradeIntent]: deviceKey,
+  [BUCKETS.systemUpgradeIntent]: systemUpgradeFilter,
+};
+
+/** Whether devices act on what the bucket holds. */
+export function isFollowed(bucket: BucketName): boolean {
+  return bucket in FOLLOWED;
+}
+
+/**
+ * Marks a stream that republishes: a limit on its consumers' idle time that nobody else would choose, and its spelling
+ * in the server's errors. Agents in the field look for this value, so it must never change.
+ */
+const MARK = { nanos: 86_401e9, text: "24h0m1s" };
+
+interface RepublishSettings {
+  readonly republish?: { src: string; dest: string; headers_only: boolean };
+  readonly consumer_limits?: { inactive_threshold: number };
+}
+
+/** The stream settings that make a bucket send notices; none if agents do not follow it. */
+export function republishSettings(bucket: BucketName): RepublishSettings {
+  const keys = FOLLOWED[bucket]?.("*");
+  if (keys === undefined) return {};
+  let wildcards = 0;
+  const dest = noticeSubject(bucket, keys).replaceAll("*", () => `{{wildcard(${++wildcards})}}`);
+  return {
+    republish: { src: keySubject(bucket, keys), dest, headers_only: true },
+    consumer_limits: { inactive_threshold: MARK.nanos },
+  };
+}
+
+/**
+ * Whether a bucket republishes. A device may not read a stream's configuration, so it requests a consumer that exceeds
+ * the mark, and looks for the mark in the refusal. The request also lacks its start sequence, so it never succeeds.
+ *
+ * @throws {FleetError} `E_BUS_*` if the server did not judge the request
+ */
+export async function republishes(core: BusCore, bucket: BucketName, filter: string): Promise<boolean> {
+  const what = `ask whether ${bucket} republishes`;
+  const stream = streamName(bucket);
+  const config = {
+    name: `${core.options.consumerNamePrefix}${crypto.randomUUID()}`,
+    filter_subject: keySubject(bucket, filter),
+    deliver_policy: "by_start_sequence",
+    ack_policy: "none",
+    inactive_threshold: 2 * MARK.nanos,
+  };
+  const subject = `${await core.apiPrefix()}.CONSUMER.CREATE.${stream}.${config.name}.${config.filter_subject}`;
+  const data = JSON.stringify({ stream_name: stream, config, action: "create" });
+  const { error } = jsonAnswer(await core.request({ subject, what, data }), what);
+  if (error !== undefined && error.code !== 400) throw apiError(error, what);
+  return error?.description?.includes(MARK.text) ?? false;
+}
+
+/** Whether a device's notices from a bucket cover exactly this filter. */
+export function hasNotices(bucket: BucketName, filter: string, deviceId: string | undefined): boolean {
+  return deviceId !== undefined && FOLLOWED[bucket]?.(deviceId) === filter;
+}

@@ -1,0 +1,124 @@
+/**
+ * The bus over a real NATS connection.
+ *
+ * @module
+ */
+import { type BucketName, BUCKETS, deviceKey, generationKey, SERVER_MOVE_KEY } from "../../../contracts/buckets.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { keySubject, USER_INFO_SUBJECT } from "../../../contracts/subjects.ts";
+import type { BusCore } from "../messaging/bus_core.ts";
+import { busError } from "../bus_error.ts";
+import { NatsBucket } from "../buckets/kv_bucket.ts";
+import type { Endpoints } from "../nats_settings.ts";
+import type { Bus, BusStatus, KvBucket, Service } from "../port.ts";
+import { ReadOnlyError } from "../read_only.ts";
+import { serveRequests } from "../messaging/serve_requests.ts";
+
+/** Buckets in which a device may read the keys below its id, but not the id itself. */
+const MANY_KEYS: ReadonlySet<BucketName> = new Set([
+  BUCKETS.desiredState,
+  BUCKETS.deploymentStatus,
+  BUCKETS.systemUpgradeIntent,
+  BUCKETS.systemUpgradeStatus,
+  BUCKETS.deviceSecrets,
+]);
+
+/** Reading any key shows whether the bucket exists. This one is never written. */
+const ABSENT_KEY = "_bind";
+
+export class NatsBus implements Bus {
+  readonly core: BusCore;
+
+  constructor(core: BusCore) {
+    this.core = core;
+  }
+
+  async bucket(name: BucketName): Promise<KvBucket> {
+    const bucket = new NatsBucket(this.core, name);
+    try {
+      await bucket.get(this.#bindKey(name));
+    } catch (error) {
+      if (!isFleetError(error, "E_BUS_AUTH")) throw error;
+      const cause = error instanceof ReadOnlyError ? new ReadOnlyError(`use bucket ${name}`, error.user) : error;
+      throw busError("E_BUS_NO_BUCKET", `Cannot bind bucket ${name}: the server denied permission`, cause);
+    }
+    return bucket;
+  }
+
+  /** A key that the program may read. */
+  #bindKey(name: BucketName): string {
+    const { deviceId } = this.core.options;
+    if (deviceId === undefined) return ABSENT_KEY;
+    if (name === BUCKETS.settings) return SERVER_MOVE_KEY;
+    return MANY_KEYS.has(name) ? generationKey(deviceId) : deviceKey(deviceId);
+  }
+
+  onStatus(listener: (status: BusStatus) => void): () => void {
+    return this.core.onStatus(listener);
+  }
+
+  get connected(): boolean {
+    return this.core.connected;
+  }
+
+  get isBacklogged(): boolean {
+    return this.core.isBacklogged;
+  }
+
+  get loginInClear(): boolean {
+    return this.core.loginInClear;
+  }
+
+  setEndpoints(endpoints: Endpoints): void {
+    this.core.setEndpoints(endpoints);
+  }
+
+  setMetered(isMetered: boolean): void {
+    this.core.options = { ...this.core.options, isMetered };
+  }
+
+  sendHeartbeat(key: string, value: Uint8Array): void {
+    const { clustered, connected, connection, pace } = this.core;
+    if (!connected) return;
+    // A server that is cut off from its cluster would drop the heartbeat and still answer the ping. Only a write that asks
+    // for an answer shows that, and the connection acts on the failure by itself.
+    if (clustered) return void new NatsBucket(this.core, BUCKETS.deviceHeartbeat).put(key, value).catch(() => {});
+    connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
+    pace.onUnacknowledged();
+    // Nothing answers this heartbeat, so a ping goes in the same packet. That costs far less than a separate ping from
+    // the keepalive.
+    this.core.ping();
+  }
+
+  async flush(timeoutMs: number): Promise<void> {
+    await this.core.flush(timeoutMs);
+  }
+
+  async clockSkewMs(): Promise<number | null> {
+    return await measureClockSkewMs(this.core);
+  }
+
+  serve(service: Service, signal: AbortSignal): Promise<void> {
+    return serveRequests(this.core, service, signal);
+  }
+
+  async close(): Promise<void> {
+    await this.core.close();
+  }
+}
+
+/** Assumes that the server read its clock halfway through the round trip, so the error is at most half of it. */
+export async function measureClockSkewMs(core: BusCore): Promise<number | null> {
+  try {
+    const sentAtMs = Date.now();
+    const startMs = performance.now();
+    const answer = await core.apiCall(USER_INFO_SUBJECT, null, "ask for the server's time");
+    // Monotonic, because the wall clock may jump meanwhile.
+    const roundTripMs = performance.now() - startMs;
+    const server = answer.server as { time?: unknown } | undefined;
+    const serverMs = Date.parse(String(server?.time));
+    return Number.isNaN(serverMs) ? null : Math.round(sentAtMs + roundTripMs / 2 - serverMs);
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,112 @@
+/**
+ * Finds a dead connection. Any byte from the server counts as a sign of life, so a link stays up while a large message is
+ * arriving, and a device sends no ping while its heartbeats are answered. The answer is their acknowledgement, or else
+ * the reply to the ping that `NatsBus.sendHeartbeat` puts in the same packet.
+ *
+ * @module
+ */
+import { pause, WakeUp } from "../../async.ts";
+import type { Clock } from "../../deadline.ts";
+import type { BusBounds } from "../nats_settings.ts";
+
+/** Silence before a ping, in ping intervals: 35 s, just above the time between two heartbeats. */
+const QUIET_INTERVALS = 1.75;
+/** The same on a metered link: 150 s, just above the time between the server's own pings. */
+const METERED_QUIET_INTERVALS = 7.5;
+/** On a metered link, the wait for an answer before a ping, in ping intervals: 5 s, as long as on any other link. */
+const ASKED_INTERVALS = 0.25;
+/** Connections in a row that must be closed after the same silence, give or take a second, to show an idle timeout. */
+const IDLE_TIMEOUT_PROOF = { closings: 3, toleranceMs: 1_000 };
+/** The part of such a timeout after which a device pings. */
+const IDLE_TIMEOUT_SHARE = 0.8;
+
+interface KeptLink {
+  isConnected(): boolean;
+  isMetered(): boolean;
+  /** When the server last sent anything, by the monotonic clock. */
+  heardAtMs(): number;
+  ping(): void;
+  /** Ends the connection, which then reconnects. */
+  drop(): void;
+}
+
+type PingBounds = Pick<BusBounds, "maxPingsOut" | "pingIntervalMs">;
+
+export class Keepalive {
+  readonly #link: KeptLink;
+  readonly #bounds: PingBounds;
+  readonly #clock: Clock;
+  readonly #wakeUp: WakeUp;
+  /** How long each of the last connections had been silent when it ended. */
+  #silencesMs: number[] = [];
+  #idleTimeoutMs = Infinity;
+  /** When the first request after the server's last sign of life was sent, on a metered link. */
+  #askedAtMs = -Infinity;
+
+  constructor(link: KeptLink, bounds: PingBounds, clock: Clock) {
+    this.#link = link;
+    this.#bounds = bounds;
+    this.#clock = clock;
+    this.#wakeUp = new WakeUp(clock);
+  }
+
+  /** The silence after which a link is dropped at the latest, whether it is metered or not. */
+  get longestSilenceMs(): number {
+    return METERED_QUIET_INTERVALS * this.#bounds.pingIntervalMs + this.#answerMs();
+  }
+
+  /** Drops a link after 60 s of silence. On an idle metered link it is 175 s. */
+  async run(signal: AbortSignal): Promise<void> {
+    const [link, clock] = [this.#link, this.#clock];
+    while (!signal.aborted) {
+      const heardAtMs = link.heardAtMs();
+      const leftMs = link.isConnected() ? this.#pingAtMs(heardAtMs) - clock.monotonicMs() : this.#quietMs();
+      if (leftMs > 0) {
+        await this.#wakeUp.pause(leftMs, signal);
+        continue;
+      }
+      link.ping();
+      await pause(clock, Math.min(this.#answerMs(), this.#quietMs()), signal);
+      if (!signal.aborted && link.isConnected() && link.heardAtMs() === heardAtMs) link.drop();
+    }
+  }
+
+  /**
+   * Pings soon if no answer comes. On a metered link, the device would turn `Stale` before the usual long silence has
+   * passed.
+   */
+  expectAnswer(): void {
+    if (!this.#link.isMetered() || this.#askedAtMs > this.#link.heardAtMs()) return;
+    this.#askedAtMs = this.#clock.monotonicMs();
+    this.#wakeUp.wake();
+  }
+
+  /**
+   * Detects a proxy that closes idle connections, so that the device can ping in time. A reconnect costs as much as 80
+   * pings.
+   */
+  onDisconnected(): void {
+    const { closings, toleranceMs } = IDLE_TIMEOUT_PROOF;
+    this.#silencesMs = [...this.#silencesMs, this.#clock.monotonicMs() - this.#link.heardAtMs()].slice(-closings);
+    const [shortestMs, longestMs] = [Math.min(...this.#silencesMs), Math.max(...this.#silencesMs)];
+    const isRegular = this.#silencesMs.length === closings && longestMs - shortestMs <= toleranceMs;
+    if (isRegular && shortestMs > this.#bounds.pingIntervalMs && longestMs < this.#quietMs()) {
+      this.#idleTimeoutMs = shortestMs;
+      this.#wakeUp.wake();
+    }
+  }
+
+  #pingAtMs(heardAtMs: number): number {
+    const askedAtMs = this.#askedAtMs > heardAtMs ? this.#askedAtMs : Infinity;
+    return Math.min(heardAtMs + this.#quietMs(), askedAtMs + ASKED_INTERVALS * this.#bounds.pingIntervalMs);
+  }
+
+  #answerMs(): number {
+    return (this.#bounds.maxPingsOut + 1 - QUIET_INTERVALS) * this.#bounds.pingIntervalMs;
+  }
+
+  #quietMs(): number {
+    const intervals = this.#link.isMetered() ? METERED_QUIET_INTERVALS : QUIET_INTERVALS;
+    return Math.min(intervals * this.#bounds.pingIntervalMs, this.#idleTimeoutMs * IDLE_TIMEOUT_SHARE);
+  }
+}

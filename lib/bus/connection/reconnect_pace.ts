@@ -1,0 +1,126 @@
+/**
+ * The pauses between connection attempts.
+ *
+ * A server restart or reload disconnects a whole fleet at once. If the devices return faster than the server can serve
+ * them, their requests time out and come back as a second wave. So each device spreads its attempts over a time that
+ * grows with the fleet. It needs no setting for that: between two of its own heartbeats, the bucket's revision advances
+ * by the number of devices that are online.
+ *
+ * @module
+ */
+import { backoffMs } from "../../deadline.ts";
+import type { ResolvedBusOptions } from "../nats_settings.ts";
+
+/** Time per device over which a fleet spreads its reconnects, in ms: about the server's CPU time for one. */
+export const RECONNECT_SPREAD_PER_DEVICE_MS = 5;
+/** Longest such spread, in ms: a device is back before its missing heartbeats make it stale. */
+export const RECONNECT_SPREAD_MAX_MS = 45_000;
+/** Doublings of a device's pause while a server accepts connections but stalls: 2 to 3 minutes at most. */
+const STALLED_DOUBLINGS_MAX = 2;
+/** Doublings of a device's pause while no server of a cluster has a leader: 5 minutes, and up to 17 in a large fleet. */
+const SEARCH_DOUBLINGS_MAX = 4;
+
+/** Why a connection or an attempt ended. `stalled`: it reached the server, and failed only after a long wait. */
+export type EndCause = "refused" | "stalled" | "expired" | "other";
+
+/** The estimate shrinks slowly, because an early heartbeat or a fleet that is still returning counts too few. */
+const ESTIMATE_DECAY = 0.98;
+
+type PaceOptions = Pick<ResolvedBusOptions, "backoff" | "deviceId">;
+
+export class ReconnectPace {
+  readonly #options: PaceOptions;
+  #pauses = 0;
+  #stalls = 0;
+  /** Connections in a row that have ended soon after their login. */
+  #shortConnections = 0;
+  /** 0 until the second heartbeat. */
+  #devices = 0;
+  #revision: number | null = null;
+  /** Heartbeats since the one with that revision. */
+  #unacknowledged = 0;
+
+  constructor(options: PaceOptions) {
+    this.#options = options;
+  }
+
+  /** No pause is longer, as long as the estimate of the fleet's size stays the same. */
+  get longestPauseMs(): number {
+    return Math.max(this.#options.backoff.maxMs, this.#spreadMs()) * 2 ** STALLED_DOUBLINGS_MAX;
+  }
+
+  onHeartbeat(revision: number): void {
+    // An operator writes to the same bucket, but so seldom that the revisions in between say nothing about the fleet.
+    if (this.#options.deviceId === undefined) return;
+    const writes = revision - (this.#revision ?? revision);
+    this.#devices = Math.max(this.#devices * ESTIMATE_DECAY, writes / (this.#unacknowledged + 1));
+    this.#revision = revision;
+    this.#unacknowledged = 0;
+  }
+
+  /** Counts a heartbeat whose revision the device does not learn. */
+  onUnacknowledged(): void {
+    this.#unacknowledged++;
+  }
+
+  /**
+   * A login does not prove that a route works. A connection is good once it has worked for as long as the longest backoff,
+   * because dialing again at once then costs no more than an outage does.
+   */
+  isGood(workedForMs: number): boolean {
+    return workedForMs >= this.#options.backoff.maxMs;
+  }
+
+  onDisconnected(workedForMs: number): void {
+    this.#shortConnections = this.isGood(workedForMs) ? 0 : this.#shortConnections + 1;
+    this.#pauses = 0;
+    this.#stalls = 0;
+    this.#revision = null;
+  }
+
+  /**
+   * The pause before a client whose server has no leader looks for another server. A program keeps its pace, because
+   * programs are few and the fleet needs them. It also looks first, so that the devices find it at work when they move.
+   *
+   * @param searches How often it has looked in vain
+   */
+  searchMs(leaderlessMs: number, searches: number): number {
+    const { backoff, deviceId } = this.#options;
+    if (deviceId === undefined) return leaderlessMs / 2;
+    return (leaderlessMs + backoff.random() * this.#spreadMs()) * 2 ** Math.min(searches, SEARCH_DOUBLINGS_MAX);
+  }
+
+  /** The pause after a failed attempt. */
+  retryMs(cause: EndCause): number {
+    const { backoff, deviceId } = this.#options;
+    const failures = this.#pauses++;
+    if (deviceId === undefined) return backoffMs(failures, backoff);
+    // An overloaded auth callout looks like a refusal, and quick retries would keep it overloaded.
+    const usualMs = backoffMs(cause === "refused" ? Infinity : failures, backoff);
+    if (cause !== "stalled") return usualMs;
+    // A server that is too slow for the spread wastes its time on handshakes that time out, until fewer arrive.
+    const spreadMs = this.#devices === 0 ? backoff.maxMs : this.#spreadMs();
+    return Math.max(usualMs, backoff.random() * spreadMs * 2 ** Math.min(++this.#stalls, STALLED_DOUBLINGS_MAX));
+  }
+
+  /** The pause before each attempt to restore a lost connection, where `servers` are tried in turn. */
+  reconnectMs(cause: EndCause, servers: number): number {
+    const { backoff } = this.#options;
+    const spreadMs = this.#spreadMs();
+    if (this.#pauses === 0) {
+      this.#pauses++;
+      // One short connection is no pattern yet: the server may just have restarted soon after the login.
+      const usualMs = backoffMs(this.#shortConnections - 1, backoff);
+      // A reload logs devices out with the error of a refusal. An expired login concerns this device alone.
+      return Math.max(usualMs, cause === "expired" ? 0 : backoff.random() * spreadMs);
+    }
+    // Each device waits for the whole spread, which keeps its position in the spread. So devices arrive evenly,
+    // whenever the server returns.
+    const keepsPlace = cause !== "refused" && this.#pauses % servers === 0;
+    return Math.max(this.retryMs(cause), keepsPlace ? spreadMs : 0);
+  }
+
+  #spreadMs(): number {
+    return Math.min(this.#devices * RECONNECT_SPREAD_PER_DEVICE_MS, RECONNECT_SPREAD_MAX_MS);
+  }
+}

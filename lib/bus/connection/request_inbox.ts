@@ -1,0 +1,77 @@
+/**
+ * Matches answers to requests on one connection.
+ *
+ * The package's `request()` has a fixed timeout and cannot be cancelled, so it cannot wait for an answer that is still
+ * arriving. It also costs three times as much, because it starts a timer and builds an error for every request.
+ *
+ * @module
+ */
+import type { Msg, MsgHdrs, NatsConnection, Subscription } from "@nats-io/nats-core";
+import { createInbox, errors } from "../nats_core.ts";
+
+export interface OutgoingRequest {
+  readonly subject: string;
+  readonly data?: Uint8Array | string;
+  readonly headers?: MsgHdrs | undefined;
+}
+
+export interface Outcome {
+  readonly resolve: (answer: Msg) => void;
+  readonly reject: (error: Error) => void;
+}
+
+/** The status with which the server answers a request that nobody listens to. */
+const NO_RESPONDERS = 503;
+
+export class RequestInbox {
+  readonly #nats: Pick<NatsConnection, "publish" | "subscribe">;
+  readonly #inbox: string;
+  /** By reply subject, oldest first. */
+  readonly #waiting = new Map<string, { readonly subject: string; readonly outcome: Outcome }>();
+  #subscription: Subscription | undefined;
+  #sent = 0;
+
+  constructor(nats: Pick<NatsConnection, "publish" | "subscribe">, inboxPrefix: string) {
+    this.#nats = nats;
+    this.#inbox = createInbox(inboxPrefix);
+  }
+
+  /** @returns a function that forgets the request, for a caller that stops waiting */
+  send({ subject, data, headers }: OutgoingRequest, outcome: Outcome): () => void {
+    this.#subscription ??= this.#nats.subscribe(`${this.#inbox}.*`, {
+      callback: (error, message) => error === null ? this.#onAnswer(message) : this.#onInboxDenied(error),
+    });
+    const reply = `${this.#inbox}.${(this.#sent++).toString(36)}`;
+    this.#nats.publish(subject, data, headers === undefined ? { reply } : { reply, headers });
+    this.#waiting.set(reply, { subject, outcome });
+    return () => this.#waiting.delete(reply);
+  }
+
+  /**
+   * The server's denial names only a subject. The server handles requests in order, so it means the oldest request with
+   * that subject.
+   */
+  onPublishDenied(subject: string, error: Error): void {
+    for (const [reply, request] of this.#waiting) {
+      if (request.subject !== subject) continue;
+      this.#waiting.delete(reply);
+      return request.outcome.reject(error);
+    }
+  }
+
+  #onAnswer(message: Msg): void {
+    const request = this.#waiting.get(message.subject);
+    if (request === undefined) return;
+    this.#waiting.delete(message.subject);
+    const isUnheard = message.data.length === 0 && message.headers?.code === NO_RESPONDERS;
+    if (isUnheard) request.outcome.reject(new errors.NoRespondersError(request.subject));
+    else request.outcome.resolve(message);
+  }
+
+  /** The next request subscribes again, since permissions can change. */
+  #onInboxDenied(error: Error): void {
+    this.#subscription = undefined;
+    for (const { outcome } of this.#waiting.values()) outcome.reject(error);
+    this.#waiting.clear();
+  }
+}

@@ -1,0 +1,112 @@
+/**
+ * The servers that a program may dial, and which comes next. A site may block one route for good, and an attempt on it
+ * can cost a whole timeout, so the route that worked last comes first.
+ *
+ * @module
+ */
+import { isWebSocketUrl } from "../../../contracts/devices/server_url.ts";
+import type { LastRoute, Route } from "../nats_settings.ts";
+
+export interface PoolServer {
+  readonly url: string;
+  /** Set for a server that the cluster has announced: the configured URL whose certificate it may show. */
+  readonly announcedBy?: string;
+}
+
+export class ServerPool {
+  readonly #last: LastRoute;
+  readonly #random: () => number;
+  #configured: readonly string[];
+  #announced: readonly PoolServer[] = [];
+  /** By URL: the attempts since the server last worked. */
+  #attempts = new Map<string, number>();
+  /** The URLs tried in this round. */
+  readonly #tried = new Set<string>();
+
+  /** @param random Source of randomness in [0, 1) */
+  constructor(configured: readonly string[], last: LastRoute, random: () => number) {
+    this.#configured = configured;
+    this.#last = last;
+    this.#random = random;
+  }
+
+  get size(): number {
+    return this.#configured.length + this.#announced.length;
+  }
+
+  /** Replaces all servers, the announced ones too. */
+  configure(configured: readonly string[]): void {
+    this.#configured = configured;
+    this.#setAnnounced([]);
+  }
+
+  /**
+   * Replaces the announced servers. Announcements over a WebSocket are ignored, because they name the ports behind the
+   * reverse proxy. So are those of a server that has left the pool, because the fleet has moved away from its cluster.
+   *
+   * @param addresses Each is `host:port`. Undefined if the server has announced nothing yet
+   */
+  announce(by: PoolServer, addresses: readonly string[] | undefined): void {
+    if (addresses === undefined) return;
+    const announcedBy = by.announcedBy ?? by.url;
+    if (isWebSocketUrl(announcedBy) || !this.#configured.includes(announcedBy)) return;
+    const known = new Set(this.#configured.filter((url) => !isWebSocketUrl(url)).map((url) => new URL(url).host));
+    const urls = new Set(addresses.filter((address) => !known.has(address)).map((address) => `nats://${address}`));
+    this.#setAnnounced([...urls].filter((url) => URL.canParse(url)).map((url) => ({ url, announcedBy })));
+  }
+
+  /**
+   * Each round tries every server once. Within a route, servers that keep failing come last. Ties are broken at random,
+   * to spread a fleet over a cluster.
+   */
+  next(): PoolServer {
+    const servers = this.#servers();
+    if (servers.every(({ url }) => this.#tried.has(url))) this.#tried.clear();
+    const next = servers.filter(({ url }) => !this.#tried.has(url))
+      .map((server) => ({ server, rank: this.#rank(server.url), order: this.#attemptsOn(server.url) + this.#random() }))
+      .reduce((best, each) => (each.rank - best.rank || each.order - best.order) < 0 ? each : best).server;
+    this.#tried.add(next.url);
+    this.#attempts.set(next.url, this.#attemptsOn(next.url) + 1);
+    return next;
+  }
+
+  onConnected({ url }: PoolServer): void {
+    this.#last.route = routeOf(url);
+  }
+
+  /**
+   * Starts a new round when the client leaves a server that it has used. A login alone starts no round, so a route that
+   * ends every connection soon after its login is followed by the next route.
+   */
+  startRound({ url }: PoolServer): void {
+    this.#tried.clear();
+    // That server is the most likely to be down, so it comes after the servers that were never tried.
+    this.#attempts.set(url, 1);
+  }
+
+  #servers(): PoolServer[] {
+    return [...this.#configured.map((url) => ({ url })), ...this.#announced];
+  }
+
+  #setAnnounced(announced: readonly PoolServer[]): void {
+    this.#announced = announced;
+    this.#attempts = new Map(this.#servers().map(({ url }) => [url, this.#attemptsOn(url)]));
+  }
+
+  #attemptsOn(url: string): number {
+    return this.#attempts.get(url) ?? 0;
+  }
+
+  #rank(url: string): number {
+    return routeOf(url) === this.#last.route ? 0 : 1;
+  }
+}
+
+/** For logs: `host:port`, or the whole URL of a WebSocket, whose path matters. */
+export function addressOf({ url }: PoolServer): string {
+  return isWebSocketUrl(url) ? url : new URL(url).host;
+}
+
+function routeOf(url: string): Route {
+  return isWebSocketUrl(url) ? "websocket" : "nats";
+}

@@ -1,0 +1,37 @@
+/**
+ * Repeats a request while a cluster recovers from the loss of a server.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { systemClock } from "../../deadline.ts";
+import type { BusCore } from "./bus_core.ts";
+
+/** First timeout of a request that may have gone to a dead server of a cluster, in ms: several slow round trips. */
+const FAILOVER_TIMEOUT_MIN_MS = 1_000;
+/** Pause before asking a cluster without a leader again, in ms: short compared with an election. */
+const FAILOVER_PAUSE_MS = 250;
+
+/**
+ * A request meant for a dead server is never answered, so attempts within the window time out early. One more attempt
+ * follows with the full timeout, in case the server is merely slow. A single server gets only that one.
+ *
+ * Not for writes: the read that justified a write would be old by the time it is applied.
+ */
+export async function acrossFailover<T>(
+  core: BusCore,
+  windowMs: number,
+  attempt: (timeoutMs: number) => Promise<T>,
+): Promise<T> {
+  const { requestTimeoutMs } = core.options.bounds;
+  const startMs = systemClock.monotonicMs();
+  for (let elapsedMs = 0; core.clustered && elapsedMs < windowMs; elapsedMs = systemClock.monotonicMs() - startMs) {
+    try {
+      return await attempt(Math.min(requestTimeoutMs, Math.max(FAILOVER_TIMEOUT_MIN_MS, Math.round(elapsedMs / 4))));
+    } catch (error) {
+      if (isFleetError(error, "E_BUS_NO_LEADER")) await systemClock.sleep(FAILOVER_PAUSE_MS, core.closing);
+      else if (!isFleetError(error, "E_BUS_TIMEOUT")) throw error;
+    }
+  }
+  return await attempt(requestTimeoutMs);
+}
