@@ -6,8 +6,8 @@ import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
-import { deleteCommand } from "../commands/delete.ts";
-import { changeRolloutCommand, type RolloutChange } from "../commands/rollout.ts";
+import { deleteCommand } from "../commands/resources/delete.ts";
+import { changeRolloutCommand, type RolloutChange } from "../commands/rollouts/rollout.ts";
 
 interface Asked {
   /** What a person answers; null without a terminal. */

@@ -5,7 +5,7 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT, digest, release } from "../../testing/samples/operator_samples.ts";
-import { renderProblems } from "../commands/apply.ts";
+import { renderProblems } from "../commands/resources/apply.ts";
 import type { ReleaseInput } from "../manifest/decode_manifest.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { plainPaint } from "../render/terminal.ts";

@@ -19,7 +19,7 @@ import {
   PUSH_REQUEST_TIMEOUT_MS,
   PUSH_TIMEOUT_MS,
 } from "../../fleetctl/artifacts/push_artifact.ts";
-import { PUSH_FILES_MAX } from "../../fleetctl/commands/artifact.ts";
+import { PUSH_FILES_MAX } from "../../fleetctl/commands/rollouts/artifact.ts";
 import {
   FETCH_OUTAGE_MAX_MS,
   FETCH_OUTAGE_RESUMES_MAX,

@@ -1,0 +1,185 @@
+/**
+ * `fleetctl device hold`, `unhold`, `retire` and `reinstate`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { isTerminalPhase } from "../../../contracts/releases/agent_upgrade.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { reasonText } from "../../../contracts/devices/device.ts";
+import { type Device, type DeviceSpec } from "../../../contracts/membership/device_resource.ts";
+import { isTerminalSystemPhase } from "../../../contracts/updater/system_upgrade.ts";
+import { activeHolds, holdText } from "../../../fleet/devices/holds.ts";
+import { type FleetAccess, reportedValue } from "../../../fleet/fleet_access.ts";
+import { qualifiedName } from "../../../fleet/kinds/registry.ts";
+import type { SpecMembers } from "../../../fleet/resource_store.ts";
+import { sameJson } from "../../../fleet/same_json.ts";
+import { holdFromOptions, type HoldOptions } from "../../../lib/hold_options.ts";
+import { shell } from "../../../lib/shell_command.ts";
+import { checked, checkedName } from "../../arguments.ts";
+import { runBatch } from "../../changes/batch.ts";
+import { reviewChange } from "../../changes/confirm.ts";
+import { conflictError } from "../../changes/plan.ts";
+import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
+import { changeFields } from "../../changes/write.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import { note } from "../../render/terminal.ts";
+import type { CommandContext, CommandRunner } from "../../runner.ts";
+import { findResources, notFound } from "../listing.ts";
+
+const HOLD_HELP = `
+Examples:
+  fleetctl device hold device-1 --reason "customer demo"             for 24 hours
+  fleetctl device hold device-1 device-2 --reason audit --until 14d
+  fleetctl device unhold device-1
+
+A device on hold gets no agent upgrades, tasks or container changes. An upgrade that has started finishes.`;
+
+const RETIRE_HELP = `
+Examples:
+  fleetctl device retire device-1 --reason sold --dry-run
+  fleetctl device reinstate device-1
+
+No release, deployment or task targets a retired device. The device removes its containers when it next connects,
+and keeps its volumes. It can still log in until you run 'fleetctl device revoke'.`;
+
+export interface DeviceChange {
+  readonly verb: string;
+  readonly done: string;
+  /** Whether to ask before it starts upgrades or removes containers. */
+  readonly asks?: true;
+  /** Null if the device is already as wanted. */
+  readonly fields: (device: Device) => SpecMembers<"Device"> | null;
+  readonly notes?: (device: Device, fleet: FleetAccess) => string[] | Promise<string[]>;
+}
+
+const UNHOLD: DeviceChange = {
+  verb: "Unhold",
+  done: "hold ended",
+  fields: ({ spec }) => spec.hold === undefined ? null : { hold: undefined },
+  notes: (device, fleet) =>
+    activeHolds(device, fleet.nowMs())
+      .map((hold) => `still on hold ${holdText(hold)}; to end that, run 'fleet-updater unhold' there`),
+};
+
+const REINSTATE: DeviceChange = {
+  verb: "Reinstate",
+  done: "reinstated",
+  asks: true,
+  fields: ({ metadata: { name }, spec }) => {
+    if (spec.retired?.revokedAt === undefined) return spec.retired === undefined ? null : { retired: undefined };
+    throw conflictError("reinstate", "Device", name, `it is revoked; see '${shell`fleetctl device unrevoke ${name}`}'`);
+  },
+};
+
+export function addDeviceHolds(device: Command, runner: CommandRunner): void {
+  const deviceName = (name: string) => checkedName(device, "Device", name);
+  const add = <Options>(name: string, help: string, change: (options: Options, nowMs: number) => DeviceChange) =>
+    device.command(name).argument("<names...>", "device names").addHelpText("after", help)
+      .action((names: string[], options: Options & ChangeOptions) =>
+        runner.connected(
+          (given: ChangeOptions & { names: string[] }, context) =>
+            reviewAndChange(given, checked(device, () => change(options, context.fleet.nowMs())), context),
+          { ...options, names: names.map(deviceName) },
+        )
+      );
+  add("hold", HOLD_HELP, holding).description("suspend all changes to devices for a limited time")
+    .requiredOption("--reason <text>", "why the devices are on hold; required")
+    .option(
+      "--until <when>",
+      "when the hold ends: 4h, 3d, 2027-01-31 or 2027-01-31T18:00Z; at most 90 days (default: 24h)",
+    );
+  add("unhold", HOLD_HELP, () => UNHOLD).description("end a hold early");
+  addChangeOptions(add("retire", RETIRE_HELP, retiring)).description("take broken or sold devices out of the fleet")
+    .option("--reason <text>", "why the devices are retired");
+  addChangeOptions(add("reinstate", RETIRE_HELP, () => REINSTATE)).description("undo a retirement");
+}
+
+function holding(options: HoldOptions, nowMs: number): DeviceChange {
+  const hold = holdFromOptions(options, nowMs);
+  return {
+    verb: "Hold",
+    done: `on hold until ${hold.until}`,
+    fields: ({ spec }) => sameJson(spec.hold, hold) ? null : { hold },
+    notes: async ({ metadata, spec, status }, fleet) => {
+      if (spec.retired !== undefined) return ["it is retired, so the hold has no effect unless it is reinstated"];
+      const { found } = await fleet.systemUpgrades(metadata.name);
+      const task = found.find((one) => !isTerminalSystemPhase(reportedValue(one.status)?.phase ?? "succeeded"));
+      if (task?.isReboot) return ["a reboot is under way and will finish"];
+      if (task !== undefined) return ["a system upgrade is under way and will finish, possibly with a reboot"];
+      return isTerminalPhase(status?.upgrade?.phase ?? "complete")
+        ? []
+        : ["an agent upgrade is under way and will finish"];
+    },
+  };
+}
+
+export function retiring(
+  { reason, replacedBy }: { reason?: string; replacedBy?: string },
+  nowMs: number,
+): DeviceChange {
+  const given = defined({
+    reason: reason === undefined ? undefined : reasonText(reason.trim(), "--reason"),
+    replacedBy,
+  });
+  return {
+    verb: "Retire",
+    done: "retired",
+    asks: true,
+    fields: ({ spec }) => {
+      const retired = { at: new Date(nowMs).toISOString(), ...spec.retired, ...given };
+      return sameJson(retired, spec.retired) ? null : { retired };
+    },
+    notes: ({ metadata: { name }, spec }) =>
+      spec.retired?.revokedAt !== undefined ? [] : [
+        "its NATS login still works; once it has removed its containers, or is gone, run " +
+        `'${shell`fleetctl device revoke ${name}`}'`,
+      ],
+  };
+}
+
+export function changed(device: Device, { fields }: DeviceChange): Device {
+  return { ...device, spec: defined({ ...device.spec, ...fields(device) }) as DeviceSpec };
+}
+
+async function reviewAndChange(
+  options: ChangeOptions & { readonly names: readonly string[] },
+  change: DeviceChange,
+  context: CommandContext,
+): Promise<ExitCode> {
+  if (change.asks) {
+    await reviewChange(change.verb, { ...options, kind: "Device" }, (device) => changed(device, change), context);
+  }
+  if (!options.dryRun) return await changeDevices(options.names, change, context);
+  let exitCode: ExitCode = EXIT.ok;
+  const { missing } = await findResources({ kind: "Device", names: options.names }, context);
+  for (const name of missing) exitCode = await notFound("Device", name, context);
+  return exitCode;
+}
+
+/** Writes the change to each device, and prints what came of it. */
+export async function changeDevices(
+  names: readonly string[],
+  change: DeviceChange,
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  let exitCode: ExitCode = EXIT.ok;
+  await runBatch({
+    what: "changing devices",
+    items: [...new Set(names)],
+    run: async (name) => {
+      const result = await changeFields(change.verb.toLowerCase(), fleet.store, "Device", name, change.fields);
+      // The change stands, and is printed, even if reading for the notes fails.
+      const notes = Promise.resolve(result && change.notes?.(result.resource, fleet));
+      await notes.catch(() => {});
+      return { result, notes };
+    },
+    done: async (name, { notes, result }) => {
+      if (result === null) exitCode = await notFound("Device", name, context);
+      else await terminal.out(`${qualifiedName("Device", name)} ${result.changed ? change.done : "unchanged"}\n`);
+      for (const text of await notes ?? []) await note(terminal, `${name}: ${text}`);
+    },
+  }, context);
+  return exitCode;
+}

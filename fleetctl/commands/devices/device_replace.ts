@@ -1,0 +1,180 @@
+/**
+ * `fleetctl device replace`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { defined } from "../../../contracts/core/defined.ts";
+import { type Device, DEVICE_ID_LABEL } from "../../../contracts/membership/device_resource.ts";
+import { hostNameHint } from "../../../fleet/devices/search.ts";
+import { joined } from "../../../fleet/display/format.ts";
+import { qualifiedName } from "../../../fleet/kinds/registry.ts";
+import { isPlacedOn } from "../../../fleet/placement.ts";
+import type { ResourceStore } from "../../../fleet/resource_store.ts";
+import { secretText } from "../../../fleet/secrets/catalog.ts";
+import { checkedName } from "../../arguments.ts";
+import { reviewChange } from "../../changes/confirm.ts";
+import { conflictError } from "../../changes/plan.ts";
+import { addChangeOptions, type ChangeOptions, requireConfirmation } from "../../changes/question.ts";
+import { retryOnConflict, writeOnce } from "../../changes/write.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import { note } from "../../render/terminal.ts";
+import type { CommandContext, CommandRunner } from "../../runner.ts";
+import { ownSecrets, passOn, setAgainText } from "../../secrets/own_secrets.ts";
+import { keepNameCommand } from "./device_handover.ts";
+import { changed, changeDevices, retiring } from "./device_hold.ts";
+import { notFound } from "../listing.ts";
+import { folderOption } from "../nats/nats_init.ts";
+
+const HELP = `
+Examples:
+  fleetctl device replace device-1 device-9
+  fleetctl device replace pump-7 edge-7k2m9x4qa1bc --keep-name
+
+The new device gets the old device's groups and labels, and the secrets that were set for the old device alone.
+The old device is retired. If the old device was revoked, fleetctl lists its secrets instead of copying them.
+
+With --keep-name, a reflashed device that has joined or waits for approval takes the old device's name instead,
+and the old key is refused permanently. If the old device has a password, run the command on the machine that
+has the control plane's folder (--dir), so that it can delete the password.
+
+Without a terminal, the command needs --yes to change a label of a new device that runs deployments, or to
+lock out an old device that is online.
+Exit code 10 means that the replacement is not finished; the output says what is left to do.`;
+
+export function addReplace(device: Command, runner: CommandRunner): void {
+  const deviceName = (name: string) => checkedName(device, "Device", name);
+  const replace = device.command("replace");
+  addChangeOptions(replace).description("let a new or reflashed device take over from an old one")
+    .argument("<old>", "the device to replace", deviceName).argument("<new>", "the device that takes over", deviceName)
+    .option("--keep-name", "give the new device the old device's name, and invalidate the old key")
+    .addOption(folderOption()).addHelpText("after", HELP)
+    .action(
+      (from: string, to: string, options: ChangeOptions & { readonly keepName?: boolean; readonly dir: string }) => {
+        const isDirGiven = replace.getOptionValueSource("dir") === "cli";
+        if (options.keepName) return keepNameCommand({ ...options, from, isDirGiven, to }, runner);
+        if (isDirGiven) replace.error("--dir needs --keep-name");
+        if (from === to) {
+          device.error("a device cannot replace itself; a new machine with the same id needs no command");
+        }
+        return runner.connected(replaceCommand, { ...options, from, to });
+      },
+    );
+}
+
+/** Writes the successor first. If it is interrupted, the same command finishes the job. */
+async function replaceCommand(
+  options: ChangeOptions & { readonly from: string; readonly to: string },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet, fleet: { store }, terminal } = context;
+  const { dryRun, from, to } = options;
+  const [old, present] = await Promise.all([store.get("Device", from), store.get("Device", to)]);
+  if (old === null) return await notFound("Device", from, context);
+  const { labels, spec } = successor(old, to, present);
+  const relabeling = await relabelingInService(present, labels, context);
+  if (relabeling !== undefined) {
+    const why = `${to} runs deployments, and this would ${relabeling}`;
+    requireConfirmation(`replace ${qualifiedName("Device", from)}`, why, options, terminal);
+  }
+  if (present?.status?.agentVersion === undefined) {
+    await note(terminal, `warning: ${to} has never reported; check its name${hostNameHint(to)}`);
+  }
+  if (spec.groups.length === 0) {
+    await note(terminal, `warning: ${from} has no spec.groups to pass on; give ${to} its groups yourself`);
+  }
+  for (const pinned of await pinnedTo(from, store)) {
+    await note(terminal, `warning: ${pinned} selects ${DEVICE_ID_LABEL}=${from}; change it to ${to} yourself`);
+  }
+  const { kept, withheld } = await secretsOf(old, context);
+  for (const secret of withheld) await note(terminal, `warning: ${setAgainText(secret, to)}`);
+  const retire = retiring({ replacedBy: to }, fleet.nowMs());
+  const after = (device: Device) =>
+    device.metadata.name === from
+      ? changed(device, retire)
+      : { ...device, metadata: { ...device.metadata, labels }, spec };
+  const review = { directEffect: joined([`retire ${from}`, relabeling]), alwaysAsks: relabeling !== undefined };
+  await reviewChange("Swap", { ...options, ...review, kind: "Device", names: [from, to] }, after, context);
+  if (dryRun) {
+    for (const secret of kept) {
+      await terminal.out(`${secretText(secret)} would be passed on, unless ${to} has its own\n`);
+    }
+    return EXIT.ok;
+  }
+  // Secrets are copied before the groups. Otherwise the new device would start its containers with the groups' values.
+  for (const secret of kept) await passOn(secret, to, context);
+  await retryOnConflict("configure", store, "Device", to, async (stored) => {
+    const input = successor(old, to, stored);
+    const written = await writeOnce(() =>
+      stored === null ? store.create("Device", input) : store.replace("Device", input, stored.metadata.resourceVersion)
+    );
+    return written !== "unknown" && written.ok ? true : "retry";
+  });
+  await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
+  return await changeDevices([from], retire, context);
+}
+
+/**
+ * A successor that is at work under other labels, such as those of another site, is probably the wrong device.
+ *
+ * @returns the changes of its labels, to complete "This would …". Undefined if none changes, or if it runs nothing
+ */
+async function relabelingInService(
+  device: Device | null,
+  labels: Readonly<Record<string, string>>,
+  context: CommandContext,
+): Promise<string | undefined> {
+  if (device === null) return undefined;
+  const changes = Object.entries(device.metadata.labels ?? {})
+    .filter(([key, value]) => key !== DEVICE_ID_LABEL && labels[key] !== value)
+    .map(([key, value]) => `from ${key}=${value} to ${key}=${labels[key]}`);
+  if (changes.length === 0 || !await runsDeployments(device, context)) return undefined;
+  return `relabel ${device.metadata.name} ${changes.join(" and ")}`;
+}
+
+/** Its reports count too, because the operator may take its groups from another source. */
+async function runsDeployments(device: Device, { fleet }: CommandContext): Promise<boolean> {
+  if (device.status?.agentVersion === undefined) return false;
+  const { name } = device.metadata;
+  const reported = (await fleet.deploymentStatuses([name])).found.get(name) ?? [];
+  if (reported.length > 0) return true;
+  return (await fleet.store.list("FleetDeployment")).some((deployment) => isPlacedOn(deployment, device));
+}
+
+/** Whoever has a revoked device knows its secrets, so they must not stay in use. */
+async function secretsOf({ metadata: { name }, spec }: Device, context: CommandContext) {
+  const own = await ownSecrets(name, context);
+  if (own.length === 0) return { kept: [], withheld: [] };
+  const revokedAt = spec.retired?.revokedAt ?? (await context.fleet.revokedAt(name)).found;
+  return revokedAt === undefined ? { kept: own, withheld: [] } : { kept: [], withheld: own };
+}
+
+/** @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped */
+function successor({ metadata, spec: { groups, metered, retired } }: Device, name: string, stored: Device | null) {
+  const refusal = (why: string) => conflictError("replace", "Device", metadata.name, why);
+  if ((retired?.replacedBy ?? name) !== name) throw refusal(`it was already replaced by ${retired?.replacedBy}`);
+  if (stored?.spec.retired !== undefined) throw refusal(`${name} is retired; reinstate it first`);
+  const own = stored?.spec.groups.find((group) => !groups.includes(group));
+  if (own !== undefined) throw refusal(`${name} is in use in group ${own}; remove it from that group first`);
+  const labels = { ...stored?.metadata.labels, ...metadata.labels, [DEVICE_ID_LABEL]: name };
+  return {
+    name,
+    labels,
+    ...defined({ annotations: metadata.annotations }),
+    spec: { ...defined({ metered }), ...stored?.spec, groups },
+  };
+}
+
+/** The resources that select a device by its id, which a successor cannot inherit. */
+async function pinnedTo(id: string, store: ResourceStore): Promise<string[]> {
+  const lists = await Promise.all([
+    store.list("AgentRelease"),
+    store.list("FleetDeployment"),
+    store.list("TaskSchedule"),
+  ]);
+  return lists.flat()
+    .filter(({ spec }) =>
+      ("template" in spec ? spec.template : spec).targetSelector.matchLabels?.[DEVICE_ID_LABEL] === id
+    )
+    .map(({ kind, metadata }) => qualifiedName(kind, metadata.name));
+}

@@ -1,0 +1,67 @@
+/**
+ * Whether a revoked device has lost its access, and what is left for a person to do.
+ *
+ * @module
+ */
+import type { Eviction } from "../../../fleet/logins/records.ts";
+import { shell } from "../../../lib/shell_command.ts";
+
+/** What the control plane's folder says. It is `unknown` on a machine without that folder. */
+export type PasswordState =
+  | { readonly state: "none" | "unknown" }
+  | { readonly state: "deleted"; readonly activation: string }
+  /** The folder could not be changed. */
+  | { readonly state: "kept"; readonly folder: string };
+
+interface RevocationFacts {
+  readonly name: string;
+  readonly hasKey: boolean;
+  readonly password: PasswordState;
+  /** Undefined if no callout has reported in time. */
+  readonly eviction: Eviction | "unsupported" | undefined;
+}
+
+const AT_ISSUER = "if it has a user at an issuer, deactivate that";
+
+export function revocationVerdict(
+  { eviction, hasKey, name, password }: RevocationFacts,
+): { readonly isOut: boolean; readonly steps: readonly string[] } {
+  const notOut = (...steps: string[]) => ({ isOut: false, steps });
+  if (password.state === "deleted") return notOut(`its password is deleted, but still works. ${password.activation}`);
+  if (password.state === "kept") {
+    return notOut(
+      `its password still works; delete ${password.folder}/devices/${name}, and run install.sh --control-plane`,
+    );
+  }
+  const onControlPlane = `run '${shell`fleetctl device revoke ${name} --dir DIR`}' where the control plane's folder is`;
+  const ifPassword = password.state === "unknown" && !hasKey
+    ? [`if it has a password, that still works; ${onControlPlane}`]
+    : [];
+  switch (eviction) {
+    case "done":
+      return { isOut: true, steps: hasKey ? [] : [...ifPassword, AT_ISSUER] };
+    case "password":
+      return notOut(
+        password.state === "unknown"
+          ? `it is connected with a password; ${onControlPlane}`
+          : "it is connected with a password that the folder no longer has; restart the servers with their new nats.conf",
+      );
+    case "partial":
+      return notOut(
+        "a NATS server does not answer; unless that server is down, the device may stay connected to it until it answers",
+        ...ifPassword,
+      );
+    case undefined:
+      return notOut(
+        "the revocation is saved, but no callout has confirmed it; start or upgrade fleet-callout, which then " +
+          "disconnects the device, and check with 'fleetctl nats check'",
+        ...ifPassword,
+      );
+    case "unsupported":
+      return notOut(
+        "this control plane cannot refuse an issuer's tokens; run this release's 'install.sh --control-plane', and " +
+          `repeat this command. Meanwhile, ${AT_ISSUER}: the device then has access until its token expires`,
+        ...password.state === "none" ? ["a password that you have deleted works until NATS is reloaded"] : ifPassword,
+      );
+  }
+}

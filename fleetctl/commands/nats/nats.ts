@@ -1,0 +1,212 @@
+/**
+ * `fleetctl nats init|check|move|backup|restore|resume`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { join } from "node:path";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
+import { RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
+import { isWebSocketUrl } from "../../../contracts/devices/server_url.ts";
+import { readActiveStore } from "../../../fleet/access/open_store.ts";
+import { recordRestore } from "../../../fleet/schedules/past_ticks.ts";
+import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
+import { EncryptionKey } from "../../../lib/bus/admin/callout_keys.ts";
+import { connectBus } from "../../../lib/bus/client/connect.ts";
+import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
+import { endRestoreHold, restoreHoldSince } from "../../../lib/bus/admin/restore_hold.ts";
+import { certificateExpiryMs } from "../../../lib/bus/admin/server_certificate.ts";
+import { withDeadline } from "../../../lib/deadline.ts";
+import { printable } from "../../../lib/printable.ts";
+import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
+import { addChangeOptions, type ChangeOptions, reviewConsequence, willAsk } from "../../changes/question.ts";
+import { deletedNames, previewTakeover, reviewTakeover } from "../../changes/takeover_review.ts";
+import { parseServers } from "../../connection/settings.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import {
+  backUp,
+  isAnybodyWatching,
+  requireNobodyWatching,
+  requireWholeData,
+  restore,
+  restoreEffect,
+  type RestoreOptions,
+  STILL_CONNECTED,
+} from "../../nats/backup.ts";
+import { expiryWarnings } from "../../nats/certificates.ts";
+import { checkLogin, checkServer, type Login } from "../../nats/check_server.ts";
+import { CA_FILE, readPlan, savedSecrets, seedFile } from "../../nats/control_files.ts";
+import { Folder } from "../../nats/folder.ts";
+import { deviceUrls } from "../../nats/plan.ts";
+import { serverConfig } from "../../nats/server_config.ts";
+import { note, type Terminal, withProgress } from "../../render/terminal.ts";
+import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../../runner.ts";
+import { addInit, folderOption, INIT_HELP } from "./nats_init.ts";
+import { addMove } from "./nats_move.ts";
+
+const BACKUP_HELP = `
+Examples:
+  fleetctl nats backup backups/$(date +%F)
+  fleetctl nats restore backups/2027-01-31 --replace
+  fleetctl nats resume
+
+Stop the operators before a restore, and start them again afterwards. They are then in observe mode: they only
+print what they would write, until you run 'fleetctl nats resume'. That command first shows its effect on devices,
+and asks for confirmation on a terminal.`;
+
+export function addNats(root: Command, runner: CommandRunner): void {
+  const { terminal } = runner.world;
+  const nats = root.command("nats").description("configure, check, back up and restore the NATS servers")
+    .addHelpText("after", INIT_HELP);
+  addInit(nats, runner);
+  addCheck(nats, runner);
+  addMove(nats, runner);
+  nats.command("backup").description("save all buckets while the fleet keeps running")
+    .argument("<folder>", "a new or empty folder").addHelpText("after", BACKUP_HELP)
+    .action((folder) => runner.onServer((core) => backupCommand(core, new Folder(folder), terminal)));
+  addChangeOptions(nats.command("restore")).description("restore a backup, and put the operators in observe mode")
+    .argument("<folder>", "a folder that 'fleetctl nats backup' wrote")
+    .option("--replace", "delete the server's current data before restoring")
+    .option("--with-intents", "also restore upgrade orders (intents) and desired state; devices act on them at once")
+    .addHelpText("after", BACKUP_HELP)
+    .action((folder, options) =>
+      runner.onServer((core) => restoreCommand(core, new Folder(folder), options, terminal))
+    );
+  addChangeOptions(nats.command("resume").description("let the operators write again after a restore"))
+    .addHelpText("after", BACKUP_HELP)
+    .action((options) => runner.onServer((core) => resumeCommand(core, options, runner)));
+}
+
+function bucketPrinter(terminal: Terminal) {
+  const width = Math.max(...BUCKET_SPECS.map(({ name }) => name.length));
+  return (bucket: string, outcome: string) => terminal.out(`${bucket.padEnd(width)}  ${printable(outcome)}\n`);
+}
+
+async function backupCommand(core: BusCore, folder: Folder, terminal: Terminal): Promise<void> {
+  await backUp(core, folder, bucketPrinter(terminal));
+  await terminal.out(`Saved to ${folder.path}\n`);
+}
+
+async function restoreCommand(
+  core: BusCore,
+  folder: Folder,
+  options: RestoreOptions & ChangeOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const warn = (text: string) => note(terminal, `warning: ${text}`);
+  if (options.dryRun || willAsk(options, terminal)) {
+    const effect = await restoreEffect(core, folder, options);
+    // Nobody should be asked to confirm a restore that is then refused.
+    if (!options.dryRun) await requireNobodyWatching(core);
+    else if (await isAnybodyWatching(core)) await warn(`${STILL_CONNECTED}; stop them before you restore`);
+    const consequence = { action: `Restore ${folder.path}`, effect: effect ?? "delete nothing" };
+    if (options.dryRun || effect !== undefined) await reviewConsequence(consequence, options, terminal);
+    if (options.dryRun) return;
+  }
+  const createdAt = await restore(core, folder, options, bucketPrinter(terminal), warn);
+  await terminal.out(`Restored the backup of ${createdAt}. Next:
+  1. Restart NATS, so that devices report their current state, and start the operator.
+  2. Read what it would write, and correct the resources that have changed since the backup.
+  3. Run 'fleetctl nats resume', which shows its effect on devices first.
+Everything since ${createdAt} is forgotten. Before you resume, repeat:
+  - Devices enrolled since: give them their groups and labels, or nobody manages their containers.
+  - Devices that joined since: they wait for 'fleetctl device approve', and keep their ids.
+  - Revocations of devices that 'fleetctl device revoke' does not list: those can log in again.
+  - Revocations of join tokens. Then run 'fleetctl token confirm', or joins need approval.
+  - Changes since: apply your current manifests, and repeat deletions, pauses, holds and retirements.
+If you have restored the control plane's folder too, also repeat:
+  - Enrollments: those devices are locked out until 'fleetctl device enroll ID --readmit FILE'.
+  - Revocations and removals: revoked devices and removed administrators can log in again.
+`);
+}
+
+const CHECK_HELP = `
+Examples:
+  fleetctl nats check --dir fleet
+
+Exits with 1 if a server differs, or 5 if one is unreachable.`;
+
+function addCheck(nats: Command, runner: CommandRunner): void {
+  nats.command("check").description("compare the running servers with the configuration that 'nats init' wrote")
+    .addOption(folderOption()).addHelpText("after", CHECK_HELP)
+    .action((_options, command) => runner.standalone(checkCommand, command.optsWithGlobals()));
+}
+
+interface CheckOptions {
+  readonly dir: string;
+  readonly server?: readonly string[];
+  readonly caFile?: string;
+  readonly timeout?: number;
+}
+
+async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
+  const folder = new Folder(options.dir);
+  const plan = readPlan(folder);
+  // The servers of a cluster differ only in settings that are not compared.
+  const want = serverConfig(plan, savedSecrets(folder, plan), 0);
+  const encryptionKey = new EncryptionKey(folder.read(seedFile("encryption")) ?? "");
+  const tls = { caFile: options.caFile ?? join(folder.path, CA_FILE) };
+  const bounds = options.timeout === undefined ? {} : { connectTimeoutMs: options.timeout * 1_000 };
+  const timeoutMs = bounds.connectTimeoutMs ?? NATS_CONNECT_TIMEOUT_MS;
+  let exitCode: ExitCode = EXIT.ok;
+  for (const url of options.server ? parseServers(options.server, "--server").servers : deviceUrls(plan)) {
+    const connect = (login: Login) =>
+      connectBus({ servers: [url], name: "fleetctl nats check", ...login, tls, bounds });
+    const check = isWebSocketUrl(url) ? checkLogin : checkServer;
+    let lines: string[];
+    try {
+      lines = await withProgress(terminal, `checking ${url}`, () => check({ want, encryptionKey, connect }));
+      if (lines.length > 0 && exitCode === EXIT.ok) exitCode = EXIT.error;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      lines = [errorText(error)];
+      exitCode = EXIT.unreachable;
+    }
+    for (const line of lines.length === 0 ? ["no differences"] : lines) {
+      await terminal.out(`${url}: ${printable(line)}\n`);
+    }
+    // Also after a failed login, which an expired certificate explains.
+    const endMs = await withDeadline(timeoutMs, "read the certificate", (signal) => certificateExpiryMs(url, signal))
+      .catch(() => undefined);
+    for (const warning of expiryWarnings(endMs, Date.now())) await note(terminal, `${url}: ${warning}`);
+  }
+  return exitCode;
+}
+
+async function resumeCommand(
+  core: BusCore,
+  options: ChangeOptions,
+  runner: CommandRunner,
+): Promise<void> {
+  const { terminal } = runner.world;
+  await requireWholeData(core, "resume");
+  const restoredAt = await restoreHoldSince(core);
+  if (restoredAt === undefined) return await terminal.out("There is no restore hold\n");
+  await reviewTakeover("Resume", options, terminal, () => preview(core, restoredAt, runner));
+  if (options.dryRun) return await terminal.out("The restore hold stays (dry run)\n");
+  try {
+    const bus = new NatsBus(core);
+    // Schedules in a cluster were not restored, and still know their ticks.
+    const isEmbedded = (await readActiveStore(bus))?.namespace === undefined;
+    if (isEmbedded) await recordRestore(await bus.bucket(BUCKETS.taskHistory), restoredAt);
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    await note(terminal, `warning: a schedule may repeat a tick from before the restore: ${errorText(error)}`);
+  }
+  await endRestoreHold(core);
+  await terminal.out("The operators resume within seconds\n");
+}
+
+async function preview(core: BusCore, restoredAt: string, runner: CommandRunner) {
+  const { signal, terminal } = runner.world;
+  using fleet = await runner.fleetOn(core);
+  requireActiveStore(fleet, "read the resources");
+  await warnOfGroupSource({ fleet, terminal });
+  // This skips unreadable resources, whose devices the operator leaves alone.
+  const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
+  const deleted = await deletedNames(fleet.store, "FleetDeployment", signal);
+  const deletedDevices = await deletedNames(fleet.store, "Device", signal);
+  return await previewTakeover(fleet, { before: [], after, deleted, deletedDevices, restoredAt });
+}

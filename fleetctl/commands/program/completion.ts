@@ -1,0 +1,245 @@
+/**
+ * `fleetctl completion`, and the hidden `__complete` that its scripts call.
+ *
+ * @module
+ */
+import { Argument, type Command, type Option } from "commander";
+import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
+import type { Schema } from "../../../contracts/core/schema.ts";
+import { CONDITION_REASONS } from "../../../fleet/conditions.ts";
+import { labelPairs } from "../../../fleet/kind.ts";
+import { KINDS } from "../../../fleet/kinds/registry.ts";
+import { resourceSchema } from "../../../fleet/kinds/resource_schema.ts";
+import type { ResourceOf } from "../../../fleet/resource_store.ts";
+import { findKind } from "../../arguments.ts";
+import { EXIT } from "../../errors.ts";
+import { JSONPATH } from "../../render/output.ts";
+import type { CommandRunner } from "../../runner.ts";
+import { elementOf } from "./explain.ts";
+
+/** How long shell completion waits for the fleet, in ms: the prompt is frozen meanwhile. */
+const COMPLETION_TIMEOUT_MS = 5_000;
+
+const HELP = `
+Completes commands and options, and the names, labels and groups in your fleet.
+
+Examples:
+  eval "$(fleetctl completion bash)"  in ~/.bashrc
+  eval "$(fleetctl completion zsh)"   in ~/.zshrc, after compinit
+  fleetctl completion fish | source   in ~/.config/fish/config.fish`;
+
+export function addCompletion(root: Command, runner: CommandRunner): void {
+  const { environment, terminal } = runner.world;
+  root.command("completion").description("print a completion script for bash, zsh or fish")
+    .addArgument(new Argument("<shell>", "your shell").choices(Object.keys(SCRIPTS)))
+    .addHelpText("after", HELP)
+    .action((shell: keyof typeof SCRIPTS) => terminal.out(SCRIPTS[shell]));
+  root.command("__complete", { hidden: true }).argument("<line>").action(async (line: string) => {
+    const candidates = await complete(root, line, environment("HOME"), quietListing(runner));
+    await terminal.out((candidates === FILES ? [FILES] : candidates).map((text) => `${text}\n`).join(""));
+  });
+}
+
+/** A prompt must neither hang nor fill with errors, so a slow or unreachable fleet simply has no resources. */
+function quietListing(runner: CommandRunner): ListResources {
+  return async (kind) => {
+    const { signal, terminal } = runner.world;
+    const deadline = new AbortController();
+    const timer = setTimeout(() => deadline.abort(), COMPLETION_TIMEOUT_MS);
+    const quiet = runner.with({
+      signal: AbortSignal.any([signal, deadline.signal]),
+      terminal: { ...terminal, err: () => Promise.resolve() },
+    });
+    let resources: Awaited<ReturnType<ListResources>> = [];
+    await quiet.connected(async (_, { fleet }) => {
+      resources = await fleet.store.list(kind);
+      return EXIT.ok;
+    }, {}).catch(() => {});
+    clearTimeout(timer);
+    return resources;
+  };
+}
+
+// What may come next on a command line. It is read from the commands' definitions, so new ones complete by themselves.
+
+/** Leaves the word to the shell's own completion of file names. */
+const FILES = ":files";
+type Candidates = readonly string[] | typeof FILES;
+
+type ListResources = (kind: ResourceKind) => Promise<readonly ResourceOf[ResourceKind][]>;
+
+interface Position {
+  readonly command: Command;
+  readonly operands: readonly string[];
+  /** The option whose value comes next. */
+  readonly option: Option | undefined;
+}
+
+/** Connection options on the line are set on `root` before `list` is called. */
+async function complete(
+  root: Command,
+  line: string,
+  home: string | undefined,
+  list: ListResources,
+): Promise<Candidates> {
+  const words = splitLine(line, home);
+  const last = words.pop() ?? "";
+  const [flag = ""] = /^--?[\w-]+=/.exec(last) ?? [];
+  const typed = last.slice(flag.length);
+  const position = locate(root, flag === "" ? words : [...words, flag.slice(0, -1)]);
+  const found = position.option !== undefined
+    ? await optionValues(position.option, position, typed, list)
+    : last.startsWith("-")
+    ? optionsOf(position.command).map(({ long, description }) => `${long}\t${description}`)
+    : await operandValues(position, typed, list);
+  if (found === FILES) return FILES;
+  return [...new Set(found)].filter((text) => text.startsWith(typed)).map((text) => flag + text);
+}
+
+/** The words after the program's name; the last is empty after a space. Only the home folder is expanded. */
+function splitLine(line: string, home = "~"): string[] {
+  // The NUL stands for the cursor.
+  const words = `${line.replaceAll("\\\n", "")}\0`.match(/(?:"[^"]*"?|'[^']*'?|\\.|\S)+/g) ?? [];
+  return words.slice(words.findIndex((word) => !/^\w+=/.test(word)) + 1).map((word) =>
+    word.replaceAll(/"([^"]*)"?|'([^']*)'?|\\(.)/g, "$1$2$3").replace("\0", "")
+      .replace(/(?<=^|=)(?:~|\$HOME|\$\{HOME\})(?=\/)/, () => home)
+  );
+}
+
+function locate(root: Command, words: readonly string[]): Position {
+  let command = root;
+  let option: Option | undefined;
+  const operands: string[] = [];
+  for (const word of words.flatMap((word) => /^(--?[\w-]+)=(.*)/.exec(word)?.slice(1) ?? [word])) {
+    if (option !== undefined) {
+      // Completion has a timeout of its own.
+      if (root.options.includes(option) && option.name() !== "timeout") root.parseOptions([`--${option.name()}`, word]);
+      option = undefined;
+    } else if (word.startsWith("-")) {
+      option = optionsOf(command).find(({ long, short, required }) => required && (word === long || word === short));
+    } else if (word !== "help" || command.commands.length === 0) {
+      const subcommand = command.commands.find((child) => child.name() === word);
+      if (subcommand === undefined) operands.push(word);
+      else command = subcommand;
+    }
+  }
+  return { command, operands, option };
+}
+
+function optionsOf(command: Command): Option[] {
+  return [...command.createHelp().visibleOptions(command), ...command.parent ? optionsOf(command.parent) : []];
+}
+
+/** The kind in `get KIND`, `get KIND/NAME` or `release pause`. */
+function kindAt({ command, operands: [first = ""] }: Position): ResourceKind | undefined {
+  return findKind(command.parent?.name() ?? "") ?? findKind(first.replace(/\/.*/, ""));
+}
+
+async function optionValues(option: Option, at: Position, typed: string, list: ListResources): Promise<Candidates> {
+  if (option.argChoices) return option.argChoices.map((choice) => choice === JSONPATH ? "jsonpath=" : choice);
+  if (/<(?:file|folder)>/.test(option.flags)) return FILES;
+  switch (option.name()) {
+    case "for":
+      return ["create", "delete", "jsonpath=", ...Object.keys(CONDITION_REASONS).map((type) => `condition=${type}`)];
+    case "group":
+      return (await list("Device")).flatMap((resource) => resource.kind === "Device" ? resource.spec.groups : []);
+    case "selector": {
+      const kind = ["devices", "run"].includes(at.command.name()) ? "Device" : kindAt(at) ?? "Device";
+      return labelValues(await list(kind), typed);
+    }
+    default:
+      return [];
+  }
+}
+
+/** Keys first, then values, because every device has a `device-id` of its own. */
+function labelValues(resources: readonly ResourceOf[ResourceKind][], typed: string): string[] {
+  const earlier = typed.slice(0, typed.lastIndexOf(",") + 1);
+  return resources.flatMap(({ metadata }) => labelPairs(metadata.labels))
+    .map((pair) => earlier + (typed.includes("=", earlier.length) ? pair : pair.replace(/=.*/, "=")));
+}
+
+async function operandValues(at: Position, typed: string, list: ListResources): Promise<Candidates> {
+  const { command, operands, command: { registeredArguments: declared } } = at;
+  if (command.commands.length > 0 && operands.length === 0) {
+    return command.createHelp().visibleCommands(command).map((child) => `${child.name()}\t${child.description()}`);
+  }
+  const argument = declared[operands.length] ?? declared.find(({ variadic }) => variadic);
+  // These two name something that does not exist yet.
+  if (argument === undefined || ["run", "enroll"].includes(command.name())) return [];
+  if (argument.argChoices) return argument.argChoices;
+  if (/^(?:files?|folder)$/.test(argument.name())) return FILES;
+  if (command.name() === "explain" && typed.includes(".")) return fieldPaths(typed);
+  const [prefix = "", word] = /^(.*)\//.exec(operands[0] ?? typed) ?? [];
+  if (argument.name().startsWith("kind") && word === undefined) {
+    return RESOURCE_KINDS.map((kind) => `${KINDS[kind].plural}\t${KINDS[kind].summary}`);
+  }
+  const kind = argument.name() === "device" ? "Device" : word === undefined ? kindAt(at) : findKind(word);
+  const resources = kind === undefined ? [] : await list(kind);
+  const names = resources.map(({ metadata }) => prefix + metadata.name).filter((name) => !operands.includes(name));
+  const hasName = operands.length > (word === undefined ? 1 : 0);
+  return command.name() === "label" && hasName ? [...names, ...labelValues(resources, typed)] : names;
+}
+
+function fieldPaths(typed: string): string[] {
+  const [word = "", ...path] = typed.split(".").slice(0, -1);
+  const kind = findKind(word);
+  if (kind === undefined) return [];
+  const fieldsOf = (schema: Schema = {}) => elementOf(schema).properties ?? {};
+  const fields = path.reduce((parent, name) => fieldsOf(parent[name]), fieldsOf(resourceSchema(kind)));
+  return Object.entries(fields)
+    .map(([name, field]) => [word, ...path, name].join(".") + (elementOf(field).properties ? "." : ""));
+}
+
+// The shells' side of completion. Each script passes the line up to the cursor to `fleetctl __complete`, so a saved
+// script stays right after an upgrade. The answer is `:files`, or a line of `WORD[<tab>DESCRIPTION]` per candidate. No
+// space follows a word that ends in `=`, `/` or `.`.
+
+const BASH = `_fleetctl() {
+  local line=\${COMP_LINE:0:COMP_POINT} word rest
+  # Bash replaces only what follows the last = or : of a word.
+  local kept=\${line##*[[:space:]]}
+  kept=\${kept%"$2"}
+  COMPREPLY=()
+  while IFS=$'\\t' read -r word rest; do
+    [[ $word == :files ]] && return
+    COMPREPLY+=("\${word#"$kept"}")
+  done < <(fleetctl __complete -- "$line" 2>/dev/null </dev/null)
+  compopt +o default 2>/dev/null
+  if [[ \${COMPREPLY[0]-} == *[=/.] ]]; then compopt -o nospace 2>/dev/null; fi
+}
+complete -o default -F _fleetctl fleetctl
+`;
+
+const ZSH = `#compdef fleetctl
+_fleetctl() {
+  local line
+  local -a whole partial
+  for line in \${(f)"$(fleetctl __complete -- "\${words[1,CURRENT-1]} $PREFIX" 2>/dev/null </dev/null)"}; do
+    case $line in
+      :files) compset -P '--*='; _files; return ;;
+      *$'\\t'*) whole+=("\${line/$'\\t'/:}") ;;
+      *[=/.]) partial+=("\${line//:/\\\\:}") ;;
+      *) whole+=("\${line//:/\\\\:}") ;;
+    esac
+  done
+  _describe fleetctl whole -- partial -S ''
+}
+# Either autoloaded from fpath, or sourced.
+if [[ $funcstack[1] == _fleetctl ]]; then _fleetctl "$@"; else compdef _fleetctl fleetctl; fi
+`;
+
+const FISH = `function __fleetctl_complete
+    set -l line (commandline --current-process --cut-at-cursor | string collect)
+    set -l found (fleetctl __complete -- "$line" 2>/dev/null </dev/null)
+    if test "$found" = :files
+        # Fish completes files for any command that it does not know.
+        complete --do-complete "__fleetctl_files "(commandline --current-token --cut-at-cursor)
+    else
+        string join \\n -- $found
+    end
+end
+complete --command fleetctl --no-files --arguments '(__fleetctl_complete)'
+`;
+
+const SCRIPTS = { bash: BASH, zsh: ZSH, fish: FISH };

@@ -1,0 +1,307 @@
+/**
+ * `fleetctl apply`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { FleetError, isFleetError } from "../../../contracts/core/errors.ts";
+import { API_VERSION, RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
+import type { TaskRunSpec } from "../../../contracts/tasks/task_run.ts";
+import { counted, joined, withDetail } from "../../../fleet/display/format.ts";
+import { waitingText } from "../../../fleet/display/waiting_text.ts";
+import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
+import { isStaged, STAGED } from "../../../fleet/kinds/staged.ts";
+import type { UnreadableResource } from "../../../fleet/resource_store.ts";
+import { sameJson } from "../../../fleet/same_json.ts";
+import { getOrSalvage } from "../../../fleet/stores/unreadable.ts";
+import { HOLD_MAX_S } from "../../../lib/hold_options.ts";
+import { printable, printableJson } from "../../../lib/printable.ts";
+import { collect, outputOption, type OutputOptions } from "../../arguments.ts";
+import { delayedRemovals, reviewRemovals } from "../../changes/apply_removals.ts";
+import { noteUnfinished, readNamed, runBatch } from "../../changes/batch.ts";
+import { confirmTasks, readFleet, warnOfGroupSource, warnOfOldOperator } from "../../changes/confirm.ts";
+import { groupsOf, misspelledGroups, misspelledLabels } from "../../changes/misspelled_groups.ts";
+import {
+  type ApplyResult,
+  type FleetState,
+  inWriteOrder,
+  mustFollow,
+  ofKind,
+  planApply,
+  whyOutdated,
+} from "../../changes/plan.ts";
+import { planAll, previewApply, renderPreview, whyNothingStarts } from "../../changes/preview.ts";
+import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
+import { standIn } from "../../changes/retention.ts";
+import { readRolloutSources } from "../../changes/rollout_targets.ts";
+import { checkSpace } from "../../changes/space.ts";
+import { unsetSecretWarnings } from "../../changes/unset_secrets.ts";
+import { applyInput } from "../../changes/write.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import type { ManifestInput } from "../../manifest/decode_manifest.ts";
+import {
+  FLEETCTL_PROBLEMS_MAX,
+  type PlacedProblem,
+  readManifest,
+  repeatedInputs,
+} from "../../manifest/read_manifest.ts";
+import { indented } from "../../render/description.ts";
+import { note, say, type Terminal } from "../../render/terminal.ts";
+import type { CommandContext, CommandRunner, FleetctlWorld } from "../../runner.ts";
+
+const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
+
+const HELP = `
+Examples:
+  fleetctl apply -f release.yaml --dry-run
+  fleetctl apply -f devices.yaml -f release.yaml
+  fleetctl apply -f fleet/    all .yaml, .yml and .json files in the folder
+  fleetctl get device device-1 -o yaml | sed 's/staging/production/' | fleetctl apply -f -
+
+All documents are validated before any is applied, and devices are applied first. A document replaces the whole
+spec, except that fields set by commands (such as paused or suspend) and metadata.labels keep their stored values if
+omitted.
+
+fleetctl asks for confirmation before it starts a new task. On a terminal, it also asks before it removes containers
+from devices. Every other change takes effect immediately, so preview it with --dry-run. fleetctl refuses a deployment
+that would not fit into NATS's buckets.
+
+Example manifests:
+${indented(EXAMPLES.join("\n---\n"))}`;
+
+type ApplyOptions = ChangeOptions & OutputOptions;
+
+export function addApply(root: Command, runner: CommandRunner): void {
+  const apply = root.command("apply").description("create or update resources from files")
+    .option("-f, --file <file>", "YAML or JSON file, folder, or - for standard input; repeatable", collect);
+  addChangeOptions(apply).addOption(outputOption(["table", "json"]))
+    .addHelpText("after", HELP)
+    .action(async ({ file: files = [], ...options }: ApplyOptions & { file?: string[] }) => {
+      if (files.length === 0) apply.error("missing manifest: use -f FILE, or -f - for standard input");
+      if (files.filter((file) => file === "-").length > 1) apply.error("-f - can be given only once");
+      // Before connecting, so that a typo is reported without a server.
+      const inputs = await runner.interruptible(() => readManifests(files, runner.world));
+      await runner.connected(applyCommand, { ...options, inputs });
+    });
+}
+
+/** @throws {FleetError} `E_MANIFEST`, after printing the problems */
+export async function readManifests(
+  names: readonly string[],
+  world: Pick<FleetctlWorld, "listInputs" | "readInput" | "terminal">,
+): Promise<ManifestInput[]> {
+  const files = await Promise.all(names.map(async (name) => await world.listInputs?.(name) ?? [name]));
+  const manifests = [];
+  for (const file of files.flat()) manifests.push(readManifest(file, await world.readInput(file)));
+  const inputs = manifests.flatMap(({ inputs }) => inputs);
+  const problems = [...manifests.flatMap(({ problems }) => problems), ...repeatedInputs(inputs)];
+  if (problems.length === 0) return inputs.map(({ input }) => input);
+  await world.terminal.err(renderProblems(problems));
+  const message = `Cannot apply: ${counted(problems.length, "problem")}, nothing was applied`;
+  throw new FleetError(message, { code: "E_MANIFEST", failureClass: "policy" });
+}
+
+export function renderProblems(problems: readonly PlacedProblem[]): string {
+  const lines = problems.slice(0, FLEETCTL_PROBLEMS_MAX).map(({ file, line, document, subject, message, hint }) => {
+    const where = document === undefined ? "" : `${withDetail(`document ${document}`, subject)}: `;
+    return `${joined([file, line?.toString()], ":")}: ${where}${joined([message, hint], "; ")}`;
+  });
+  if (problems.length > lines.length) lines.push(`and ${problems.length - lines.length} more`);
+  return lines.map((line) => `${printable(line)}\n`).join("");
+}
+
+type ApplyRequest = ApplyOptions & { readonly inputs: readonly ManifestInput[] };
+
+/** @throws {FleetError} `E_CONFLICT` if a document cannot be applied, and the errors of {@link confirmTasks} */
+export async function applyCommand(request: ApplyRequest, context: CommandContext): Promise<ExitCode> {
+  requireNamespace(request.inputs, context.fleet.store.namespace);
+  await refuseLongHolds(request.inputs, context);
+  const deployments = request.inputs.flatMap((input) => input.kind === "FleetDeployment" ? [input.spec] : []);
+  await warnOfOldOperator({ deployments, runs: request.inputs.flatMap(runSpecsOf) }, context);
+  if (request.dryRun) await printPreview(request, context);
+  else {
+    const delays = await checkRollouts(request, context);
+    const inputs = await reviewRemovals(request.inputs, request, context);
+    await confirmNewTasks(request, context);
+    await applyAll({ ...request, inputs }, context);
+    for (const [name, why] of delays) await note(context.terminal, `${name}: ${why}`);
+  }
+  return EXIT.ok;
+}
+
+function runSpecsOf(input: ManifestInput): TaskRunSpec[] {
+  if (input.kind === "TaskSchedule") return [input.spec.template];
+  return input.kind === "TaskRun" ? [input.spec] : [];
+}
+
+/** Another namespace is another fleet. */
+function requireNamespace(inputs: readonly ManifestInput[], namespace: string | undefined): void {
+  const stray = namespace && inputs.find((input) => (input.namespace ?? namespace) !== namespace);
+  if (!stray) return;
+  const problem = `metadata.namespace is ${stray.namespace}, but fleetctl uses ${namespace}; pass --namespace`;
+  throw new FleetError(`Cannot apply ${qualifiedName(stray.kind, stray.name)}: ${problem}`, { code: "E_MANIFEST" });
+}
+
+/** Refuses holds that are too long, except a hold that is already stored. */
+async function refuseLongHolds(inputs: readonly ManifestInput[], { fleet }: CommandContext): Promise<void> {
+  for (const { kind, name, spec } of inputs) {
+    if (kind !== "Device" || !spec.hold || Date.parse(spec.hold.until) <= fleet.nowMs() + HOLD_MAX_S * 1_000) continue;
+    if (sameJson((await getOrSalvage(fleet.store, kind, name))?.spec.hold, spec.hold)) continue;
+    const problem = `spec.hold.until: must be within ${HOLD_MAX_S / 86_400} days`;
+    throw new FleetError(`Cannot apply ${qualifiedName(kind, name)}: ${problem}`, { code: "E_MANIFEST" });
+  }
+}
+
+async function printPreview({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {
+  const { terminal } = context;
+  const { impact, results, schedules, tasks } = await readPreview(inputs, context);
+  if (output === "json") {
+    await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
+  } else await say(terminal, renderPreview(results, impact, terminal.paint, tasks, schedules));
+  for (const result of results) await printWarnings(result, terminal);
+}
+
+/** @throws {FleetError} `E_CONFLICT` wherever applying would */
+export async function readPreview(inputs: readonly ManifestInput[], context: CommandContext) {
+  const { terminal } = context;
+  await warnOfGroupSource(context);
+  const unreadable = new Map<string, UnreadableResource>();
+  const notes: string[] = [];
+  const readable = await readFleet(RESOURCE_KINDS, context, ({ name, problem, remains }) => {
+    if (remains !== undefined) unreadable.set(qualifiedName(remains.kind, name), remains);
+    notes.push(`warning: ${problem}`);
+  });
+  for (const text of notes.slice(0, FLEETCTL_PROBLEMS_MAX)) await note(terminal, text);
+  // Devices still run an unreadable deployment, so a change can take it off them.
+  const standIns = [...unreadable.values()].filter(isDeployment).flatMap(standIn);
+  const before = [...readable, ...standIns];
+  // Any other unreadable resource counts as a new resource, but keeps its labels and the fields that commands have set.
+  const mended = inputs.map((input) => {
+    const stored = unreadable.get(qualifiedName(input.kind, input.name));
+    return stored && planApply(input, stored);
+  });
+  const wanted = inputs.map((input, index) => ({ ...input, ...mended[index]?.wanted }) as ManifestInput);
+  const { after, impact, tasks, schedules, ...preview } = await predictApply(wanted, before, context);
+  const devices = ofKind(after, "Device");
+  const unset = await unsetSecretWarnings(wanted, devices, context.fleet);
+  const groups = groupsOf(devices);
+  const typos = wanted.map(({ spec }) => {
+    const placed = "template" in spec ? spec.template : spec;
+    if (!("allowedGroups" in placed)) return [];
+    return [...misspelledGroups(placed.allowedGroups, groups), ...misspelledLabels(placed, devices)];
+  });
+  const delayed = await delayedRemovals(wanted, before, context.fleet);
+  const results = preview.results.map((planned, index) => {
+    const result = mended[index]?.result ?? planned;
+    const removal = result.kind === "FleetDeployment" ? delayed.get(result.name) : undefined;
+    const wait = removal === undefined ? [] : [removal.warning];
+    return { ...result, warnings: [...result.warnings, ...typos[index] ?? [], ...wait, ...unset[index] ?? []] };
+  });
+  return { results, groups, impact, tasks, schedules };
+}
+
+function isDeployment(remains: UnreadableResource): remains is UnreadableResource<"FleetDeployment"> {
+  return remains.kind === "FleetDeployment";
+}
+
+/** @throws {FleetError} `E_STATE` if a deployment would not fit into the buckets */
+async function predictApply(inputs: readonly ManifestInput[], before: FleetState, context: CommandContext) {
+  const { fleet } = context;
+  const change = { before, after: planAll(inputs, before).after };
+  await checkSpace(change, context);
+  const named = inputs.filter(isStagedInput).map(({ kind, name }) => qualifiedName(kind, name));
+  const sources = await readRolloutSources(fleet, change, named);
+  return previewApply(inputs, before, fleet.nowMs(), sources);
+}
+
+function isStagedInput({ kind }: ManifestInput): boolean {
+  return kind in STAGED;
+}
+
+/**
+ * Finds the releases and deployments for which nothing will start, or not yet. It reads the devices only if one of them
+ * changes.
+ *
+ * @returns The reasons by qualified name
+ * @throws {FleetError} `E_CONFLICT` wherever the dry run would, as for a version that has another binary already
+ */
+async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext): Promise<Map<string, string>> {
+  const staged = inputs.filter(isStagedInput);
+  const stored = await readFleet([...new Set(staged.map(({ kind }) => kind))], context, () => {});
+  const mayBeStopped = planAll(staged, stored).after.filter(isStaged).some((resource) =>
+    staged.some(({ kind, name }) => kind === resource.kind && name === resource.metadata.name) &&
+    (resource.spec.paused || resource.status?.rollout?.hold ||
+      resource.status?.observedGeneration !== resource.metadata.generation)
+  );
+  if (!mayBeStopped) return new Map();
+  const devices = await readFleet(["Device"], context, () => {}).catch((error) => {
+    // A pipeline's role may cover deployments alone. A release is checked against the devices, and needs them.
+    if (isFleetError(error, "E_STORE_AUTH") && !staged.some(({ kind }) => kind === "AgentRelease")) return undefined;
+    throw error;
+  });
+  if (devices === undefined) return new Map();
+  const before = [...devices, ...stored];
+  const relevant = inputs.filter((input) => input.kind === "Device" || isStagedInput(input));
+  const { impact } = await predictApply(relevant, before, context);
+  const delays = new Map<string, string>();
+  for (const { kind, name, waitingFor } of impact.rollouts) {
+    if (waitingFor) delays.set(qualifiedName(kind, name), `it waits for ${waitingText(waitingFor)}`);
+  }
+  for (const [name, why] of whyNothingStarts(impact)) delays.set(name, `nothing will start: ${why}`);
+  return delays;
+}
+
+async function confirmNewTasks(request: ApplyRequest, context: CommandContext): Promise<void> {
+  if (!request.inputs.some(({ kind }) => kind === "TaskRun")) return;
+  await warnOfGroupSource(context);
+  // Devices in the same manifests count with their new groups and labels.
+  const inputs = request.inputs.filter(({ kind }) => kind === "Device" || kind === "TaskRun");
+  const { tasks } = previewApply(inputs, await readFleet(["Device", "TaskRun"], context), context.fleet.nowMs());
+  await confirmTasks(tasks, request, context.terminal);
+}
+
+async function applyAll({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {
+  const { fleet, terminal } = context;
+  const devices = await readNamed("Device", inputs.flatMap(({ kind, name }) => kind === "Device" ? name : []), context);
+  const known = ({ kind, name }: ManifestInput) => kind === "Device" ? devices.get(name) : undefined;
+  const mayBeRefused = (input: ManifestInput) => {
+    const stored = known(input);
+    return stored !== null && (stored === undefined || whyOutdated(input, stored.metadata) !== undefined);
+  };
+  const results = new Map<ManifestInput, ApplyResult>();
+  let printed = 0;
+  /** In the order of the files, as far as they have been applied. */
+  const print = async (isLast: boolean) => {
+    for (; printed < inputs.length; printed++) {
+      const result = results.get(inputs[printed] as ManifestInput);
+      if (result === undefined && !isLast) return;
+      if (result === undefined) continue;
+      if (output === "table") await terminal.out(`${qualifiedName(result.kind, result.name)} ${result.action}\n`);
+      await printWarnings(result, terminal);
+    }
+  };
+  try {
+    await runBatch({
+      what: "applying",
+      items: inWriteOrder(inputs),
+      // Nothing after a conflict is applied.
+      waits: (input, previous) => mustFollow(input, previous) || mayBeRefused(previous),
+      run: (input) => applyInput(fleet.store, input, known(input)),
+      done: (input, result) => {
+        results.set(input, result);
+        return print(false);
+      },
+    }, context);
+  } finally {
+    await print(true);
+    const inFileOrder = inputs.flatMap((input) => results.get(input) ?? []);
+    if (output === "json") await terminal.out(printableJson({ dryRun: false, results: inFileOrder }));
+    if (results.size > 0 && results.size < inputs.length) {
+      await noteUnfinished(`${results.size} of ${inputs.length} documents were applied`, context);
+    }
+  }
+}
+
+async function printWarnings({ kind, name, warnings }: ApplyResult, terminal: Terminal): Promise<void> {
+  for (const warning of warnings) await note(terminal, `warning: ${qualifiedName(kind, name)}: ${warning}`);
+}

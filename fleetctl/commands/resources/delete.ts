@@ -1,0 +1,122 @@
+/**
+ * `fleetctl delete`
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { type Device, DEVICE_ID_LABEL } from "../../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
+import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
+import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../../fleet/resource_store.ts";
+import { shell } from "../../../lib/shell_command.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import { note } from "../../render/terminal.ts";
+import { findKind, kindArgument, namedTargetOf, type Target } from "../../arguments.ts";
+import { runBatch } from "../../changes/batch.ts";
+import { reviewChange } from "../../changes/confirm.ts";
+import { conflictError } from "../../changes/plan.ts";
+import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
+import { writeOnce } from "../../changes/write.ts";
+import { notFound } from "../listing.ts";
+import type { CommandContext, CommandRunner } from "../../runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl delete release agent --dry-run      show how many devices would change
+  fleetctl delete release agent                its devices move to the next release by priority, if any
+  fleetctl delete deployment web               devices remove its containers; volumes stay for 30 days or more
+  fleetctl delete task upgrade-lab             devices that have not accepted the task no longer get it
+  fleetctl delete device device-1              the device removes its containers, and reappears without groups
+
+On a terminal, fleetctl asks before it starts upgrades or removes containers.`;
+
+interface DeleteOptions extends ChangeOptions {
+  readonly ignoreNotFound?: boolean;
+}
+
+export function addDelete(root: Command, runner: CommandRunner): void {
+  const command = addChangeOptions(root.command("delete")).description("delete resources")
+    .addArgument(kindArgument()).argument("[names...]", "resource names")
+    .option("--ignore-not-found", "succeed even if a resource does not exist")
+    .addHelpText("after", HELP)
+    .action((kind: string, names: string[], options: DeleteOptions) =>
+      runner.connected(deleteCommand, { ...options, ...namedTargetOf(root, kind, names) })
+    );
+  refuseKubectlOptions(root, command);
+}
+
+/** Says what to type instead. It does so while parsing, or Commander would complain of a missing kind first. */
+function refuseKubectlOptions(root: Command, command: Command): void {
+  const refuse = (flags: string, instead: (value: string | null) => string) => {
+    const option = new Option(flags).hideHelp();
+    command.addOption(option).on(`option:${option.name()}`, (value) => {
+      command.error(`delete takes names, not ${option.short ?? option.long}; ${instead(value)}`);
+    });
+  };
+  const plural = () => {
+    const kind = root.args.map(findKind).find((kind) => kind !== undefined);
+    return kind === undefined ? "KIND" : KINDS[kind].plural;
+  };
+  // A dry run, because delete cannot ask for confirmation under xargs.
+  const piped = (get: string) => `preview with: ${get} -o name | xargs fleetctl delete --dry-run`;
+  const byName = () =>
+    "use 'fleetctl delete KIND NAME...'; 'fleetctl apply -f FILE --dry-run' lists a file's resources";
+  refuse("-f, --filename [file]", byName);
+  refuse("--file [file]", byName);
+  refuse("-l, --selector [label=value]", (labels) => piped(shell`fleetctl get ${plural()} -l ${labels}`));
+  refuse("--all", () => piped(shell`fleetctl get ${plural()}`));
+}
+
+/** Not atomic: resources deleted before an error stay deleted. */
+export async function deleteCommand(options: Target & DeleteOptions, context: CommandContext): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const { kind, names, dryRun, ignoreNotFound } = options;
+  await reviewChange("Delete", options, afterDeletion, context);
+  let exitCode: ExitCode = EXIT.ok;
+  let foundAny = false;
+  await runBatch({
+    what: dryRun ? "reading the fleet" : "deleting",
+    items: [...new Set(names)],
+    onlyReads: dryRun,
+    waits: () => kind !== "Device",
+    run: (name) => dryRun ? exists(store, kind, name) : deleteResource(store, kind, name),
+    done: async (name, existed) => {
+      foundAny ||= existed;
+      if (existed && !dryRun) await terminal.out(`${qualifiedName(kind, name)} deleted\n`);
+      if (!existed && !ignoreNotFound) exitCode = await notFound(kind, name, context);
+    },
+  }, context);
+  const { deleteHint } = KINDS[kind];
+  if (foundAny && deleteHint !== undefined) await note(terminal, deleteHint);
+  return exitCode;
+}
+
+/** A deleted device reappears without groups or labels. Anything else is gone. */
+function afterDeletion(resource: ResourceOf[ResourceKind]): Device | null {
+  if (resource.kind !== "Device") return null;
+  const labels = { [DEVICE_ID_LABEL]: resource.metadata.name };
+  return { ...resource, metadata: { ...resource.metadata, labels }, spec: { groups: [] } };
+}
+
+async function exists(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
+  try {
+    return await store.get(kind, name) !== null;
+  } catch (error) {
+    if (isFleetError(error, "E_STORE_MALFORMED")) return true;
+    throw error;
+  }
+}
+
+/** Returns whether the resource existed. */
+export async function deleteResource(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
+  // Unconditional, so that a status write by the operator cannot make it fail.
+  const remove = () => store.delete(kind, name);
+  for (let attempt = 0;; attempt++) {
+    const result = await (attempt < CONFLICT_RETRIES_MAX ? writeOnce(remove) : remove());
+    if (result === "unknown") continue;
+    if (!result.ok && result.why === "conflict") throw conflictError("delete", kind, name, "it changed concurrently");
+    // If it is gone after an unanswered write, that write deleted it.
+    return result.ok || attempt > 0;
+  }
+}

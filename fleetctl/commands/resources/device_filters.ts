@@ -1,0 +1,113 @@
+/**
+ * The options of `fleetctl get` that select among devices.
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import type { Device } from "../../../contracts/membership/device_resource.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { version } from "../../../contracts/core/formats.ts";
+import { tooOldForInventory } from "../../../fleet/devices/inventory.ts";
+import { isUnpatchedSince } from "../../../fleet/devices/patching.ts";
+import { deviceSearch, imageUsers } from "../../../fleet/devices/search.ts";
+import { counted, kebab } from "../../../fleet/display/format.ts";
+import { checked, collectGroups, parseSpanSeconds } from "../../arguments.ts";
+import { note, withProgress } from "../../render/terminal.ts";
+import type { CommandContext } from "../../runner.ts";
+
+export interface DeviceFilters {
+  readonly search?: string;
+  readonly group?: readonly string[];
+  readonly agentVersion?: string;
+  readonly image?: string;
+  /** In ms. */
+  readonly unpatchedFor?: number;
+}
+
+const FILTERS = ["search", "group", "agentVersion", "image", "unpatchedFor"] as const;
+
+export function addDeviceFilters(get: Command): Command {
+  const search = (text: string, earlier = "") => `${earlier} ${nonEmpty(text)}`;
+  const agentVersion = (text: string) => checked(get, () => version(text, "--agent-version"));
+  return get
+    .option(
+      "--search <text>",
+      "only devices with these words in their host name, address, serial number or the like",
+      search,
+    )
+    .option(
+      "--group <group>",
+      "only devices in this group; repeat it for devices in any of several groups",
+      collectGroups(get),
+    )
+    .option("--agent-version <version>", "only devices that run this version of the agent", agentVersion)
+    .addOption(
+      new Option("--image <image>", "only devices with a container of this image, such as till or till:1.4")
+        .argParser(nonEmpty).conflicts("watch"),
+    )
+    .addOption(
+      new Option(
+        "--unpatched-for <duration>",
+        "only devices that have had no system upgrade for this long, such as 30d",
+      )
+        .argParser(parseSpanMs).conflicts("watch"),
+    );
+}
+
+/** An empty value is refused, so that a script's unset variable does not select the whole fleet. */
+function nonEmpty(text: string): string {
+  if (/^[\s,]*$/.test(text)) throw new InvalidArgumentError("Expected at least one word.");
+  return text.trim();
+}
+
+function parseSpanMs(text: string): number {
+  // A bare number is refused: a user who types 30 here means days, but it would be parsed as seconds.
+  const seconds = /^\d+$/.test(text) ? null : parseSpanSeconds(text);
+  if (seconds === null) throw new InvalidArgumentError("Expected a duration such as 30d or 12h.");
+  return seconds * 1_000;
+}
+
+/** The flag of the first filter that is set. */
+export function firstDeviceFilter(filters: DeviceFilters): string | undefined {
+  const name = FILTERS.find((name) => filters[name] !== undefined);
+  return name && `--${kebab(name)}`;
+}
+
+/** Applies the filters that a Device answers by itself, which are those that work in a watch. */
+export function deviceMatcher({ agentVersion, group, search }: DeviceFilters): (device: Device) => boolean {
+  const isFound = deviceSearch(search);
+  return (device) =>
+    (agentVersion === undefined || device.status?.agentVersion === agentVersion) &&
+    (group === undefined || group.some((name) => device.spec.groups.includes(name))) && isFound(device);
+}
+
+/** Also says how many devices may be missing because they report too little. */
+export async function filterDevices(
+  devices: readonly Device[],
+  filters: DeviceFilters,
+  context: CommandContext,
+): Promise<Device[]> {
+  const { image, search, unpatchedFor } = filters;
+  const sinceMs = context.fleet.nowMs() - (unpatchedFor ?? 0);
+  const matching = devices.filter(deviceMatcher(filters))
+    .filter((device) => unpatchedFor === undefined || isUnpatchedSince(device, sinceMs));
+  if (search !== undefined && matching.length === 0) {
+    const tooOld = devices.filter(({ status }) => tooOldForInventory(status) !== undefined).length;
+    const warning = `warning: the agent or updater is too old to report a whole inventory on ${
+      counted(tooOld, "device")
+    }`;
+    if (tooOld > 0) await note(context.terminal, warning);
+  }
+  return image === undefined ? matching : await withImage(matching, image, context);
+}
+
+async function withImage(devices: readonly Device[], image: string, { fleet, terminal }: CommandContext) {
+  const { found: groups, problem } = await withProgress(terminal, "reading images", () => fleet.imageGroups());
+  if (problem !== undefined) throw new FleetError(`Cannot filter by image: ${problem}`, { code: "E_STATE" });
+  const { found, unknown } = imageUsers(groups, image);
+  const tooOld = devices.filter(({ metadata }) => unknown.has(metadata.name)).length;
+  if (tooOld > 0) {
+    await note(terminal, `warning: left out ${counted(tooOld, "device")} whose agent is too old to report images`);
+  }
+  return devices.filter(({ metadata }) => found.has(metadata.name));
+}

@@ -1,0 +1,303 @@
+/**
+ * `fleetctl export` and `fleetctl import`
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { defined } from "../../../contracts/core/defined.ts";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import { API_VERSION, IDENTITY_ANNOTATION, type ResourceKind } from "../../../contracts/resources/resource.ts";
+import { identityAnnotations, resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
+import { isTerminalRun } from "../../../contracts/tasks/task_run.ts";
+import { storeName } from "../../../fleet/access/open_store.ts";
+import { counted } from "../../../fleet/display/format.ts";
+import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
+import { isAccepted, placementOf } from "../../../fleet/removal.ts";
+import type { OnMalformed, ResourceInput, ResourceStore } from "../../../fleet/resource_store.ts";
+import { sameJson } from "../../../fleet/same_json.ts";
+import { storeProblem } from "../../../fleet/status/control_plane_findings.ts";
+import { IF_IT_HAD_DEVICES } from "../../../fleet/status/report.ts";
+import { watchResources } from "../../../fleet/stores/store_source.ts";
+import { isUnreadable, type MaybeReadable } from "../../../fleet/stores/unreadable.ts";
+import { printableJsonLine } from "../../../lib/printable.ts";
+import { noteUnfinished, runBatch } from "../../changes/batch.ts";
+import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
+import { type FleetState, inWriteOrder, mustFollow } from "../../changes/plan.ts";
+import { PLACEHOLDER_METADATA } from "../../changes/preview.ts";
+import type { ChangeOptions } from "../../changes/question.ts";
+import { deletedNames, previewTakeover, reviewTakeover } from "../../changes/takeover_review.ts";
+import { retryOverwrite, writeOnce } from "../../changes/write.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import {
+  exportedItem,
+  IMPORT_MAX_BYTES,
+  MOVED_KINDS,
+  type MovedResource,
+  readExport,
+  renumbered,
+} from "../../manifest/export_file.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../../manifest/read_manifest.ts";
+import { note, withProgress } from "../../render/terminal.ts";
+import type { CommandContext, CommandRunner } from "../../runner.ts";
+import { deleteResource } from "./delete.ts";
+
+const HELP = `
+Examples:
+  fleetctl export > fleet.json
+  fleetctl import -f fleet.json --keep                     keep devices that enrolled after the export
+  fleetctl import -f fleet.json --namespace harmony-fleet  into Kubernetes
+  fleetctl import -f fleet.json --prune                    back into the embedded store
+
+To move a fleet, stop its operators, export, and import. The import hands the fleet over to the new
+store's operators. No container restarts, and no device is upgraded again. Tasks are not moved.
+An older export can downgrade devices, so import shows its effect on them, and asks for confirmation
+on a terminal.`;
+
+interface ExportOptions {
+  readonly force?: boolean;
+}
+
+export function addExport(root: Command, runner: CommandRunner): void {
+  root.command("export").description("print the fleet's resources, to move them to another store")
+    .option("--force", "export even if the fleet has moved to another store, or this store has lost resources")
+    .addHelpText("after", HELP)
+    .action((options: ExportOptions) => runner.connected(exportCommand, options));
+}
+
+interface ImportOptions extends ChangeOptions {
+  readonly keep?: boolean;
+  readonly prune?: boolean;
+}
+
+export function addImport(root: Command, runner: CommandRunner): void {
+  root.command("import").description("load the resources from the output of 'fleetctl export'")
+    .requiredOption("-f, --file <file>", "output of 'fleetctl export', or - for standard input")
+    .addOption(new Option("--keep", "keep the resources that are not in the file").conflicts("prune"))
+    .option("--prune", "delete the resources that are not in the file, and unfinished tasks from before a move")
+    .option("--dry-run", "show what would be imported and deleted and the effect on devices, but change nothing")
+    .option("--yes", "do not ask for confirmation")
+    .addHelpText("after", HELP)
+    .action(async ({ file, ...options }: ImportOptions & { file: string }) => {
+      const bytes = await runner.interruptible(() => runner.world.readInput(file, IMPORT_MAX_BYTES));
+      const skipped = new Map<string, string>();
+      const onSkipped: OnMalformed = (kind, name, problem) => skipped.set(qualifiedName(kind, name), problem);
+      await runner.connected(importCommand, { ...options, items: readExport(file, bytes, onSkipped), skipped });
+    });
+}
+
+async function exportCommand(
+  { force }: ExportOptions,
+  { fleet, fleet: { store }, terminal }: CommandContext,
+  signal: AbortSignal,
+) {
+  const lines: string[][] = [];
+  const unreadable = new Map<string, string>();
+  await withProgress(terminal, "reading the fleet", async () => {
+    for (const kind of MOVED_KINDS) lines.push(await exportedLines(store, kind, unreadable, signal));
+  });
+  const hasDevices = Boolean(lines[MOVED_KINDS.indexOf("Device")]?.length);
+  const { found } = await fleet.controlPlane(hasDevices);
+  const problem = force ? undefined : storeProblem(found);
+  // An incomplete export is refused, because it could overwrite a good backup.
+  if (problem) {
+    throw new FleetError(`Cannot export: ${problem}; pass --force to export what is there`, { code: "E_STATE" });
+  }
+  if (!hasDevices) await note(terminal, `warning: the export has no devices. ${IF_IT_HAD_DEVICES}`);
+  for (const [name, why] of [...unreadable].slice(0, FLEETCTL_PROBLEMS_MAX)) {
+    await note(terminal, `warning: ${name} cannot be imported until it is corrected: ${why}`);
+  }
+  for (const { metadata } of await unfinishedRuns(store)) {
+    await note(terminal, `warning: ${qualifiedName("TaskRun", metadata.name)} has not ended; a move cancels it`);
+  }
+  await terminal.out(`{"apiVersion":"v1","kind":"List","items":[\n${lines.flat().join(",\n")}\n]}\n`);
+  return EXIT.ok;
+}
+
+async function unfinishedRuns(store: ResourceStore) {
+  return (await store.list("TaskRun")).filter(({ status }) => status === undefined || !isTerminalRun(status.phase));
+}
+
+/**
+ * Unlike a list, fails on a resource of which nothing can be read: an incomplete export would pass for the whole fleet.
+ *
+ * @param unreadable Gets the problems of the resources that are exported as they are stored
+ */
+async function exportedLines(
+  store: ResourceStore,
+  kind: ResourceKind,
+  unreadable: Map<string, string>,
+  signal: AbortSignal,
+): Promise<string[]> {
+  const lines = new Map<string, string>();
+  const add = (resource: MaybeReadable<ResourceKind>) => {
+    const { name } = resource.metadata;
+    lines.set(name, printableJsonLine(exportedItem(resource)).trimEnd());
+    if (isUnreadable(resource)) unreadable.set(qualifiedName(kind, name), resource.problem);
+  };
+  for await (const event of watchResources(store, kind, signal)) {
+    if (event.kind === "current") return [...lines].sort(([a], [b]) => a < b ? -1 : 1).map(([, line]) => line);
+    if (event.kind === "delete") lines.delete(event.name);
+    else if (event.kind === "put") add(event.resource);
+    else if (event.remains !== undefined) add(event.remains);
+    else throw new FleetError(event.problem, { code: "E_STORE_MALFORMED" });
+  }
+  throw new FleetError(`Cannot export the ${KINDS[kind].plural}: the connection was closed`, { code: "E_BUS_CLOSED" });
+}
+
+interface ImportRequest extends ImportOptions {
+  readonly items: readonly MovedResource[];
+  /** The problems of the file's resources that cannot be imported. They are not pruned. */
+  readonly skipped: ReadonlyMap<string, string>;
+}
+
+async function importCommand(
+  { dryRun, items, keep, prune, skipped, yes }: ImportRequest,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
+  const { fleet, fleet: { store }, terminal } = context;
+  const isMove = fleet.activeStore?.namespace !== store.namespace;
+  // An unfinished run that an earlier move left in this store would continue, and reboot devices.
+  const runs = isMove ? await unfinishedRuns(store) : [];
+  for (const [name, why] of skipped) await note(terminal, `warning: skipping unreadable ${name}: ${why}`);
+  const wanted = new Set([...items.map(({ kind, name }) => qualifiedName(kind, name)), ...skipped.keys()]);
+  const { stored, unreadable } = await readStored(context);
+  const extra = [...[...stored, ...runs].map(({ kind, metadata: { name } }) => ({ kind, name })), ...unreadable]
+    .map(({ kind, name }) => ({ kind, name, label: qualifiedName(kind, name) }))
+    .filter(({ kind, label }) => !wanted.has(label) && (!keep || kind === "TaskRun"));
+  // These resources are either newer than the file, or left over from an earlier move and since deleted in the other
+  // store.
+  if (extra.length > 0 && !prune) {
+    const names = extra.slice(0, FLEETCTL_PROBLEMS_MAX).map(({ label }) => label).join(", ");
+    const problem = `the store has ${counted(extra.length, "resource")} that the file lacks (${names})`;
+    const orKeep = runs.length === 0 ? ", or --keep to keep them" : "";
+    throw new FleetError(`Cannot import: ${problem}; pass --prune to delete them${orKeep}`, { code: "E_CONFLICT" });
+  }
+  await warnOfGroupSource({ fleet, terminal });
+  await reviewTakeover("Import", defined({ dryRun, yes }), terminal, async () => {
+    const pruned = extra.filter(({ kind }) => kind === "FleetDeployment").map(({ name }) => name);
+    const deleted = new Set([...await deletedNames(store, "FleetDeployment", signal), ...pruned]);
+    const kept = keep ? stored.filter(({ kind, metadata }) => !wanted.has(qualifiedName(kind, metadata.name))) : [];
+    const after = [...asImported(items, stored, fleet.nowMs()), ...kept];
+    // If this store is unused, no operator has been working towards its resources, so they are not the state before.
+    return await previewTakeover(fleet, { before: fleet.isStoreUnused ? [] : stored, after, deleted });
+  });
+  const isConfirmed = yes || terminal.canAsk;
+  await writeImport({ dryRun, extra, isMove, items: isConfirmed ? items.map(withTargetsInForce) : items }, context);
+  return EXIT.ok;
+}
+
+/** Confirms targets that were edited in the file. A removal that waited when it was exported goes on waiting. */
+function withTargetsInForce(item: MovedResource): MovedResource {
+  if (item.kind !== "FleetDeployment") return item;
+  const { spec, status, ...given } = item as MovedResource<"FleetDeployment">;
+  if (status?.placement === undefined || status.retained !== undefined || !isAccepted(spec)) return item;
+  const placement = placementOf({ metadata: { ...PLACEHOLDER_METADATA, ...given }, spec });
+  return { ...item, status: { ...status, placement } };
+}
+
+interface ImportPlan {
+  readonly dryRun: boolean | undefined;
+  /** The resources to delete. */
+  readonly extra: readonly { readonly kind: ResourceKind; readonly name: string }[];
+  readonly isMove: boolean;
+  readonly items: readonly MovedResource[];
+}
+
+async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context: CommandContext): Promise<void> {
+  const { fleet, fleet: { store }, terminal } = context;
+  const would = dryRun ? "would be " : "";
+  let [deleted, imported] = [0, 0];
+  // Interrupts are also deferred between the batches. Otherwise an interrupt there would end the command without a
+  // summary.
+  using _ = dryRun ? undefined : context.deferInterrupt?.();
+  try {
+    await runBatch({
+      what: "deleting",
+      items: extra,
+      onlyReads: dryRun,
+      waits: ({ kind }, previous) => kind !== "Device" || previous.kind !== "Device",
+      run: async ({ kind, name }) => dryRun || await deleteResource(store, kind, name),
+      done: ({ kind, name }) => {
+        deleted++;
+        return terminal.out(`${qualifiedName(kind, name)} ${would}deleted\n`);
+      },
+    }, context);
+    for (const kind of MOVED_KINDS) {
+      const some = items.filter((item) => item.kind === kind);
+      if (!dryRun) await importKind(kind, some, () => void imported++, context);
+      await terminal.out(`${counted(some.length, KINDS[kind].singular)} ${would}imported\n`);
+    }
+    context.signal?.throwIfAborted();
+    // Last, so that no operator acts on half a fleet.
+    if (isMove && !dryRun) await fleet.activateStore();
+  } catch (error) {
+    if (!dryRun && deleted + imported > 0) {
+      const pruned = extra.length === 0 ? "" : ` and ${deleted} of ${extra.length} deleted`;
+      const progress = `${imported} of ${items.length} resources were imported${pruned}`;
+      await noteUnfinished(progress, context, isMove ? "finish the move" : undefined);
+    }
+    throw error;
+  }
+  if (isMove) await terminal.out(`fleet ${would}moved to ${storeName(store)}; operators on other stores stand by\n`);
+  // An interrupt during the hand-over still decides the exit code.
+  context.signal?.throwIfAborted();
+}
+
+/** Also names what cannot be read: devices keep running such a deployment until it is deleted. */
+async function readStored(context: CommandContext) {
+  const lists = [];
+  const unreadable: { kind: ResourceKind; name: string }[] = [];
+  for (const kind of MOVED_KINDS) {
+    lists.push(await readFleet([kind], context, ({ name }) => unreadable.push({ kind, name })));
+  }
+  return { stored: lists.flat(), unreadable };
+}
+
+/** The resources as the store would hold them. Each keeps the identity that the file gives it. */
+function asImported(items: readonly MovedResource[], stored: FleetState, nowMs: number): FleetState {
+  const existing = new Map(stored.map((one) => [qualifiedName(one.kind, one.metadata.name), one]));
+  const created = { ...PLACEHOLDER_METADATA, creationTimestamp: new Date(nowMs).toISOString() };
+  return items.map(({ kind, spec, status, ...given }) => {
+    const old = existing.get(qualifiedName(kind, given.name));
+    const metadata = { ...(old?.metadata ?? created), ...given, generation: 1 };
+    // The compiler cannot see that kind and spec belong together.
+    return { apiVersion: API_VERSION, kind, metadata, spec, status: status ?? old?.status } as FleetState[number];
+  });
+}
+
+function importKind(kind: ResourceKind, items: readonly MovedResource[], done: () => void, context: CommandContext) {
+  return runBatch({
+    what: `importing ${KINDS[kind].plural}`,
+    items: inWriteOrder(items),
+    waits: mustFollow,
+    run: (item) => importOne(context.fleet.store, item),
+    done,
+  }, context);
+}
+
+async function importOne<K extends ResourceKind>(store: ResourceStore, item: MovedResource<K>): Promise<void> {
+  const { kind, name } = item;
+  await retryOverwrite("import", store, kind, name, async (stored) => {
+    const result = await writeOnce(async () => {
+      const written = stored === null
+        ? await store.create(kind, item)
+        : await store.replace(kind, inputOver(stored, item), stored.metadata.resourceVersion);
+      if (!written.ok || item.status === undefined) return written;
+      const { generation, resourceVersion } = written.resource.metadata;
+      const status = renumbered(item.status, 1, generation);
+      return sameJson(status, written.resource.status)
+        ? written
+        : store.replaceStatus(kind, name, status, resourceVersion);
+    });
+    return result !== "unknown" && result.ok ? "done" : "retry";
+  });
+}
+
+/** Restates the identity for the generation that the stored resource is about to have. */
+function inputOver<K extends ResourceKind>(stored: MaybeReadable<K>, item: MovedResource<K>): ResourceInput<K> {
+  if (item.annotations?.[IDENTITY_ANNOTATION] === undefined) return item;
+  const identity = resourceIdentity({ ...stored.metadata, annotations: item.annotations, generation: 1 });
+  const generation = stored.metadata.generation + (sameJson(stored.spec, item.spec) ? 0 : 1);
+  return { ...item, annotations: { ...item.annotations, ...identityAnnotations(item.name, identity, generation) } };
+}

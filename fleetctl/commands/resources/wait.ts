@@ -1,0 +1,351 @@
+/**
+ * `fleetctl wait`
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError } from "commander";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import type { ResourceKind } from "../../../contracts/resources/resource.ts";
+import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
+import { isTerminalRun } from "../../../contracts/tasks/task_run.ts";
+import { CONDITION_REASONS, conditionOf, CONDITIONS_OF_KIND } from "../../../fleet/conditions.ts";
+import { targetsOfDeployment } from "../../../fleet/deployments/device_list.ts";
+import { applicationField, deploymentState } from "../../../fleet/deployments/kind.ts";
+import { withDetail } from "../../../fleet/display/format.ts";
+import { awaitedBy, waitingText } from "../../../fleet/display/waiting_text.ts";
+import { type FleetAccess, reportedValue } from "../../../fleet/fleet_access.ts";
+import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
+import { isStaged } from "../../../fleet/kinds/staged.ts";
+import { releaseProgress } from "../../../fleet/releases/kind.ts";
+import type { ResourceOf } from "../../../fleet/resource_store.ts";
+import { isRolledBack } from "../../../fleet/rolled_back.ts";
+import { type ResourceEvent, watchResources } from "../../../fleet/stores/store_source.ts";
+import { onAbort } from "../../../lib/async.ts";
+import {
+  kindArgument,
+  parseSpanSeconds,
+  selectedTargetOf,
+  type Selection,
+  selectorOption,
+  suggestion,
+  type Target,
+} from "../../arguments.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../../manifest/read_manifest.ts";
+import { renderDescription } from "../../render/description.ts";
+import { parsePath, type Path, valueText } from "../../render/jsonpath.ts";
+import { note } from "../../render/terminal.ts";
+import type { CommandContext, CommandRunner } from "../../runner.ts";
+import { isSelected, notFound } from "../listing.ts";
+
+/** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer can hold. */
+const WAIT_TIMEOUT_MAX_S = 1_209_600;
+
+const HELP = `
+For this command, --timeout limits the whole wait: 90s, 10m, 1h30m or 2d, or 0 to check once.
+By default there is no limit.
+
+Exits with ${EXIT.blocked} as soon as a release or deployment is held, all of its remaining devices have rolled
+back, or a task has failed. Exits with ${EXIT.unfinished} on a timeout.
+
+Examples:
+  fleetctl wait release/agent --for condition=Ready --timeout 2h
+  fleetctl wait task/upgrade-lab --for condition=Complete
+  fleetctl wait devices -l site=lab --for 'jsonpath={.status.agentVersion}=1.5.0'
+  fleetctl wait device/device-7 --for create`;
+
+interface WaitFlags extends Selection {
+  readonly for: readonly Goal[];
+}
+
+interface WaitOptions extends Target, WaitFlags {
+  readonly timeoutS: number | undefined;
+  /** Why the status does not show the result of a change that raises no generation. Undefined once it does */
+  readonly whyOutdated?: (resource: Resource) => string | undefined;
+}
+
+export function addWait(root: Command, runner: CommandRunner): void {
+  root.command("wait").description("wait until resources meet a condition")
+    .addArgument(kindArgument()).argument("[names...]", "resource names")
+    .requiredOption(
+      "--for <goal>",
+      "condition=TYPE[=STATUS], jsonpath={PATH}[=VALUE], create or delete; repeatable",
+      (text, earlier: Goal[] = []) => [...earlier, parseGoal(text)],
+    )
+    .addOption(selectorOption()).option("--all", "wait for all resources of the kind")
+    .addHelpText("after", HELP)
+    .action((kind: string, names: string[], flags: WaitFlags) => {
+      const target = selectedTargetOf(root, kind, names, flags);
+      if (flags.for.length > 1 && wants(flags, "delete")) {
+        root.error("--for delete cannot be combined with another --for");
+      }
+      return runner.connected(waitCommand, { ...flags, ...target, timeoutS: takeTimeout(root) });
+    });
+}
+
+/** `--timeout` belongs to the root command. Here it means what it does in kubectl, so the connection gets its default. */
+export function takeTimeout(root: Command): number | undefined {
+  const text: string | undefined = root.getOptionValue("timeout");
+  if (text === undefined) return undefined;
+  root.setOptionValue("timeout", undefined);
+  // kubectl scripts give a negative timeout to wait as long as possible.
+  if (text.startsWith("-") && parseSpanSeconds(text.slice(1))) return undefined;
+  const seconds = parseSpanSeconds(text);
+  if (seconds !== null && seconds <= WAIT_TIMEOUT_MAX_S) return seconds;
+  root.error(
+    `--timeout: ${JSON.stringify(text)} must be like 90s, 10m or 6h, and at most ${WAIT_TIMEOUT_MAX_S / 86_400}d`,
+  );
+}
+
+function wants(flags: WaitFlags, kind: Goal["kind"]): boolean {
+  return flags.for.some((goal) => goal.kind === kind);
+}
+
+export async function waitCommand(
+  options: WaitOptions,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
+  const { kind, timeoutS } = options;
+  const known: readonly string[] = CONDITIONS_OF_KIND[kind];
+  for (const goal of options.for) {
+    if (goal.kind !== "condition" || known.includes(goal.type)) continue;
+    await note(context.terminal, `${KINDS[kind].plural} have no condition ${goal.type}, only ${known.join(", ")}`);
+    return EXIT.usage;
+  }
+  const ending = new AbortController();
+  using _ = onAbort(signal, () => ending.abort());
+  const timer = timeoutS ? setTimeout(() => ending.abort(), timeoutS * 1_000) : undefined;
+  const waiter = new Waiter(options, context);
+  try {
+    for await (const event of watchResources(context.fleet.store, kind, ending.signal)) {
+      const exitCode = await waiter.see(event);
+      if (exitCode !== undefined) return exitCode;
+      if (timeoutS === 0 && event.kind === "current") break;
+    }
+  } finally {
+    clearTimeout(timer);
+    ending.abort();
+  }
+  signal.throwIfAborted();
+  return await waiter.timedOut();
+}
+
+type Resource = ResourceOf[ResourceKind];
+
+/** As in kubectl, a selector picks its resources once, and each is done when it first meets the goals. */
+class Waiter {
+  readonly #options: WaitOptions;
+  readonly #context: CommandContext;
+  readonly #names: ReadonlySet<string>;
+  /** The resources that are not done, and why. A missing one has no `resource`. */
+  readonly #open: Map<string, { readonly resource?: Resource | undefined; text?: string }>;
+  #hasListed = false;
+  #hasPicked = false;
+
+  constructor(options: WaitOptions, context: CommandContext) {
+    this.#options = options;
+    this.#context = context;
+    this.#names = new Set(options.names);
+    this.#open = new Map(options.names.map((name) => [name, {}]));
+  }
+
+  /** @returns the exit code once the wait is over */
+  async see(event: ResourceEvent<ResourceKind>): Promise<ExitCode | undefined> {
+    const { kind, selector } = this.#options;
+    if (event.kind === "current") {
+      this.#hasListed = true;
+      return await this.#judge([...this.#open.keys()].sort());
+    }
+    const resource = event.kind === "put" ? event.resource : undefined;
+    const name = event.kind === "put" ? event.resource.metadata.name : event.name;
+    if (this.#names.size === 0 && !this.#hasPicked) {
+      if (event.kind !== "delete" && isSelected(resource, selector)) this.#open.set(name, {});
+      else this.#open.delete(name);
+    }
+    if (!this.#open.has(name)) return undefined;
+    if (event.kind === "malformed") {
+      throw new FleetError(`Cannot wait for ${qualifiedName(kind, name)}: ${event.problem}`, {
+        code: "E_STORE_MALFORMED",
+      });
+    }
+    this.#open.set(name, { ...this.#open.get(name), resource });
+    return this.#hasListed ? await this.#judge([name]) : undefined;
+  }
+
+  async timedOut(): Promise<ExitCode> {
+    const { terminal } = this.#context;
+    const { kind } = this.#options;
+    const shown = [...this.#open].slice(0, FLEETCTL_PROBLEMS_MAX);
+    if (shown.length === 0) await note(terminal, `timed out waiting for a matching ${KINDS[kind].singular}`);
+    for (const [name, { text = "the server has not answered" }] of shown) {
+      await note(terminal, `timed out waiting for ${qualifiedName(kind, name)}: ${text}`);
+    }
+    if (this.#open.size > shown.length) await note(terminal, `and ${this.#open.size - shown.length} more`);
+    return EXIT.unfinished;
+  }
+
+  async #judge(names: readonly string[]): Promise<ExitCode | undefined> {
+    const { fleet, terminal } = this.#context;
+    const { kind, for: goals, timeoutS, whyOutdated } = this.#options;
+    const mustExist = !wants(this.#options, "create") && !wants(this.#options, "delete");
+    if (names.length === 0 && wants(this.#options, "create")) return undefined;
+    if (names.length === 0 && mustExist) {
+      throw new FleetError(`No ${KINDS[kind].singular} matches`, { code: "E_NOT_FOUND" });
+    }
+    this.#hasPicked = true;
+    for (const name of names) {
+      const { resource, text } = this.#open.get(name) ?? {};
+      if (resource === undefined && mustExist) return await notFound(kind, name, this.#context);
+      const outdated = resource && whyOutdated?.(resource);
+      const verdicts: Verdict[] = outdated !== undefined
+        ? [{ state: "waiting", text: outdated }]
+        : goals.map((goal) => judgeGoal(goal, resource));
+      const unmet = verdicts.find(({ state }) => state === "blocked") ?? verdicts.find(({ state }) => state !== "met");
+      if (unmet === undefined) {
+        this.#open.delete(name);
+        await terminal.out(`${qualifiedName(kind, name)} condition met\n`);
+        continue;
+      }
+      // The advice explains a blocked goal, and an outdated status has the failures of the change before.
+      const failures = unmet.state === "waiting" && outdated === undefined ? failuresOf(resource) : undefined;
+      const awaited = unmet.state === "waiting" && outdated === undefined ? awaitedText(resource) : undefined;
+      const why = [unmet.text, failures, awaited].filter(Boolean).join("; ");
+      const isHopeless = failures !== undefined && goals.some(isReadyGoal) && await hasRolledBack(resource, fleet);
+      if ((unmet.state === "blocked" || isHopeless) && resource !== undefined) {
+        await note(terminal, `${qualifiedName(kind, name)} needs attention: ${why}`);
+        await printAdvice(kind, resource, this.#context);
+        return EXIT.blocked;
+      }
+      this.#open.set(name, { resource, text: why });
+      const isShown = this.#names.size > 0 || failures !== undefined;
+      const isNews = isShown && why !== text && timeoutS !== 0;
+      if (isNews) await note(terminal, `waiting for ${qualifiedName(kind, name)}: ${why}`);
+    }
+    return this.#open.size === 0 ? EXIT.ok : undefined;
+  }
+}
+
+function awaitedText(resource: Resource | undefined): string | undefined {
+  const text = resource && isStaged(resource) ? waitingText(awaitedBy(resource)) : undefined;
+  return text && `it waits for ${text}`;
+}
+
+/** The failures of a release or deployment under its present spec, such as `1 failed (device-1: app: exited …)`. */
+function failuresOf(resource: Resource | undefined): string | undefined {
+  if (resource?.kind !== "AgentRelease" && resource?.kind !== "FleetDeployment") return undefined;
+  const degraded = conditionOf(resource, "Degraded");
+  if (degraded?.status !== "True" || isOutdated(resource)) return undefined;
+  return withDetail(degraded.message, resource.status?.lastError);
+}
+
+/**
+ * Whether every target of a deployment that is not ready has gone back to its previous containers. Such a device does
+ * not try the change again for at least an hour. A release needs no such check, because its status says `Stuck`.
+ */
+async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess): Promise<boolean> {
+  if (resource?.kind !== "FleetDeployment" || deploymentState(resource) !== "Degraded") return false;
+  const { failed, lastError, pending } = resource.status ?? {};
+  // The status has only one device's error. It spares reading all the reports while devices are retrying.
+  if (pending !== 0 || !isRolledBack(lastError)) return false;
+  const { found } = await fleet.deployments({ deploymentId: resourceIdentity(resource.metadata).uid });
+  const unready = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state !== "ready");
+  return unready.length === failed &&
+    unready.every(({ state, status }) => state === "failed" && isRolledBack(reportedValue(status)?.error));
+}
+
+async function printAdvice<K extends ResourceKind>(
+  kind: K,
+  resource: ResourceOf[K],
+  { fleet, terminal }: CommandContext,
+) {
+  const description = await KINDS[kind].describe(resource, fleet.nowMs(), fleet);
+  const fields = resource.kind === "FleetDeployment" ? [applicationField(resource)] : [];
+  await terminal.out(renderDescription({ ...description, blocks: [{ fields }] }, terminal));
+}
+
+// The values of `fleetctl wait --for`, which are those of `kubectl wait`.
+
+type Goal =
+  | { readonly kind: "create" }
+  | { readonly kind: "delete" }
+  | { readonly kind: "condition"; readonly type: string; readonly status: string }
+  | {
+    readonly kind: "jsonpath";
+    readonly path: string;
+    readonly select: Path;
+    readonly value: string | undefined;
+  };
+
+interface Verdict {
+  /** `blocked`: the goal will not be met unless somebody acts. */
+  readonly state: "met" | "waiting" | "blocked";
+  readonly text: string;
+}
+
+function parseGoal(text: string): Goal {
+  const kind = text.toLowerCase();
+  if (kind === "create" || kind === "delete") return { kind };
+  const [, type, status = "True"] = /^condition=([^=]+)(?:=(.*))?$/.exec(text) ?? [];
+  if (type !== undefined) {
+    return {
+      kind: "condition",
+      type: among(Object.keys(CONDITION_REASONS), type),
+      status: among(["True", "False", "Unknown"], status),
+    };
+  }
+  const [, braced, bare, value] = /^jsonpath=(?:'?\{(.+?)\}'?|(\.[^=]+))(?:=["']?(.+?)["']?)?$/.exec(text) ?? [];
+  const path = braced ?? bare;
+  if (path !== undefined) return { kind: "jsonpath", path, select: parsePath(path), value };
+  throw new InvalidArgumentError("Expected condition=TYPE[=STATUS], jsonpath={PATH}[=VALUE], create or delete.");
+}
+
+function among(names: readonly string[], given: string): string {
+  const name = names.find((known) => known.toLowerCase() === given.toLowerCase());
+  if (name !== undefined) return name;
+  throw new InvalidArgumentError(`Expected one of ${names.join(", ")}${suggestion(given, names) || "."}`);
+}
+
+function isReadyGoal(goal: Goal): boolean {
+  return goal.kind === "condition" && goal.type === "Ready" && goal.status === "True";
+}
+
+/** Just after an apply, the status still describes the previous spec. */
+function isOutdated({ metadata: { generation }, status }: Resource): boolean {
+  return status === undefined || (status.observedGeneration ?? generation) < generation;
+}
+
+/** Whether it will not get ready unless somebody acts. Devices retry a deployment, so its failures alone do not count. */
+function isBlocked(resource: Resource): boolean {
+  if (resource.kind === "AgentRelease") return releaseProgress(resource) === "blocked";
+  return resource.kind === "FleetDeployment" &&
+    ["Held", "Paused", "RemovalPending"].includes(deploymentState(resource));
+}
+
+/** @param resource Undefined if it does not exist */
+function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undefined): Verdict {
+  const verdict = (isMet: boolean, text: string, isFinal = false): Verdict => (
+    { state: isMet ? "met" : isFinal ? "blocked" : "waiting", text }
+  );
+  if (resource === undefined) return verdict(goal.kind === "delete", "it does not exist");
+  if (goal.kind === "create" || goal.kind === "delete") return verdict(goal.kind === "create", "it exists");
+  const { status } = resource;
+  const isOfStatus = goal.kind === "condition" || /^\W*status\b|^\W*\.\./.test(goal.path);
+  if (isOutdated(resource) && isOfStatus) return verdict(false, "the operator has not processed this spec yet");
+  const hasEnded = resource.kind === "TaskRun" && resource.status !== undefined && isTerminalRun(resource.status.phase);
+  if (goal.kind === "jsonpath") {
+    const found = goal.select(resource).map(valueText);
+    const isMet = found.length > 0 && found.every((text) => (goal.value ?? text) === text);
+    return verdict(isMet, `${goal.path} is ${found.length > 0 ? found.join(" ") : "not set"}`, hasEnded && isOfStatus);
+  }
+  const found = status?.conditions?.find(({ type }) => type === goal.type);
+  const text = found ? `${found.type} is ${found.status}: ${found.message}` : `it has no condition ${goal.type}`;
+  const isHeld = isReadyGoal(goal) && isBlocked(resource);
+  const stalled = status?.conditions?.find(({ type }) => type === "Stalled");
+  if (stalled !== undefined && isReadyGoal(goal) && !isHeld) {
+    return verdict(false, stalled.message, true);
+  }
+  // Stalled is there only while it is true.
+  const absent = goal.type === "Stalled" ? "False" : undefined;
+  return verdict((found?.status ?? absent) === goal.status, text, hasEnded || isHeld);
+}

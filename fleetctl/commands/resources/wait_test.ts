@@ -1,0 +1,220 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
+import type { Condition } from "../../../contracts/resources/resource.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { parseLine, runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { addGoodRollout, heldRollout } from "../../../testing/fleetctl/troubled_fleet.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { endedStatus, runSpec } from "../../../testing/samples/task_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { EXIT } from "../../errors.ts";
+
+function ready(status: Condition["status"]): Condition[] {
+  return [{ type: "Ready", status, reason: "Counted", message: "so far", lastTransitionTime: ago(0) }];
+}
+
+const DONE = sampleReleaseStatus({ targets: 2, current: 2, observedGeneration: 1, conditions: ready("True") });
+
+async function sampleFleet(): Promise<MemoryFleet> {
+  const fleet = await MemoryFleet.open();
+  await fleet.release("done", {}, DONE);
+  await fleet.release("busy", {}, { ...DONE, current: 1, conditions: ready("False") });
+  await fleet.release("outdated", {}, { ...DONE, observedGeneration: 0 });
+  await fleet.device("d1", [], sampleDeviceStatus(), { site: "lab", "example.com/rack": "7" });
+  await fleet.device("d2", [], sampleDeviceStatus({ liveness: "Stale" }));
+  await fleet.deployment("web");
+  return fleet;
+}
+
+Deno.test("wait --timeout 0 checks each form of goal once", async () => {
+  const fleet = await sampleFleet();
+  const cases: Record<string, number> = {
+    "release/done --for condition=Ready": EXIT.ok,
+    "release busy --for=condition=ready=false": EXIT.ok,
+    "release done busy --for condition=Ready": EXIT.unfinished,
+    "release/outdated --for condition=Ready": EXIT.unfinished,
+    "release/outdated --for jsonpath={.status.current}=2": EXIT.unfinished,
+    "release/outdated --for jsonpath={.spec.allowedGroups[0]}=edge": EXIT.ok,
+    'release/done --for jsonpath={.status.conditions[?(@.type=="Ready")].reason}=Counted': EXIT.ok,
+    "release/outdated --for jsonpath={$.status.current}=2": EXIT.unfinished,
+    "release/done --for=jsonpath={.spec.allowedGroups[*]}='edge'": EXIT.ok,
+    "agentrelease.fleet.nationtech.io/done --for=Create": EXIT.ok,
+    "release/done --for jsonpath={.status.rollout}": EXIT.unfinished,
+    "release/gone --for condition=Ready": EXIT.notFound,
+    "release/gone --for create --for condition=Ready": EXIT.unfinished,
+    "release/gone --for delete": EXIT.ok,
+    "deployment/web --for condition=Ready": EXIT.unfinished,
+    "device/d1 --for jsonpath={.metadata.labels.example\\.com/rack}=7": EXIT.ok,
+    "devices -l site=lab --for jsonpath=.status.liveness=Online": EXIT.ok,
+    "devices --all --for jsonpath={.status.liveness}=Online": EXIT.unfinished,
+    "devices -l site=moon --for jsonpath={.status}": EXIT.notFound,
+    "devices -l site=moon --for create": EXIT.unfinished,
+    "tasks --all --for delete": EXIT.ok,
+  };
+  for (const [line, code] of Object.entries(cases)) {
+    assertEquals((await runLine(fleet, `wait ${line} --timeout 0`)).code, code, line);
+  }
+});
+
+Deno.test("wait returns when a later change meets the goal, or deletes the resource", async () => {
+  const fleet = await sampleFleet();
+  const { store } = fleet;
+  const after = async (line: string, change: () => Promise<unknown>) => {
+    const terminal = new MemoryTerminal();
+    const waiting = runLine(fleet, `wait ${line}`, { terminal });
+    await waitUntil("the wait to begin", () => terminal.stderr.includes("waiting for"));
+    await change();
+    return [(await waiting).code, terminal.stdout];
+  };
+  const version = (await store.get("AgentRelease", "busy"))?.metadata.resourceVersion ?? "";
+  const finish = () => store.replaceStatus("AgentRelease", "busy", DONE, version);
+  assertEquals(await after("rel/busy --for condition=Ready --timeout 14d", finish), [
+    0,
+    "agentrelease/busy condition met\n",
+  ]);
+  assertEquals(await after("dev/d3 --for create", () => fleet.device("d3", [])), [0, "device/d3 condition met\n"]);
+  assertEquals(await after("dev/d3 --for delete", () => store.delete("Device", "d3")), [
+    0,
+    "device/d3 condition met\n",
+  ]);
+  assertEquals(await after("deployment/web --for condition=Ready", () => store.delete("FleetDeployment", "web")), [
+    EXIT.notFound,
+    "",
+  ]);
+});
+
+Deno.test("wait gives up on a task that has failed, unless that is the goal", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.store.create("TaskRun", { name: "t", labels: {}, spec: runSpec() });
+  await fleet.store.replaceStatus("TaskRun", "t", { ...endedStatus(0), phase: "Failed", reason: "CanaryFailed" }, "1");
+  const { code, out } = await runLine(fleet, "wait task/t --for condition=Complete");
+  assertEquals(code, EXIT.blocked);
+  assertStringIncludes(out, "CanaryFailed");
+  assertEquals((await runLine(fleet, "wait task/t --for jsonpath={.status.phase}=Failed")).code, EXIT.ok);
+});
+
+Deno.test("wait gives up on a held deployment, and keeps waiting for one whose devices retry", async () => {
+  const fleet = await MemoryFleet.open();
+  const status = { targets: 2, ready: 0, failed: 1, pending: 1, observedGeneration: 1, conditions: ready("False") };
+  await fleet.deployment("retrying", {}, status);
+  await fleet.deployment("held", {}, { ...status, rollout: heldRollout("DevicesSilent") });
+  await addGoodRollout(fleet, "FleetDeployment", "held");
+  assertEquals(
+    (await runLine(fleet, "wait deployment/retrying --for condition=Ready --timeout 0")).code,
+    EXIT.unfinished,
+  );
+  const { code, out } = await runLine(fleet, "wait deployment/held --for condition=Ready");
+  assertEquals(code, EXIT.blocked);
+  assertStringIncludes(out, "fleetctl deployment undo held");
+});
+
+const DEGRADED: Condition = {
+  type: "Degraded",
+  status: "True",
+  reason: "DevicesFailed",
+  message: "some failed",
+  lastTransitionTime: ago(0),
+};
+const FAILURES = {
+  atStart: { reason: "ContainerFailed", error: "app: rolled back to the previous container: exited with code 1" },
+  later: { reason: "RolledBack", error: "app: crashed 3 times; rolled back to the previous workload" },
+  pull: { reason: "ImageUnavailable", error: "app: manifest unknown" },
+  down: {
+    reason: "StartFailed",
+    error: "app: rolled back to the previous container: port in use; the previous container also failed to start: too",
+  },
+};
+
+/** A deployment without canaries, with one device for each failure. The last failure is the latest. */
+async function failedOn(failures: readonly (keyof typeof FAILURES)[], changes = {}): Promise<MemoryFleet> {
+  const fleet = await MemoryFleet.open();
+  const counts = { targets: failures.length, ready: 0, failed: failures.length, pending: 0 };
+  const lastError = `d${failures.length}: ${FAILURES[failures.at(-1) ?? "pull"].error}`;
+  const conditions = [...ready("False"), DEGRADED];
+  await fleet.deployment("web", {}, { ...counts, lastError, conditions, observedGeneration: 1, ...changes });
+  const { podmanV0 } = (await fleet.store.get("FleetDeployment", "web"))?.spec ?? {};
+  const common = { schema: 1, deploymentId: await fleet.uidOf("web"), name: "web", generation: 1 };
+  for (const [index, failure] of failures.entries()) {
+    const deviceId = `d${index + 1}`;
+    const times = { since: ago(0), updatedAt: ago(0) };
+    const report = { ...common, ...times, deviceId, phase: "failed", containers: [], ...FAILURES[failure] };
+    await fleet.reportAt(
+      BUCKETS.desiredState,
+      desiredEntryKey(deviceId, common.deploymentId),
+      { ...common, podmanV0 },
+      0,
+    );
+    await fleet.reportAt(BUCKETS.deploymentStatus, deploymentStatusKey(deviceId, common.deploymentId), report, 0);
+  }
+  return fleet;
+}
+
+Deno.test("wait gives up on a deployment once every device that is not ready has rolled back", async () => {
+  const check = async (fleet: MemoryFleet, goal = "condition=Ready") =>
+    (await runLine(fleet, `wait deployment/web --for ${goal} --timeout 0`)).code;
+  const { code, err, out } = await runLine(await failedOn(["atStart"]), "wait deployment/web --for condition=Ready");
+  assertEquals(code, EXIT.blocked);
+  assertStringIncludes(err, `needs attention: Ready is False: so far; some failed (d1: ${FAILURES.atStart.error})`);
+  assertStringIncludes(out, "DevicesFailed");
+  assertEquals(await check(await failedOn(["atStart", "later"])), EXIT.blocked);
+  assertEquals(await check(await failedOn(["pull", "later"])), EXIT.unfinished);
+  assertEquals(await check(await failedOn(["down"])), EXIT.unfinished);
+  assertEquals(await check(await failedOn(["later"], { targets: 2, pending: 1 })), EXIT.unfinished);
+  assertEquals(await check(await failedOn(["later"], { observedGeneration: 0 })), EXIT.unfinished);
+  assertEquals(await check(await failedOn(["later"]), "delete"), EXIT.unfinished);
+});
+
+Deno.test("wait names a failure that devices retry while it waits, and when it times out", async () => {
+  const why = "fleetdeployment/web: Ready is False: so far; some failed (d1: app: manifest unknown)\n";
+  const fleet = await failedOn(["pull"]);
+  const { err } = await runLine(fleet, "wait deployment/web --for condition=Ready --timeout 0");
+  assertEquals(err, `fleetctl: timed out waiting for ${why}`);
+  const terminal = new MemoryTerminal();
+  const waiting = runLine(fleet, "wait deployments --all --for condition=Ready", { terminal });
+  await waitUntil("the failure", () => terminal.stderr.includes(`waiting for ${why}`));
+  await fleet.store.delete("FleetDeployment", "web");
+  await waiting;
+});
+
+Deno.test("wait names a release's failure, and gives up once no device is left to try it", async () => {
+  const fleet = await MemoryFleet.open();
+  const failed = {
+    ...DONE,
+    current: 0,
+    rolledBack: 1,
+    lastError: "d1: exited",
+    conditions: [...ready("False"), DEGRADED],
+  };
+  await fleet.release("busy", {}, { ...failed, upgrading: 1 });
+  await fleet.release("stuck", {}, { ...failed, targets: 1 });
+  const { code, err } = await runLine(fleet, "wait release/busy --for condition=Ready --timeout 0");
+  assertEquals(code, EXIT.unfinished);
+  assertStringIncludes(err, "some failed (d1: exited)");
+  assertEquals((await runLine(fleet, "wait release/stuck --for condition=Ready")).code, EXIT.blocked);
+});
+
+Deno.test("wait says what it timed out on", async () => {
+  const { code, err } = await runLine(await sampleFleet(), "wait release/busy --for condition=Ready --timeout 1s");
+  assertEquals(code, EXIT.unfinished);
+  assertStringIncludes(err, "timed out waiting for agentrelease/busy: ");
+});
+
+Deno.test("wait rejects a goal that could never be met", async () => {
+  const cases = {
+    "release/a": "--for",
+    "releases --for delete": "give either names",
+    "release/a --all --for delete": "give either names",
+    "release/a --for ready": "Expected condition=",
+    "release/a --for condition=Redy": "did you mean Ready?",
+    "release/a --for condition=Ready=yes": "True, False, Unknown",
+    "release/a --for jsonpath={.spec.artifacts[x]}": "at [x]",
+    "release/a --for create --for delete": "cannot be combined",
+    "release/a --for create --timeout 1209601": "at most 14d",
+    "release/a --for create --timeout soon": "like 90s",
+  };
+  for (const [line, message] of Object.entries(cases)) {
+    const { kind, text } = await parseLine(`wait ${line}`);
+    assertEquals(kind, "usage", line);
+    assertStringIncludes(text, message);
+  }
+});

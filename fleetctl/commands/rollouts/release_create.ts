@@ -1,0 +1,212 @@
+/**
+ * `fleetctl release create`
+ *
+ * @module
+ */
+import { relative } from "node:path";
+import { type Command, InvalidArgumentError } from "commander";
+import type { AgentRelease, ReleaseArtifact } from "../../../contracts/releases/agent_release.ts";
+import { SOAK_MAX_S } from "../../../contracts/core/limits.ts";
+import { ociTag } from "../../../contracts/releases/oci_artifact.ts";
+import { type OciReference, ociReferenceText, parseOciReference } from "../../../contracts/releases/oci_reference.ts";
+import { API_VERSION } from "../../../contracts/resources/resource.ts";
+import { counted } from "../../../fleet/display/format.ts";
+import type { Labels } from "../../../fleet/kind.ts";
+import { qualifiedName } from "../../../fleet/kinds/registry.ts";
+import { inputError } from "../../../lib/program.ts";
+import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../../arguments.ts";
+import { checkPublished, pushAgents, type RegistryOptions } from "../../artifacts/publish.ts";
+import { pinnedUrl, plannedArtifacts, type PushPlan } from "../../artifacts/push_plan.ts";
+import { readReleaseFolder, type ReleaseFolder } from "../../artifacts/release_folder.ts";
+import { misspelledGroups } from "../../changes/misspelled_groups.ts";
+import { impactText, releasePreviewLines } from "../../changes/preview.ts";
+import { addChangeOptions, type ChangeOptions, confirmChange } from "../../changes/question.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import { decodeManifest, type ManifestInput } from "../../manifest/decode_manifest.ts";
+import { indentedLines } from "../../render/description.ts";
+import { yamlText } from "../../render/output.ts";
+import { note, say, withProgress } from "../../render/terminal.ts";
+import type { CommandContext, CommandRunner, FleetctlWorld } from "../../runner.ts";
+import { applyCommand, readPreview } from "../resources/apply.ts";
+import { addPushOptions } from "./artifact.ts";
+import { similarName } from "../listing.ts";
+
+/** Long enough for the failures that take minutes to show, which the soak of a bare manifest misses. */
+const SOAK_DEFAULT_S = 600;
+
+const HELP = `
+Examples:
+  fleetctl release create agent --from dist/release --to oci://registry.example/fleet/agent --group edge
+  fleetctl release create agent --from dist/release --to https://artifacts.example/1.5.0 --dry-run
+  fleetctl release create agent --from dist/release --to oci://registry.example/fleet/agent --group edge \\
+    --print > release.yaml
+
+The command shows the effect on devices, and asks for confirmation on a terminal. Then it pushes every agent build in
+the folder, downloads each build as a device would, and applies the release. If --to is an HTTPS address, you must
+have copied the folder there already. A dry run pushes nothing.
+
+If the release exists, it gets the new version and keeps every field that you do not give.
+The tags are VERSION and VERSION-script. The variables of 'fleetctl artifact push' work here too.`;
+
+interface CreateOptions extends ChangeOptions, RegistryOptions {
+  readonly from: string;
+  readonly to: string;
+  readonly group?: readonly string[];
+  readonly selector?: Labels;
+  readonly soak?: number;
+  readonly print?: boolean;
+}
+
+/** The agents of a folder at the address that devices will download them from. */
+interface Publication {
+  readonly version: string;
+  readonly artifacts: readonly ReleaseArtifact[];
+  /** None for an HTTPS address. */
+  readonly pushes: readonly { readonly reference: OciReference; readonly plan: PushPlan }[];
+}
+
+interface CreateRequest extends CreateOptions, Publication {
+  readonly name: string;
+}
+
+export function addReleaseCreate(release: Command, runner: CommandRunner): void {
+  const create = release.command("create");
+  create.description("publish the agent builds of a release folder, and roll them out")
+    .argument("<name>", "release name", (name) => checkedName(create, "AgentRelease", name))
+    .requiredOption("--from <folder>", "the release folder, such as dist/release; required")
+    .requiredOption(
+      "--to <address>",
+      "where devices download the agent: oci://HOST/REPOSITORY, or the folder's https:// address; required",
+    )
+    .option(
+      "--group <group>",
+      "group whose devices get the release; repeatable, and required for a new release",
+      collectGroups(create),
+    )
+    .option(
+      "-l, --selector <label=value>",
+      "only devices with this label; repeatable",
+      (text, previous: Labels = {}) => parseSelector(text, previous),
+    )
+    .option(
+      "--soak <time>",
+      "how long the first devices must run the new agent before others get it, such as 30s or 1h (default: 10m)",
+      parseSoak,
+    )
+    .option("--print", "print the manifest instead of applying it; needs no server");
+  addPushOptions(addChangeOptions(create)).option("--registry-ca-file <file>", "also trust these CAs (PEM)")
+    .addHelpText("after", HELP)
+    .action(async (name: string, options: CreateOptions) => {
+      const { world } = runner;
+      const { from, group, print, to } = options;
+      if (!/^(?:oci|https):\/\//.test(to)) create.error("--to must start with oci:// or https://");
+      if (print && group === undefined) create.error("--print needs --group, because it reads no stored release");
+      const read = () => withProgress(world.terminal, `reading ${from}`, () => readReleaseFolder(from));
+      const folder = await runner.interruptible(read);
+      const request = { ...options, name, ...(to.startsWith("oci:") ? inRegistry : onHost)(folder, to) };
+      if (print) await runner.standalone(printCommand, request);
+      else await runner.connected((_, context) => createCommand(request, context, world), request);
+    });
+}
+
+function parseSoak(text: string): number {
+  const seconds = parseSpanSeconds(text);
+  if (seconds !== null && seconds <= SOAK_MAX_S) return seconds;
+  throw new InvalidArgumentError(`Expected a time such as 30s, 10m or 1h, of at most ${SOAK_MAX_S / 3_600}h.`);
+}
+
+/** A tag in the address replaces the version. It names the compiled agents, if the folder has both build types. */
+function inRegistry({ builds, version }: ReleaseFolder, address: string): Publication {
+  const [, repository, tag] = /^(oci:\/\/[^/]*\/[^:@]+?)\/*(?::([^/]+))?$/.exec(address) ?? [];
+  if (repository === undefined) {
+    throw inputError("Cannot use --to: it must be oci://HOST/REPOSITORY, with or without a tag");
+  }
+  const pushes = builds.map(({ form, plan }) => {
+    const reference = parseOciReference(
+      `${repository}:${tag && builds.length === 1 ? tag : ociTag(tag ?? version, form)}`,
+    );
+    if ("problem" in reference) throw inputError(`Cannot use --to: it ${reference.problem}`);
+    return { reference, plan };
+  });
+  const artifacts = pushes.flatMap(({ plan, reference }) => plannedArtifacts(plan, () => pinnedUrl(reference, plan)));
+  return { version, artifacts, pushes };
+}
+
+function onHost({ builds, path, version }: ReleaseFolder, address: string): Publication {
+  // A token in the query stays at the end.
+  const [, base, query] = /^([^?]*?)\/*(\?.*|)$/s.exec(address) ?? [];
+  const artifacts = builds.flatMap(({ plan }) =>
+    plannedArtifacts(plan, (file) => `${base}/${relative(path, file.path)}${query}`)
+  );
+  return { version, artifacts, pushes: [] };
+}
+
+/** The stored release with the new version, under the options that were given. */
+function manifestOf({ artifacts, group, name, selector, soak, version }: CreateRequest, stored?: AgentRelease) {
+  const spec = {
+    ...stored?.spec,
+    version,
+    artifacts,
+    allowedGroups: group ? [...new Set(group)] : stored?.spec.allowedGroups,
+    targetSelector: selector ? { matchLabels: selector } : stored?.spec.targetSelector ?? {},
+    soakSeconds: soak ?? stored?.spec.soakSeconds ?? SOAK_DEFAULT_S,
+  };
+  // These make it a conflict if somebody changes the release meanwhile.
+  const metadata = { name, ...stored && { uid: stored.metadata.uid, generation: stored.metadata.generation } };
+  const document = { apiVersion: API_VERSION, kind: "AgentRelease", metadata, spec };
+  const decoded = decodeManifest(document);
+  if (decoded.ok) return { document, input: decoded.input };
+  throw inputError(`Cannot create ${qualifiedName("AgentRelease", name)}: ${decoded.problems[0]?.message}`);
+}
+
+async function printCommand(request: CreateRequest, world: FleetctlWorld): Promise<ExitCode> {
+  const { document } = manifestOf(request);
+  await publish(request, world);
+  await world.terminal.out(yamlText(document));
+  return EXIT.ok;
+}
+
+async function createCommand(request: CreateRequest, context: CommandContext, world: FleetctlWorld): Promise<ExitCode> {
+  const { dryRun = false, group, name } = request;
+  const stored = await context.fleet.store.get("AgentRelease", name) ?? undefined;
+  if (stored === undefined && group === undefined) {
+    const hint = await similarName("AgentRelease", name, context);
+    throw inputError(`Cannot create ${qualifiedName("AgentRelease", name)}: a new release needs --group${hint}`);
+  }
+  const { input } = manifestOf(request, stored);
+  // Before the push, so that a release that is refused or declined does not use up its tag.
+  if (!dryRun) await review(input, request, context);
+  await publish(request, world);
+  return await applyCommand({ inputs: [input], dryRun, output: "table" }, context);
+}
+
+/** @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines; `E_USAGE` for a downgrade that nobody can confirm */
+async function review(
+  input: ManifestInput,
+  { group = [], version, yes }: CreateRequest,
+  context: CommandContext,
+): Promise<void> {
+  const { terminal } = context;
+  const { groups, impact, results: [result] } = await readPreview([input], context);
+  if (result === undefined || result.action === "unchanged") return;
+  const lines = releasePreviewLines(result, impact, terminal.paint);
+  await say(terminal, `${qualifiedName(input.kind, input.name)}\n${indentedLines(lines)}`);
+  for (const text of misspelledGroups(group, groups)) await note(terminal, `warning: ${text}`);
+  if (yes) return;
+  // A downgrade needs confirmation, because one mistyped group hands every device to an older release.
+  if (impact.downgrades !== undefined && !terminal.canAsk) {
+    throw inputError(
+      `Cannot downgrade ${counted(impact.downgrades, "device")} without confirmation: use a terminal, or pass --yes`,
+    );
+  }
+  await confirmChange(`Release ${version}? This would ${impactText(impact)}.`, [], terminal);
+}
+
+async function publish(request: CreateRequest, world: FleetctlWorld): Promise<void> {
+  const { artifacts, dryRun, pushes } = request;
+  for (const { plan, reference } of pushes) {
+    if (!dryRun) await pushAgents(reference, plan, request, world);
+    await note(world.terminal, `${dryRun ? "would push" : "pushed"} ${ociReferenceText(reference)}`);
+  }
+  if (!dryRun || pushes.length === 0) await checkPublished(artifacts, request, world);
+}

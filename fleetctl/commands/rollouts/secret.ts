@@ -1,0 +1,319 @@
+/**
+ * `fleetctl secret set`, `undo`, `delete` and `list`
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { defined } from "../../../contracts/core/defined.ts";
+import type { FleetDeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
+import { deviceId, groupName } from "../../../contracts/core/formats.ts";
+import { registryHost, registryOf, registryUser, secretName } from "../../../contracts/containers/secrets.ts";
+import type { SecretRef, SecretValue, StoredSecret } from "../../../contracts/history/stored_secret.ts";
+import { hostNameHint } from "../../../fleet/devices/search.ts";
+import { type Column, numberColumn, optional } from "../../../fleet/display/blocks.ts";
+import { ageOf } from "../../../fleet/display/format.ts";
+import { holdRule } from "../../../fleet/rollout/holds.ts";
+import { secretText, withoutValues } from "../../../fleet/secrets/catalog.ts";
+import { deleted, undone, withValue } from "../../../fleet/secrets/secret_store.ts";
+import { printableJson } from "../../../lib/printable.ts";
+import { checked, outputOption, type OutputOptions } from "../../arguments.ts";
+import { addChangeOptions, type ChangeOptions, confirmChange, requireConfirmation } from "../../changes/question.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import { indentedLines } from "../../render/description.ts";
+import { renderTable } from "../../render/table.ts";
+import { note, say, sayAside, withProgress } from "../../render/terminal.ts";
+import type { CommandContext, CommandRunner } from "../../runner.ts";
+import { newVersion, stampOf } from "../../secrets/own_secrets.ts";
+import { readValue, type ValueOptions } from "../../secrets/read_value.ts";
+import { delaysOf, type Preview, previewOf, readUses, usersOf } from "../../secrets/usage.ts";
+import { takeTimeout, waitCommand } from "../resources/wait.ts";
+import { tableLayout } from "../listing.ts";
+
+const HELP = `
+Examples:
+  fleetctl secret set db-password --group edge     ask for the value, and roll it out
+  fleetctl secret list                             see how many devices still use an earlier value
+  fleetctl secret undo db-password --group edge    roll back to the last stable value`;
+
+const SET_HELP = `
+The value comes from --from-file, from standard input, or from a prompt on a terminal.
+A value set with --device wins over a group's value. If several of a device's groups have a value,
+the device gets the value of the group whose name comes first in ASCII order.
+A new value rolls out like any other change of a deployment. A new registry login restarts no container.
+With --wait, --timeout and the exit codes are those of 'fleetctl wait'.
+
+Examples:
+  fleetctl secret set db-password --group edge --wait --timeout 1h
+  fleetctl secret set tls-key --device device-1 --from-file device-1.key
+  fleetctl secret set --registry registry.example --username robot --group edge`;
+
+const UNDO_HELP = `
+If the secret has no earlier value, the command removes the secret. A device then uses another value that
+applies to it, such as its group's, or a Podman secret that was created on the device. If there is neither,
+its containers fail until you set the secret again.
+
+Examples:
+  fleetctl secret undo db-password --group edge`;
+
+const DELETE_HELP = `
+A device keeps a deleted secret as long as one of its deployments names the secret, unless another value
+applies to the device. A deleted registry login is removed from devices at once. fleetctl asks for
+confirmation before it deletes a secret or a login that is in use.
+
+Examples:
+  fleetctl secret delete db-password --device device-1
+  fleetctl secret delete --registry registry.example --group edge`;
+
+const LIST_HELP = `
+DEVICES counts the devices whose deployments use the secret. EARLIER counts how many of these devices
+have not yet reported that they use the current value. No command shows a value.
+
+Examples:
+  fleetctl secret list
+  fleetctl secret list -o json  also name the devices that have an earlier value`;
+
+type Flags = Omit<Change, "ref"> & ValueOptions & Pick<SecretRef, "group" | "device"> & { readonly registry?: string };
+type Change = ChangeOptions & {
+  readonly ref: SecretRef;
+  readonly wait?: boolean;
+  readonly timeoutS?: number | undefined;
+};
+
+export function addSecret(root: Command, runner: CommandRunner): void {
+  const secret = root.command("secret").description("set, list or delete secrets and registry logins")
+    .addHelpText("after", HELP);
+  const changing = (name: string, description: string, help: string) =>
+    addChangeOptions(
+      // Commander would quote an excess argument, which is probably the value.
+      secret.command(name).description(description).argument("[name]", "the secret's name").allowExcessArguments()
+        .option("--registry <host>", "the login to this registry, instead of a named secret")
+        .addOption(new Option("--group <group>", "for the devices in this group").conflicts("device"))
+        .option("--device <id>", "for this device"),
+    ).addHelpText("after", help);
+  const waitOption = () =>
+    new Option("--wait", "wait until the deployments that use the secret are ready with this value")
+      .conflicts("registry");
+  const changeOf = (command: Command, flags: Flags): Change => (
+    { ...flags, ref: refOf(command, flags), timeoutS: flags.wait ? takeTimeout(root) : undefined }
+  );
+  changing("set", "set a secret or a registry login for a group or a device", SET_HELP).addOption(waitOption())
+    .option("--username <name>", "the user name of a registry login; the value is that user's password")
+    .option("--from-file <file>", "read the value from this file")
+    .option(
+      "--exact",
+      "keep the value byte for byte, including a byte order mark or the line break after a single line",
+    )
+    .action(async (_name, flags: Flags, command: Command) => {
+      const change = changeOf(command, flags);
+      if ((change.ref.type === "login") !== (flags.username !== undefined)) {
+        command.error("a registry login needs both --registry and --username");
+      }
+      const value = await runner.interruptible(() => readValue(flags, runner.world));
+      await runner.connected(setCommand, { ...change, value });
+    });
+  secret.command("list").description(
+    "list secrets and registry logins, and count the devices that still use an earlier value",
+  )
+    .addOption(outputOption(["table", "json", "wide"])).addHelpText("after", LIST_HELP)
+    .action((options: OutputOptions) => runner.connected(listCommand, options));
+  changing("undo", "roll back to the last stable value", UNDO_HELP).addOption(waitOption())
+    .action((_name, flags: Flags, command: Command) => runner.connected(undoCommand, changeOf(command, flags)));
+  changing("delete", "delete a secret or a registry login", DELETE_HELP)
+    .action((_name, flags: Flags, command: Command) => runner.connected(deleteCommand, changeOf(command, flags)));
+}
+
+function refOf(command: Command, { device, group, registry, username }: Flags): SecretRef {
+  const [name, ...excess] = command.args;
+  if (excess.length > 0) command.error("too many arguments; a value comes from a file, standard input or a prompt");
+  if ((name === undefined) === (registry === undefined)) command.error("give either a secret's name or --registry");
+  if ((group ?? device) === undefined) command.error("give either --group or --device");
+  return checked(command, () => {
+    if (username !== undefined) registryUser(username, "--username");
+    return defined({
+      type: registry === undefined ? "secret" : "login",
+      name: registry === undefined ? secretName(name, "name") : registryHost(registry, "--registry"),
+      group: group === undefined ? undefined : groupName(group, "--group"),
+      device: device === undefined ? undefined : deviceId(device, "--device"),
+    });
+  });
+}
+
+async function setCommand(
+  options: Change & { readonly value: SecretValue },
+  context: CommandContext,
+  signal: AbortSignal,
+) {
+  const [{ ref, value }, { fleet, terminal }] = [options, context];
+  const { replace, secret } = await fleet.secrets.open(ref);
+  const next = withValue(secret, newVersion(value, context), await fleet.secrets.goodVersions());
+  if (next === secret) {
+    await terminal.out(`${secretText(ref)} unchanged\n`);
+    if (!options.wait || options.dryRun) return EXIT.ok;
+    // The value is unchanged, but the command still waits: a pipeline that is run again must not succeed with the value
+    // that made it fail.
+    const { using } = (await readPreview(secret, context)).deployments;
+    return await untilReady(using, new Map(), options, context, signal);
+  }
+  const unknown = await unknownOwner(ref, context) ?? await unknownRegistry(ref, context);
+  if (unknown !== undefined) await note(terminal, `warning: ${unknown}`);
+  return await review("set", next, replace, options, context, signal);
+}
+
+/** Catches a typo. A value may be set ahead of its devices, so it is no error. */
+async function unknownOwner({ device, group = "" }: SecretRef, { fleet: { store } }: CommandContext) {
+  if (device !== undefined) {
+    return await store.get("Device", device) ? undefined : `there is no device ${device} yet${hostNameHint(device)}`;
+  }
+  // Deployments come first, since they are few.
+  const isNamed = (await store.list("FleetDeployment")).some(({ spec }) => spec.allowedGroups.includes(group)) ||
+    (await store.list("Device")).some(({ spec }) => spec.groups?.includes(group));
+  return isNamed ? undefined : `no device or deployment names the group ${group} yet`;
+}
+
+/** A login under another spelling of its registry, such as `index.docker.io`, would never be delivered. */
+async function unknownRegistry({ name, type }: SecretRef, { fleet: { store } }: CommandContext) {
+  if (type !== "login") return undefined;
+  const containers = (await store.list("FleetDeployment")).flatMap(({ spec }) => spec.podmanV0.containers);
+  return containers.some(({ image }) => registryOf(image) === name) ? undefined : `no image begins with ${name}/ yet`;
+}
+
+async function undoCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
+  const { secrets } = context.fleet;
+  const { replace, secret } = await secrets.open(options.ref);
+  if (secret.versions.length === 0) return await notSet(options.ref, context);
+  const next = undone(secret, await secrets.goodVersions(), stampOf(context));
+  if (next.versions.length === 0) {
+    const text = `the ${secretText(options.ref)} has no earlier value, so this undo removes it, also from the devices`;
+    await note(context.terminal, `warning: ${text}`);
+  }
+  return await review("undo", next, replace, options, context, signal);
+}
+
+async function deleteCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
+  const { replace, secret } = await context.fleet.secrets.open(options.ref);
+  if (secret.versions.length === 0) return await notSet(options.ref, context);
+  return await review("delete", deleted(secret, stampOf(context)), replace, options, context, signal);
+}
+
+async function notSet(ref: SecretRef, { terminal }: CommandContext): Promise<ExitCode> {
+  await note(terminal, `there is no ${secretText(ref)}; 'fleetctl secret list' shows what is set`);
+  return EXIT.notFound;
+}
+
+const DONE = { set: "set", undo: "undone", delete: "deleted" };
+
+/** Previews a change, and writes it. Scripts are not asked, but must pass `--yes` to delete what is in use. */
+async function review(
+  verb: keyof typeof DONE,
+  next: StoredSecret,
+  write: (next: StoredSecret) => Promise<void>,
+  options: Change,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
+  const [{ dryRun, ref, wait, yes }, { fleet, terminal }] = [options, context];
+  const action = `${verb} ${secretText(ref)}`;
+  const isShown = dryRun || (!yes && (terminal.canAsk || verb === "delete"));
+  const preview = isShown || wait ? await readPreview(next, context) : undefined;
+  if (isShown && preview !== undefined) {
+    const { lines, touchesDevices } = preview;
+    if (dryRun) {
+      await say(
+        terminal,
+        `${action} (dry run)\n${indentedLines(lines.length > 0 ? lines : ["no device would change"])}`,
+      );
+      return EXIT.ok;
+    }
+    if (touchesDevices) {
+      await sayAside(terminal, indentedLines(lines));
+      requireConfirmation(action, "it is in use", options, terminal);
+      await confirmChange(`${action}?`, [], terminal);
+    }
+  }
+  const awaited = wait ? preview?.deployments : undefined;
+  const marks = new Map<string, string>();
+  for (const name of awaited?.restarting ?? []) {
+    marks.set(name, markOf((await fleet.store.get("FleetDeployment", name))?.status, ref));
+  }
+  await write(next);
+  await terminal.out(`${secretText(ref)} ${DONE[verb]}\n`);
+  return awaited === undefined ? EXIT.ok : await untilReady(awaited.using, marks, options, context, signal);
+}
+
+function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
+  return withProgress(terminal, "reading the fleet", async () => {
+    const delays = delaysOf(await fleet.store.list("FleetDeployment"), next.versions[0]?.isRestored === true);
+    return previewOf(withoutValues(next), await fleet.secrets.list(), await readUses(fleet, next.device), delays);
+  });
+}
+
+/**
+ * Changes once the operator has seen a new value. A group's new value restarts the rollout; a device's new value may
+ * only join it.
+ */
+function markOf(status: FleetDeploymentStatus | undefined, { device }: SecretRef): string {
+  return [status?.rollout?.startedAt, ...device === undefined ? [] : [status?.ready, status?.waiting]].join();
+}
+
+/**
+ * A hold that failed devices caused lasts until they recover. So it says nothing about a new value that they are still
+ * trying.
+ */
+function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
+  return failed === 0 && (rollout?.hold?.reason === "CanaryFailed" || holdRule(rollout?.hold)?.ends === "results");
+}
+
+/** @param marks Of the statuses from before the change, by deployment. Each is removed once its status has moved on */
+async function untilReady(
+  names: ReadonlySet<string>,
+  marks: Map<string, string>,
+  { ref, timeoutS }: Change,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
+  if (names.size === 0) {
+    await note(context.terminal, "no device uses this value yet, so there is nothing to wait for");
+    return EXIT.ok;
+  }
+  return await waitCommand(
+    {
+      kind: "FleetDeployment",
+      names: [...names],
+      selector: {},
+      for: [{ kind: "condition", type: "Ready", status: "True" }],
+      timeoutS,
+      whyOutdated: ({ kind, metadata: { name }, spec, status }) => {
+        if (kind !== "FleetDeployment") return undefined;
+        if (markOf(status, ref) !== marks.get(name)) marks.delete(name);
+        if (marks.has(name)) return "the operator has not processed this change yet";
+        return status && !spec.paused && isTryingAgain(status) ? "the devices that failed are trying again" : undefined;
+      },
+    },
+    context,
+    signal,
+  );
+}
+
+async function listCommand({ output }: OutputOptions, { fleet, terminal }: CommandContext): Promise<ExitCode> {
+  const secrets = (await fleet.secrets.list()).filter(({ versions }) => versions.length > 0);
+  const uses = secrets.length === 0 ? [] : await withProgress(terminal, "reading the fleet", () => readUses(fleet));
+  const users = usersOf(secrets, uses);
+  const items = secrets.map((secret) => {
+    const { versions: [latest], ...ref } = secret;
+    const { devices, earlier = [] } = users.get(secret) ?? {};
+    return { ...ref, setAt: latest?.setAt, author: latest?.author, devices: devices?.size ?? 0, earlier: [...earlier] };
+  }).sort((a, b) => secretText(a) < secretText(b) ? -1 : 1);
+  const columns: Column<(typeof items)[number]>[] = [
+    { title: "NAME", cell: ({ name }) => name },
+    { title: "TYPE", cell: ({ type }) => type },
+    { title: "FOR", cell: ({ device, group }) => device === undefined ? `group ${group}` : `device ${device}` },
+    numberColumn("DEVICES", ({ devices }) => devices),
+    optional(3, numberColumn("EARLIER", ({ earlier }) => earlier.length)),
+    { title: "AGE", optional: 1, cell: ({ setAt }) => ageOf(setAt, fleet.nowMs()) },
+    { title: "SET BY", optional: 2, cuttable: true, cell: ({ author }) => author?.name ?? author?.login },
+  ];
+  if (output === "json") await terminal.out(printableJson({ items }));
+  else if (items.length > 0) await terminal.out(renderTable(columns, items, tableLayout(output, terminal)));
+  else await note(terminal, "no secret is set");
+  return EXIT.ok;
+}

@@ -1,0 +1,343 @@
+/**
+ * `fleetctl release undo` and `fleetctl deployment undo`
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError } from "commander";
+import { FleetError } from "../../../contracts/core/errors.ts";
+import type { AppliedPlacement } from "../../../contracts/deployments/removal.ts";
+import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
+import { workloadGenerationOf } from "../../../fleet/deployments/rollout.ts";
+import { fieldChanges } from "../../../fleet/display/field_changes.ts";
+import { counted, joined } from "../../../fleet/display/format.ts";
+import { imagesOf } from "../../../fleet/display/images.ts";
+import type { FleetAccess } from "../../../fleet/fleet_access.ts";
+import { labelPairs } from "../../../fleet/kind.ts";
+import { qualifiedName } from "../../../fleet/kinds/registry.ts";
+import { type Content, contentOf, contentText, isSameVersion, versionOf } from "../../../fleet/history/content.ts";
+import { STAGED } from "../../../fleet/kinds/staged.ts";
+import { type Destination, destinationOf, readWayBack } from "../../../fleet/history/way_back.ts";
+import type { StagedKind, StagedResource } from "../../../fleet/resource_store.ts";
+import { explainChanges } from "../../../fleet/history/changes.ts";
+import { isPlacedOn, isSamePlacement } from "../../../fleet/placement.ts";
+import { ruleOf } from "../../../fleet/removal.ts";
+import { wentWell } from "../../../fleet/rollout/history.ts";
+import { sameJson } from "../../../fleet/same_json.ts";
+import { secretText } from "../../../fleet/secrets/catalog.ts";
+import { printable } from "../../../lib/printable.ts";
+import { shell } from "../../../lib/shell_command.ts";
+import { predictChange, readFleet, warnOfGroupSource, withSpec } from "../../changes/confirm.ts";
+import { conflictError, ofKind } from "../../changes/plan.ts";
+import { changeLine, impactText, removalText } from "../../changes/preview.ts";
+import { addChangeOptions, type ChangeOptions, confirmChange } from "../../changes/question.ts";
+import { noteRemovals } from "../../changes/removals.ts";
+import { hasNewerWorkload, predictRemoval } from "../../changes/retention.ts";
+import { startLines } from "../../changes/rollout_preview.ts";
+import { changeFields } from "../../changes/write.ts";
+import { EXIT, type ExitCode } from "../../errors.ts";
+import { indentedLines } from "../../render/description.ts";
+import { note, say } from "../../render/terminal.ts";
+import type { CommandContext, CommandRunner } from "../../runner.ts";
+import { notFound } from "../listing.ts";
+
+interface UndoOptions extends ChangeOptions {
+  readonly to?: number;
+}
+
+/** The labels that these tools put on what they apply. Argo CD 3 uses an annotation instead. */
+const MANAGER_LABELS = {
+  "kustomize.toolkit.fluxcd.io/name": "Flux",
+  "helm.toolkit.fluxcd.io/name": "Flux",
+  "argocd.argoproj.io/instance": "Argo CD",
+};
+
+const TARGETS_HELP = `
+The command also restores the deployment's targets in two cases: while a removal is pending after an
+edit of the targets, and while the operator does not accept the deployment's selector.`;
+
+export function addUndo(undo: Command, kind: StagedKind, runner: CommandRunner): void {
+  const { contentNoun, exampleName, noun } = STAGED[kind];
+  const help = `
+The command restores the last stable ${contentNoun}, and ends a pause. Targets and other settings stay as they are.
+Devices that have already run that ${contentNoun} successfully roll back at once; all other devices get it in waves.
+A second undo restores the stable ${contentNoun} before that.${kind === "FleetDeployment" ? TARGETS_HELP : ""}
+
+Examples:
+  fleetctl ${noun} undo ${exampleName} --dry-run
+  fleetctl ${noun} undo ${exampleName}
+  fleetctl ${noun} undo ${exampleName} --to 3     the rollout with GEN 3 in 'fleetctl ${noun} history'`;
+  addChangeOptions(undo).description(`roll back to the last stable ${contentNoun}`)
+    .option(
+      "--to <generation>",
+      "roll back to this generation instead (the GEN column of the history)",
+      parseGeneration,
+    )
+    .addHelpText("after", help)
+    .action((name: string, options: UndoOptions) => runner.connected(undoCommand, { ...options, kind, name }));
+}
+
+function parseGeneration(text: string): number {
+  if (/^[1-9]\d{0,14}$/.test(text)) return Number(text);
+  throw new InvalidArgumentError("Expected a number from the GEN column of the history.");
+}
+
+async function undoCommand(
+  { dryRun, kind, name, to, yes }: UndoOptions & { readonly kind: StagedKind; readonly name: string },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet, terminal, terminal: { paint } } = context;
+  const subject = qualifiedName(kind, name);
+  const seen = await fleet.store.get(kind, name);
+  if (seen === null) return await notFound(kind, name, context);
+  const placement = await placementToRestore(seen, context);
+  const loss = placement === undefined ? await lostTargets(seen, context) : undefined;
+  if (loss !== undefined) {
+    const limit = "undo restores targets only until their containers are removed";
+    await note(terminal, `warning: ${subject} ${loss}, and ${limit}; apply the earlier manifest for that`);
+  }
+  const record = await choose(seen, { to, placement, hasLostTargets: loss !== undefined }, fleet);
+  const content = record?.content ?? contentOf(seen.spec);
+  const isResumed = record !== undefined && seen.spec.paused;
+  const fields = { ...content, ...placement && ruleOf(placement), ...isResumed && { paused: false } };
+  const wanted = withSpec(seen, fields).spec;
+  if (sameJson(wanted, seen.spec)) {
+    await terminal.out(`${subject} unchanged (it has ${printable(contentText(content))} already)\n`);
+    return EXIT.ok;
+  }
+  await warnOfGroupSource(context);
+  const impact = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
+  const starts = startLines(impact.rollouts, paint, subject);
+  const losses = impact.removals ? [`it would ${removalText(impact.removals)}`] : [];
+  const changes = fieldChanges(seen.spec, wanted, "spec").map((change) => changeLine(change, paint));
+  const preview = [...changes, ...losses, ...starts];
+  const destinations = [
+    placement && `the targets of generation ${placement.generation} (${targetsText(placement)})`,
+    record && printable(destinationText(content, record.generation)),
+  ];
+  const effect = `back to ${joined(destinations, " and ")}`;
+  if (dryRun) {
+    // The user asked for a rollback, so there is no warning about downgrades.
+    const total = `nothing was changed; this would ${impactText({ ...impact, downgrades: 0 })}`;
+    await say(terminal, `${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
+  }
+  const cautions = [
+    ...record ? contentWarnings(seen, record, placement) : keptWorkloadWarnings(seen),
+    ...managerWarnings(seen, record ? STAGED[kind].contentNoun : "spec", fleet.store.namespace),
+  ];
+  for (const text of cautions) await note(terminal, `warning: ${text}`);
+  if (dryRun) return EXIT.ok;
+  const isAsking = !yes && terminal.canAsk;
+  if (isAsking) await confirmChange(`Take ${subject} ${effect}?`, preview, terminal);
+  else await noteRemovals(impact.removals ?? 0, terminal);
+  const result = await changeFields("undo", fleet.store, kind, name, (stored) => {
+    if (sameJson(withSpec(stored, fields).spec, stored.spec)) return null;
+    // Somebody may have applied a fix while the question was open.
+    if (placement !== undefined && !isSamePlacement(stored.spec, seen.spec)) {
+      throw conflictError("undo", kind, name, "its targets have just been changed");
+    }
+    if (sameJson(contentOf(stored.spec), contentOf(seen.spec))) return fields;
+    throw conflictError("undo", kind, name, `it has just been changed to ${printable(contentText(stored.spec))}`);
+  });
+  if (result === null) return await notFound(kind, name, context);
+  const resumed = isResumed ? ", and is no longer paused" : "";
+  await say(terminal, `${subject} goes ${effect}${resumed}\n${indentedLines(isAsking ? [] : starts)}`);
+  return EXIT.ok;
+}
+
+interface Choice {
+  readonly generation: number;
+  readonly content: Content;
+  readonly isGood: boolean;
+}
+
+/** The earlier groups and labels of a deployment, if an edit has changed them and is not in force yet. */
+async function placementToRestore(resource: StagedResource, context: CommandContext) {
+  if (resource.kind !== "FleetDeployment") return undefined;
+  const { metadata, spec, status: { observedGeneration, placement } = {} } = resource;
+  if (placement === undefined || isSamePlacement(ruleOf(placement), spec)) return undefined;
+  if (observedGeneration === metadata.generation) return placement;
+  // The operator has yet to see the edit.
+  const devices = ofKind(await readFleet(["Device"], context), "Device");
+  return predictRemoval(resource, devices, context.fleet.nowMs()).reason === undefined ? undefined : placement;
+}
+
+function targetsText({ allowedGroups, matchLabels }: AppliedPlacement): string {
+  const labels = joined(labelPairs(matchLabels));
+  return `groups: ${allowedGroups.join(", ")}${labels === undefined ? "" : `; labels: ${labels}`}`;
+}
+
+/**
+ * Says which targets a deployment has lost since it got its workload. The user may then want to undo that edit rather
+ * than the workload.
+ */
+async function lostTargets(resource: StagedResource, context: CommandContext): Promise<string | undefined> {
+  if (resource.kind !== "FleetDeployment") return undefined;
+  const { metadata, status } = resource;
+  if (status?.targets === 0 && status.observedGeneration === metadata.generation) return "targets no device";
+  const { uid } = resourceIdentity(metadata);
+  const { found } = await context.fleet.deploymentChanges(metadata.name);
+  // The edit that brought the workload may have changed the targets too, so the spec before that edit counts.
+  const since = workloadGenerationOf(resource) - 1;
+  const earlier = found
+    .filter((change) => change.uid === uid && change.generation >= since)
+    .flatMap(({ generation, previous, spec }) => generation > since ? [previous, spec] : [spec])
+    .filter((spec) => spec !== undefined)
+    .filter((spec) => !isSamePlacement(spec, resource.spec));
+  if (earlier.length === 0) return undefined;
+  const lost = ofKind(await readFleet(["Device"], context), "Device")
+    .filter((device) => !isPlacedOn(resource, device) && earlier.some((spec) => isPlacedOn({ spec }, device)));
+  return lost.length === 0 ? undefined : `lost ${counted(lost.length, "device")} through an edit of its targets`;
+}
+
+interface Situation {
+  /** The generation that the user has named. */
+  readonly to: number | undefined;
+  /** The targets that the undo restores. */
+  readonly placement: AppliedPlacement | undefined;
+  readonly hasLostTargets: boolean;
+}
+
+/**
+ * Undefined if only the targets are restored. If the same edit also changed the workload, the workload is rolled back
+ * too.
+ */
+async function choose(
+  resource: StagedResource,
+  { hasLostTargets, placement, to }: Situation,
+  fleet: FleetAccess,
+): Promise<Choice | undefined> {
+  if (to !== undefined) return await rolloutAt(to, resource, fleet);
+  if (placement === undefined || resource.kind !== "FleetDeployment") {
+    return await lastGood(resource, hasLostTargets, fleet);
+  }
+  if (!hasNewerWorkload(resource)) return undefined;
+  // A workload that came with the edit may have become stable on the targets that remain.
+  const { stable } = await readWayBack(resource, fleet);
+  const newest = stable.find(({ generation }) => generation <= placement.generation);
+  if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
+  // No workload has become stable yet, so the devices keep the workload that they were last given.
+  const { uid } = resourceIdentity(resource.metadata);
+  const { found } = await fleet.deploymentRollouts(resource.metadata.name);
+  const given = found.find((one) => one.uid === uid && one.generation <= placement.generation);
+  return given?.podmanV0 && { generation: given.generation, content: { podmanV0: given.podmanV0 }, isGood: false };
+}
+
+function refusal({ kind, metadata }: StagedResource, why: string): FleetError {
+  return new FleetError(`Cannot undo ${qualifiedName(kind, metadata.name)}: ${why}`, { code: "E_STATE" });
+}
+
+function historyCommand({ kind, metadata: { name } }: StagedResource): string {
+  return `'${shell`fleetctl ${STAGED[kind].noun} history ${name}`}'`;
+}
+
+/** @throws {FleetError} `E_STATE` if there is no rollback target */
+async function lastGood(resource: StagedResource, hasLostTargets: boolean, fleet: FleetAccess): Promise<Choice> {
+  const { kind, metadata: { name }, spec } = resource;
+  const { contentNoun, noun } = STAGED[kind];
+  const { lastGood, problem } = await readWayBack(resource, fleet);
+  if (lastGood !== undefined) return { ...await withContent(lastGood, resource, fleet), isGood: true };
+  if (problem !== undefined) throw refusal(resource, `${problem}; apply the earlier manifest instead`);
+  const { found } = await STAGED[kind].rollouts(fleet, name);
+  if (found.some(({ version }) => version !== versionOf(spec))) {
+    const advice = `choose one from ${historyCommand(resource)} with --to`;
+    throw refusal(resource, `no stable ${contentNoun} is left to go back to; ${advice}`);
+  }
+  // Whoever wants the lost targets back must not be told to delete the deployment.
+  if (hasLostTargets) throw refusal(resource, `no earlier ${contentNoun} is on record`);
+  const deletion = kind === "AgentRelease"
+    ? "hands its devices to the next release by priority"
+    : "removes its containers";
+  throw refusal(
+    resource,
+    `no earlier ${contentNoun} is on record; '${shell`fleetctl delete ${noun} ${name}`}' ${deletion}`,
+  );
+}
+
+/**
+ * A resource that was deleted and created again restarts at generation 1, so this picks the latest rollout with that
+ * generation.
+ *
+ * @throws {FleetError} `E_STATE` if neither the stable versions nor the history have it
+ */
+async function rolloutAt(generation: number, resource: StagedResource, fleet: FleetAccess): Promise<Choice> {
+  const { kind, metadata } = resource;
+  const { stable } = await readWayBack(resource, fleet);
+  const listed = stable.find((one) => one.generation === generation);
+  if (listed !== undefined) return { ...await withContent(listed, resource, fleet), isGood: true };
+  const { found, problem } = await STAGED[kind].rollouts(fleet, metadata.name);
+  const records = found.filter((one) => one.generation === generation);
+  const record = records.find(({ uid }) => uid === resourceIdentity(metadata).uid) ?? records[0];
+  if (record === undefined) {
+    const missing = `it has no rollout of generation ${generation}; ${historyCommand(resource)} lists them`;
+    throw refusal(resource, problem ?? missing);
+  }
+  return { ...await withContent(destinationOf(record), resource, fleet, stable), isGood: wentWell(record) };
+}
+
+/** Prefers the latest spec with that content, because a release's URLs may have been renewed since its rollout. */
+async function withContent(
+  { content: own, generation, isListed, version }: Destination,
+  resource: StagedResource,
+  fleet: FleetAccess,
+  stable: readonly Destination[] = [],
+): Promise<Omit<Choice, "isGood">> {
+  const { kind, metadata, metadata: { name } } = resource;
+  const isWanted = (one: Content | undefined) =>
+    one !== undefined && (own === undefined ? versionOf(one) === version : isSameVersion(one, own));
+  if (isWanted(resource.spec)) return { generation, content: contentOf(resource.spec) };
+  if (own !== undefined && (isListed || "podmanV0" in own)) return { generation, content: own };
+  const changes = explainChanges((await STAGED[kind].changes(fleet, name)).found);
+  const content = [
+    ...changes.flatMap(({ previous, spec }) => [spec, previous]),
+    ...stable.map(({ content }) => content),
+    own,
+    // An earlier operator left the largest workloads out of the history.
+    ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, resourceIdentity(metadata).uid)).found : [],
+  ].find(isWanted);
+  if (content !== undefined) return { generation, content: contentOf(content) };
+  throw refusal(resource, `the history lacks the spec of generation ${generation}; apply its manifest instead`);
+}
+
+function* contentWarnings(resource: StagedResource, record: Choice, restored?: AppliedPlacement): Iterable<string> {
+  const { content } = record;
+  if (resource.kind === "FleetDeployment" && resource.status?.targets === 0 && restored === undefined) {
+    yield "it targets no device, and this undo does not change that; apply a manifest with the right targets";
+  }
+  if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) {
+    yield `the ${secretText(resource.status.valueChange)} has changed too, and this undo does not roll that back`;
+  }
+  if (!record.isGood) yield `the rollout of generation ${record.generation} did not become stable`;
+  if (!record.isGood && resource.kind === "AgentRelease") {
+    const retry = shell`fleetctl release retry ${resource.metadata.name}`;
+    yield `devices on which it has failed may not try it again until you run: ${retry}`;
+  }
+  if ("artifacts" in content && content.artifacts.some(({ url }) => url.includes("?"))) {
+    yield "its artifacts' URLs look signed, and may have expired; if downloads fail, apply this version with new ones";
+  }
+}
+
+/** For an undo that puts back only the targets. */
+function* keptWorkloadWarnings(resource: StagedResource): Iterable<string> {
+  if (resource.kind === "FleetDeployment" && hasNewerWorkload(resource)) {
+    yield "no earlier workload is on record, so the devices get the current workload; apply the earlier manifest to avoid that";
+  }
+}
+
+/** @param contentNoun What the undo replaces */
+function* managerWarnings(resource: StagedResource, contentNoun: string, namespace?: string): Iterable<string> {
+  const { kind, metadata: { labels = {} } } = resource;
+  const manager = Object.entries(MANAGER_LABELS).find(([label]) => label in labels)?.[1] ??
+    labels["app.kubernetes.io/managed-by"];
+  const { noun } = STAGED[kind];
+  if (manager !== undefined) {
+    yield `${manager} manages this ${noun}, and will put the current ${contentNoun} back; revert it in Git as well`;
+  } else if (namespace !== undefined) {
+    yield `if this ${noun} is applied from Git, revert it there as well, or the current ${contentNoun} comes back`;
+  }
+}
+
+function destinationText(content: Content, generation: number): string {
+  return "podmanV0" in content
+    ? `the workload of generation ${generation} (${imagesOf(content.podmanV0).join(", ")})`
+    : `${contentText(content)} of generation ${generation}`;
+}
