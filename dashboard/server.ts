@@ -11,7 +11,7 @@ import { getCookie, setCookie } from "hono/cookie";
 import { createHash, timingSafeEqual } from "node:crypto";
 import { errorText, FleetError } from "../contracts/core/errors.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../contracts/resources/resource.ts";
-import type { FleetAccess } from "../fleet/fleet_access.ts";
+import type { FleetAccess } from "../fleet/ports/fleet_access.ts";
 import type { Logger } from "../lib/log.ts";
 import icon from "./browser/icon.svg" with { type: "text" };
 import script from "./browser/live.js" with { type: "text" };

@@ -9,7 +9,7 @@ import { groupName, labels } from "../contracts/core/formats.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/resources/resource.ts";
 import { hostNameHint } from "../fleet/devices/search.ts";
 import { kebab } from "../fleet/display/format.ts";
-import type { Labels } from "../fleet/kind.ts";
+import type { Labels } from "../fleet/resources/kind.ts";
 import { KINDS, kindsText, namesOfKind } from "../fleet/kinds/registry.ts";
 import { nearestName } from "../lib/manifest/nearest_name.ts";
 import { shell } from "../lib/shell_command.ts";

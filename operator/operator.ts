@@ -7,7 +7,7 @@
 import type { BucketSpec } from "../contracts/buckets.ts";
 import { errorText, isFleetError } from "../contracts/core/errors.ts";
 import { ORPHAN_SETTLE_MS } from "../contracts/core/limits.ts";
-import type { LivenessBounds } from "../fleet/liveness.ts";
+import type { LivenessBounds } from "../fleet/liveness/liveness.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { type Clock, systemClock } from "../lib/deadline.ts";
 import { Informer, type RunnableInformer } from "../lib/informer.ts";

@@ -14,7 +14,7 @@ import {
 } from "../contracts/resources/operator_info.ts";
 import { REBOOT_V1 } from "../contracts/updater/reboot.ts";
 import { openStore } from "../fleet/access/open_store.ts";
-import type { ResourceStore } from "../fleet/resource_store.ts";
+import type { ResourceStore } from "../fleet/ports/resource_store.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
 import { busError } from "../lib/bus/bus_error.ts";

@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { defined } from "../../contracts/core/defined.ts";
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { connectBus } from "../../lib/bus/client/connect.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";

@@ -10,7 +10,7 @@ import type { Decoder } from "../../contracts/core/codec.ts";
 import { namespaceName } from "../../contracts/core/formats.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
-import { registrySettings } from "../../fleet/callout_settings.ts";
+import { registrySettings } from "../../fleet/logins/callout_settings.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { connectionConfig } from "../../fleetctl/connection/settings.ts";

@@ -9,8 +9,8 @@ import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
-import { pendingRemoval } from "../../fleet/removal.ts";
-import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/resource_store.ts";
+import { pendingRemoval } from "../../fleet/deployments/removal.ts";
+import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
 
 export interface CommandLine {

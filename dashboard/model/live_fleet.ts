@@ -7,10 +7,10 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { errorText } from "../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { type TargetState, targetState } from "../../fleet/releases/release_counts.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { addCount } from "../../fleet/rollout/timeline.ts";
 import { FleetView } from "../../fleet/status/fleet_view.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";

@@ -14,11 +14,11 @@ import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
 import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
 import { loadLiveness } from "../../fleet/devices/kind.ts";
 import { imageUsers } from "../../fleet/devices/search.ts";
-import type { FleetAccess, History } from "../../fleet/fleet_access.ts";
-import type { ResourceRow } from "../../fleet/kind.ts";
+import type { FleetAccess, History } from "../../fleet/ports/fleet_access.ts";
+import type { ResourceRow } from "../../fleet/resources/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
-import type { ResourceOf, StagedKind } from "../../fleet/resource_store.ts";
+import type { ResourceOf, StagedKind } from "../../fleet/ports/resource_store.ts";
 import { readChangesOfSample } from "../../fleet/status/change_sample.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import {

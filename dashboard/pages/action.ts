@@ -6,7 +6,7 @@
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged } from "../../fleet/kinds/staged.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import {
   type Action,
   type ActionField,

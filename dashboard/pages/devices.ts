@@ -4,12 +4,12 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import { usuallyBackByMs } from "../../fleet/absences.ts";
+import { usuallyBackByMs } from "../../fleet/liveness/absences.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import { deviceSearch } from "../../fleet/devices/search.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
 import { age, joined, withDetail } from "../../fleet/display/format.ts";
-import type { ResourceRow } from "../../fleet/kind.ts";
+import type { ResourceRow } from "../../fleet/resources/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode, deviceProblems, isSilent } from "../../fleet/devices/health.ts";
 import { type SiteCounts } from "../../fleet/status/fleet_counts.ts";

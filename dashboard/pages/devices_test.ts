@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
-import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { waitUntil } from "../../testing/wait_until.ts";

@@ -17,7 +17,7 @@ import {
 import { livenessColumns } from "../../fleet/devices/kind.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
 import { kebab } from "../../fleet/display/format.ts";
-import { reportedValue } from "../../fleet/fleet_access.ts";
+import { reportedValue } from "../../fleet/ports/fleet_access.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
 import { releaseOutcome, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
 import { rolloutOf } from "../../fleet/rollout/history.ts";

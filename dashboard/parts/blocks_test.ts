@@ -1,5 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { hostLogCommand, logsCommand } from "../../fleet/logs_command.ts";
+import { hostLogCommand, logsCommand } from "../../fleet/devices/logs_command.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";

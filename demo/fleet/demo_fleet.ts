@@ -12,7 +12,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { ARCHITECTURES } from "../../contracts/core/formats.ts";
 import { ATTEMPT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { type AgentBuild, buildAgent } from "../../testing/builds/agent_builds.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetOperator } from "../../testing/operator/fleet_operator.ts";

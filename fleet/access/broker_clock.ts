@@ -5,7 +5,7 @@
  */
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
-import { CLOCK_STEP_MIN_MS } from "../clock_step.ts";
+import { CLOCK_STEP_MIN_MS } from "../liveness/clock_step.ts";
 
 /** How long a measurement holds, in ms. Most commands end sooner, and measure only once. */
 export const SKEW_HOLDS_MS = 5_000;

@@ -19,11 +19,11 @@ import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/resources/opera
 import { NatsBucketSpace } from "../../lib/bus/admin/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
-import { decodeEntry, type FleetAccess } from "../fleet_access.ts";
-import { getHeartbeat } from "../heartbeat_copies.ts";
+import { decodeEntry, type FleetAccess } from "../ports/fleet_access.ts";
+import { getHeartbeat } from "./heartbeat_copies.ts";
 import { REVOCATIONS } from "../logins/records.ts";
 import { revokedSince } from "../logins/revocations.ts";
-import type { OnMalformed, ResourceStore } from "../resource_store.ts";
+import type { OnMalformed, ResourceStore } from "../ports/resource_store.ts";
 import { pastTicksIn } from "../schedules/past_ticks.ts";
 import { SecretStore } from "../secrets/secret_store.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";

@@ -10,8 +10,8 @@ import { deviceId } from "../../contracts/core/formats.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import type { Bus, RestoreHold } from "../../lib/bus/port.ts";
 import { readRestoreHold } from "../../lib/bus/admin/restore_hold.ts";
-import { decodeEntry } from "../fleet_access.ts";
-import type { ResourceOf, ResourceStore } from "../resource_store.ts";
+import { decodeEntry } from "../ports/fleet_access.ts";
+import type { ResourceOf, ResourceStore } from "../ports/resource_store.ts";
 import {
   ALARM_DECODERS,
   ALARM_NAMES_MAX,
@@ -22,7 +22,7 @@ import {
   type AlarmTopic,
   type ControlPlane,
   type Missing,
-} from "../alarms.ts";
+} from "../ports/alarms.ts";
 import { holderOfFleet } from "./open_store.ts";
 
 export interface ControlPlaneSources {

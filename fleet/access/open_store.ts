@@ -12,7 +12,7 @@ import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { BucketRoom } from "../../lib/bus/bucket_room.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
-import type { ResourceStore } from "../resource_store.ts";
+import type { ResourceStore } from "../ports/resource_store.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../stores/embedded.ts";
 import { LEDGER_KINDS, positionKey, WITNESS_KEY } from "../stores/kubernetes/deletion_ledger.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";

@@ -51,11 +51,11 @@ import { taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
 import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { CLOCK_STEP_KEY, steppedAtMs } from "../clock_step.ts";
+import { CLOCK_STEP_KEY, steppedAtMs } from "../liveness/clock_step.ts";
 import { readEntryContent } from "../deployments/entries.ts";
-import { getHeartbeat, listHeartbeats } from "../heartbeat_copies.ts";
+import { getHeartbeat, listHeartbeats } from "./heartbeat_copies.ts";
 import { changesWithWorkloads, rolloutsWithWorkloads } from "../history/workloads.ts";
-import type { Heard } from "../liveness.ts";
+import type { Heard } from "../liveness/liveness.ts";
 import {
   decodeEntry,
   type DeploymentOnDevice,
@@ -70,8 +70,8 @@ import {
   type TaskOnDevices,
   type TaskPlan,
   type TaskTargetDocuments,
-} from "../fleet_access.ts";
-import type { StagedKind } from "../resource_store.ts";
+} from "../ports/fleet_access.ts";
+import type { StagedKind } from "../ports/resource_store.ts";
 import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 
 /** Devices whose heartbeats `fleetctl` reads one by one; for more of them one snapshot of the bucket is cheaper. */

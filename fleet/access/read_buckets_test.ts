@@ -4,7 +4,7 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { desiredWeb } from "../../testing/samples/deployment_documents.ts";
 import { RUN_ID } from "../../testing/samples/task_samples.ts";
-import { reportedValue } from "../fleet_access.ts";
+import { reportedValue } from "../ports/fleet_access.ts";
 import { readDeployments, readIntents } from "./read_buckets.ts";
 
 Deno.test("readIntents() includes removed intents, and fails if the server is down", async () => {

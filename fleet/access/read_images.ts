@@ -9,7 +9,7 @@ import { reportedImage } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceName, shortText } from "../../contracts/core/formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { decodeEntry, type ImageGroup, type Listing, reportedValue } from "../fleet_access.ts";
+import { decodeEntry, type ImageGroup, type Listing, reportedValue } from "../ports/fleet_access.ts";
 
 /** Decoding a fleet's statuses in full would take longer. */
 const statusImages = object({

@@ -11,7 +11,7 @@ import type { Bus, BusEntry } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { decodeEntry, type FleetAccess, type ReceivedStatus, reportedValue } from "../fleet_access.ts";
+import { decodeEntry, type FleetAccess, type ReceivedStatus, reportedValue } from "../ports/fleet_access.ts";
 
 /** Devices whose statuses are read with a consumer each. For more of them, one for the whole bucket is cheaper. */
 export const STATUSES_ONE_BY_ONE_MAX = 8;

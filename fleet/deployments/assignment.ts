@@ -25,7 +25,7 @@ import {
 import { type DesiredDeployment, entrySchemaOf } from "../../contracts/deployments/fleet_deployment.ts";
 import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/containers/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
-import { sameJson } from "../same_json.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
 import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts";
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";

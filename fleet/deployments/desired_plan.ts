@@ -30,7 +30,7 @@ export interface DeploymentFacts<D extends PlacedDeployment = PlacedDeployment> 
   named(name: string): { readonly uid: string } | undefined;
   /** Whether its deletion was seen. */
   isDeleted(name: string): boolean;
-  /** Whether a device that is no target keeps it; see `fleet/removal.ts`. Undefined if it is missing. */
+  /** Whether a device that is no target keeps it; see `fleet/deployments/removal.ts`. Undefined if it is missing. */
   retains?(name: string, subject: PlacementSubject): boolean | undefined;
 }
 

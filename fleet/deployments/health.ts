@@ -7,7 +7,7 @@
  */
 import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
-import { isRolledBack } from "../rolled_back.ts";
+import { isRolledBack } from "./rolled_back.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { isBroken, type Report } from "./reports.ts";
 

@@ -32,7 +32,7 @@ import { stateCell } from "../display/rollout_state.ts";
 import { awaitedBy, isAwaited, WAITING_FOR_COLUMN, waitingText } from "../display/waiting_text.ts";
 import { canaryAdvice, downloadText, windowAdvice, windowFields } from "../display/window_text.ts";
 import { imagesOf } from "../display/images.ts";
-import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
+import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
 import {
   ageColumn,
@@ -49,11 +49,11 @@ import {
   placementColumns,
   placementFields,
   placementWarnings,
-} from "../kind.ts";
-import { procBindWarnings } from "../proc_bind.ts";
-import { pendingRemoval } from "../removal.ts";
-import { removalAdvice } from "../removal_advice.ts";
-import { isUpAfterRollback, upText } from "../rolled_back.ts";
+} from "../resources/kind.ts";
+import { procBindWarnings } from "./proc_bind.ts";
+import { pendingRemoval } from "./removal.ts";
+import { removalAdvice } from "./removal_advice.ts";
+import { isUpAfterRollback, upText } from "./rolled_back.ts";
 import { wayBackOf } from "../secrets/advice.ts";
 import { secretText, valueChangeText } from "../secrets/catalog.ts";
 import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";

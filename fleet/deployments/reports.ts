@@ -7,8 +7,8 @@
 import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceEntry, EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
-import type { DeploymentOnDevice } from "../fleet_access.ts";
-import { isRolledBack } from "../rolled_back.ts";
+import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
+import { isRolledBack } from "./rolled_back.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { SOON_AFTER_MS } from "../rollout/target.ts";
 

@@ -25,7 +25,7 @@ import { joined } from "../display/format.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { cohortName, type PriorState, type Process, silenceOf, type Target } from "../rollout/target.ts";
-import { sameJson } from "../same_json.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
 import { faultOf, isFailing, isSuspectUnstable, isUnstable, suspectOf } from "./blame.ts";
 import { reportedEntry } from "./entries.ts";

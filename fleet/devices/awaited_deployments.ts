@@ -10,7 +10,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { deploymentChange } from "../deployments/rollout.ts";
 import type { Advice } from "../display/blocks.ts";
 import { isAwaited } from "../display/waiting_text.ts";
-import type { DeploymentOnDevice } from "../fleet_access.ts";
+import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
 import { isWithCanaries } from "../rollout/conditions.ts";
 import { cohortName } from "../rollout/target.ts";
 import type { DeviceDetails } from "./sections.ts";

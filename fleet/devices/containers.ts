@@ -8,9 +8,9 @@ import type { DeploymentStatus } from "../../contracts/deployments/fleet_deploym
 import { type CellValue, type Column, imagesCell, numberColumn, optional, toned } from "../display/blocks.ts";
 import { age, withDetail } from "../display/format.ts";
 import { shortDigest, shortImage } from "../display/images.ts";
-import type { ReceivedStatus } from "../fleet_access.ts";
-import type { ResourceRow } from "../kind.ts";
-import { isRolledBack, isUpAfterRollback } from "../rolled_back.ts";
+import type { ReceivedStatus } from "../ports/fleet_access.ts";
+import type { ResourceRow } from "../resources/kind.ts";
+import { isRolledBack, isUpAfterRollback } from "../deployments/rolled_back.ts";
 
 type Row = ResourceRow<Device>;
 

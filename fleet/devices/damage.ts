@@ -5,7 +5,7 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import { conditionOf } from "../conditions.ts";
+import { conditionOf } from "../resources/conditions.ts";
 import type { UpgradeReport } from "./device_status.ts";
 
 /** How long the damage is shown, in ms: long enough to outlast a weekend. */

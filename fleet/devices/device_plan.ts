@@ -10,7 +10,7 @@ import type { DeviceInfo } from "../../contracts/devices/device.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { soonest } from "../../lib/async.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/transport/clear_login.ts";
-import { type ConditionInput, conditionOf } from "../conditions.ts";
+import { type ConditionInput, conditionOf } from "../resources/conditions.ts";
 import {
   type AttemptContent,
   type AttemptDecision,
@@ -24,8 +24,8 @@ import {
 import { type DesiredRelease, releaseTarget, selectRelease } from "../releases/desired_release.ts";
 import { candidateOf } from "../releases/rollout.ts";
 import type { Candidate, Gate } from "../rollout/gate.ts";
-import { sameJson } from "../same_json.ts";
-import { withAbsences } from "../absences.ts";
+import { sameJson } from "../resources/same_json.ts";
+import { withAbsences } from "../liveness/absences.ts";
 import { type Damage, recentDamage } from "./damage.ts";
 import {
   type DesiredReport,
@@ -38,7 +38,7 @@ import {
 import { nextFailures, replacedSinceMs, withEarlierFailures, withReplacedAgent } from "./failures.ts";
 import { withGoodBinaries } from "./good_binaries.ts";
 import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "./holds.ts";
-import { judgeLiveness, type LivenessBounds } from "../liveness.ts";
+import { judgeLiveness, type LivenessBounds } from "../liveness/liveness.ts";
 import { withMetered } from "./metering.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 import { type HeartbeatReport, nextVitals } from "./vitals.ts";

@@ -7,10 +7,10 @@ import type { UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceInfo } from "../../contracts/devices/device.ts";
 import type { DeviceStatus, DeviceUpgrade } from "../../contracts/membership/device_resource.ts";
-import { type ConditionInput, nextConditions } from "../conditions.ts";
+import { type ConditionInput, nextConditions } from "../resources/conditions.ts";
 import type { DesiredReason } from "../releases/attempt.ts";
 import type { FailureMemory } from "./failures.ts";
-import type { LivenessJudgement } from "../liveness.ts";
+import type { LivenessJudgement } from "../liveness/liveness.ts";
 import type { VitalsStatus } from "./vitals.ts";
 
 /** The parts of an upgrade status that the device's status shows. */

@@ -24,7 +24,7 @@ import {
   HISTORY_ERROR_MAX_CHARS,
   NOT_RETRIED_MAX,
 } from "../../contracts/core/limits.ts";
-import { conditionOf } from "../conditions.ts";
+import { conditionOf } from "../resources/conditions.ts";
 import { countsAsFailure } from "../releases/attempt.ts";
 import { releaseTarget } from "../releases/desired_release.ts";
 

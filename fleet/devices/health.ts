@@ -9,7 +9,7 @@ import { isTerminalPhase, type UpgradePhase } from "../../contracts/releases/age
 import type { DeferReason } from "../../contracts/devices/device_blockers.ts";
 import type { Device, DeviceStatus, Liveness } from "../../contracts/membership/device_resource.ts";
 import type { Condition } from "../../contracts/resources/resource.ts";
-import { conditionOf, type ConditionType } from "../conditions.ts";
+import { conditionOf, type ConditionType } from "../resources/conditions.ts";
 import { joined } from "../display/format.ts";
 import type { DesiredReason } from "../releases/attempt.ts";
 import { diskUseText } from "./machine_health.ts";

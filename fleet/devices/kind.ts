@@ -9,10 +9,10 @@ import { type Device, deviceStatus } from "../../contracts/membership/device_res
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/transport/clear_login.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
-import { conditionOf } from "../conditions.ts";
+import { conditionOf } from "../resources/conditions.ts";
 import { type Cell, type Column, type Field, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
-import type { FleetAccess, Reported } from "../fleet_access.ts";
+import type { FleetAccess, Reported } from "../ports/fleet_access.ts";
 import { restartsSection } from "../history/restarts.ts";
 import {
   ageColumn,
@@ -23,7 +23,7 @@ import {
   metadataFields,
   NAME_COLUMN,
   type ResourceRow,
-} from "../kind.ts";
+} from "../resources/kind.ts";
 import { deviceReason, deviceState } from "../releases/device_list.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { clockSkewText, deviceAdvice } from "./advice.ts";
@@ -37,8 +37,8 @@ import {
 } from "./containers.ts";
 import { deviceProblems, isSilent } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
-import { type Heard, overdueLiveness } from "../liveness.ts";
-import { isPlacedOn } from "../placement.ts";
+import { type Heard, overdueLiveness } from "../liveness/liveness.ts";
+import { isPlacedOn } from "../resources/placement.ts";
 import { hostColumn, machineColumns, machineSection } from "./inventory.ts";
 import { absencesSection, healthSection } from "./machine_health.ts";
 import { meteringCell } from "./metering.ts";

@@ -16,8 +16,8 @@ import {
 import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type Block, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, byteSize, instantWithAge, joined } from "../display/format.ts";
-import type { Reported } from "../fleet_access.ts";
-import { hostLogCommand } from "../logs_command.ts";
+import type { Reported } from "../ports/fleet_access.ts";
+import { hostLogCommand } from "./logs_command.ts";
 import { diskLevel, fullDisks } from "./vitals.ts";
 
 const MIB = 1_024 * 1_024;

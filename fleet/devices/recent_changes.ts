@@ -7,11 +7,11 @@
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history.ts";
 import { changedAtMs, foundReport } from "../deployments/reports.ts";
-import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
-import { extraSilenceMs } from "../liveness.ts";
+import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
+import { extraSilenceMs } from "../liveness/liveness.ts";
 import { agentChangedAtMs, SOON_AFTER_MS } from "../rollout/target.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
-import { usuallyBackByMs } from "../absences.ts";
+import { usuallyBackByMs } from "../liveness/absences.ts";
 import { isSilent } from "./health.ts";
 import { workloadTitle } from "../display/images.ts";
 

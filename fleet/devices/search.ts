@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import type { ContainerImage, ImageGroup } from "../fleet_access.ts";
+import type { ContainerImage, ImageGroup } from "../ports/fleet_access.ts";
 import { shell } from "../../lib/shell_command.ts";
 
 type Matcher = (device: Device) => boolean;

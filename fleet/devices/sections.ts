@@ -24,9 +24,9 @@ import {
   type Reported,
   reportedValue,
   type SystemUpgradeOnDevice,
-} from "../fleet_access.ts";
-import { phaseTone } from "../kind.ts";
-import { hostLogCommand } from "../logs_command.ts";
+} from "../ports/fleet_access.ts";
+import { phaseTone } from "../resources/kind.ts";
+import { hostLogCommand } from "./logs_command.ts";
 import type { DeviceChange } from "./recent_changes.ts";
 
 /** Maximum number of system upgrades per device that `fleetctl describe` lists; JSON has all that are kept. */

@@ -10,9 +10,9 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
 import { joined, withCause, withDetail } from "../display/format.ts";
-import { type FleetAccess, reportedValue } from "../fleet_access.ts";
-import { hostLogCommand, logsCommand } from "../logs_command.ts";
-import { isUpAfterRollback } from "../rolled_back.ts";
+import { type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
+import { hostLogCommand, logsCommand } from "./logs_command.ts";
+import { isUpAfterRollback } from "../deployments/rolled_back.ts";
 import { setSecretCommand } from "../secrets/advice.ts";
 import { memberOf, namedBy } from "../secrets/device_values.ts";
 import { type DeviceDetails, isReportOutdated } from "./sections.ts";

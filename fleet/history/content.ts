@@ -6,7 +6,7 @@
 import type { AgentReleaseSpec } from "../../contracts/releases/agent_release.ts";
 import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
-import { sameJson } from "../same_json.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { workloadTitle } from "../display/images.ts";
 
 export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;

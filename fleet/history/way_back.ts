@@ -6,8 +6,8 @@
  */
 import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { type FleetAccess, type Listing, reportedValue } from "../fleet_access.ts";
-import type { StagedResource } from "../resource_store.ts";
+import { type FleetAccess, type Listing, reportedValue } from "../ports/fleet_access.ts";
+import type { StagedResource } from "../ports/resource_store.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { stableFromHistory } from "../rollout/migration.ts";
 import { type Content, contentOf, isSameVersion, versionOf } from "./content.ts";

@@ -19,7 +19,7 @@ import {
 import { type PodmanV0, podmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { forEachConcurrently } from "../../lib/async.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
-import { decodeEntry, reportedValue } from "../fleet_access.ts";
+import { decodeEntry, reportedValue } from "../ports/fleet_access.ts";
 
 /** Reads in flight: enough to hide the round trips, and at most 2 MiB. */
 const READ_CONCURRENCY = 16;

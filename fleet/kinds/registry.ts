@@ -6,11 +6,11 @@
  * @module
  */
 import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
-import type { ResourceOf } from "../resource_store.ts";
+import type { ResourceOf } from "../ports/resource_store.ts";
 import { RELEASE_KIND } from "../releases/kind.ts";
 import { DEVICE_KIND } from "../devices/kind.ts";
 import { DEPLOYMENT_KIND } from "../deployments/kind.ts";
-import type { KindDefinition } from "../kind.ts";
+import type { KindDefinition } from "../resources/kind.ts";
 import { TASK_KIND } from "../tasks/kind.ts";
 import { SCHEDULE_KIND } from "../schedules/kind.ts";
 import { withCause } from "./staged.ts";

@@ -9,12 +9,12 @@ import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import { deploymentProgress, describeDeploymentProgress } from "../deployments/kind.ts";
 import { deploymentChange } from "../deployments/rollout.ts";
 import { causeAdvice } from "../devices/workload_advice.ts";
-import type { FleetAccess, History } from "../fleet_access.ts";
+import type { FleetAccess, History } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
-import { type Description, withoutRepeats } from "../kind.ts";
+import { type Description, withoutRepeats } from "../resources/kind.ts";
 import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
 import { releaseChange } from "../releases/rollout.ts";
-import type { ResourceOf, StagedKind, StagedResource } from "../resource_store.ts";
+import type { ResourceOf, StagedKind, StagedResource } from "../ports/resource_store.ts";
 import type { Progress, StagedNoun } from "../rollout/advice.ts";
 import type { Change } from "../rollout/change.ts";
 

@@ -6,7 +6,7 @@
 import { FleetError } from "../../contracts/core/errors.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { shell } from "../../lib/shell_command.ts";
-import type { ResourceStore } from "../resource_store.ts";
+import type { ResourceStore } from "../ports/resource_store.ts";
 import {
   admittedAs,
   type KeyRecord,

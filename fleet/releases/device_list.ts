@@ -8,7 +8,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { labelsMatch } from "../../contracts/resources/placement.ts";
 import { type Cell, type Column, type Tone, toned } from "../display/blocks.ts";
 import { ageOf, joined, kebab } from "../display/format.ts";
-import { type Labels, phaseTone } from "../kind.ts";
+import { type Labels, phaseTone } from "../resources/kind.ts";
 import { FAILING_STATES, failureOf, needsNewerUpdater, TARGET_STATES, targetState } from "./release_counts.ts";
 
 export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab), "updater-too-old"];

@@ -11,7 +11,7 @@ import {
 } from "../../contracts/releases/agent_release.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { conditionOf } from "../conditions.ts";
+import { conditionOf } from "../resources/conditions.ts";
 import {
   type Advice,
   type Cell,
@@ -27,7 +27,7 @@ import {
 import { byteSize, counted, joined, kebab } from "../display/format.ts";
 import { stateCell } from "../display/rollout_state.ts";
 import { awaitedBy, WAITING_FOR_COLUMN, waitingText } from "../display/waiting_text.ts";
-import type { FleetAccess } from "../fleet_access.ts";
+import type { FleetAccess } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
 import {
   ageColumn,
@@ -48,7 +48,7 @@ import {
   type ResourceRow,
   UPGRADE_UPDATER_STEP,
   withoutRepeats,
-} from "../kind.ts";
+} from "../resources/kind.ts";
 import {
   holdAdvice,
   isStopped,

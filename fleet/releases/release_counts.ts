@@ -7,7 +7,7 @@ import type { AgentReleaseStatus } from "../../contracts/releases/agent_release.
 import type { Device, DeviceStatus, EarlierFailure } from "../../contracts/membership/device_resource.ts";
 import { UPDATER_VERSIONS_MAX } from "../../contracts/core/limits.ts";
 import { type Outcome, type Standing, Tally } from "../rollout/tally.ts";
-import { sameJson } from "../same_json.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
 
 /** Most bytes that one device adds to its release's total, so that a false report cannot overflow it. */

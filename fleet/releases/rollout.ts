@@ -10,7 +10,7 @@ import { canonicalDigest, sha256Hex } from "../../contracts/core/digest.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { memoized } from "../../lib/memoized.ts";
-import { conditionOf } from "../conditions.ts";
+import { conditionOf } from "../resources/conditions.ts";
 import { joined } from "../display/format.ts";
 import type { Change, TakenChange } from "../rollout/change.ts";
 import type { Candidate } from "../rollout/gate.ts";

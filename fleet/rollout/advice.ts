@@ -6,7 +6,7 @@
 import type { HoldReason, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice, Field } from "../display/blocks.ts";
-import type { StagedResource } from "../resource_store.ts";
+import type { StagedResource } from "../ports/resource_store.ts";
 import { hasSucceeded } from "./conditions.ts";
 import type { RolloutSettings } from "./change.ts";
 import { holdRule } from "./holds.ts";

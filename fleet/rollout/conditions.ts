@@ -5,9 +5,15 @@
  * @module
  */
 import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
-import { acceptedCondition, type ConditionInput, conditionOf, offlineTargetsLeft, stalled } from "../conditions.ts";
+import {
+  acceptedCondition,
+  type ConditionInput,
+  conditionOf,
+  offlineTargetsLeft,
+  stalled,
+} from "../resources/conditions.ts";
 import { counted } from "../display/format.ts";
-import type { StagedResource } from "../resource_store.ts";
+import type { StagedResource } from "../ports/resource_store.ts";
 import { holdRule } from "./holds.ts";
 import { waveText } from "./places.ts";
 

@@ -6,8 +6,8 @@
 import { defined } from "../../contracts/core/defined.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
-import { isRefusal } from "../conditions.ts";
-import type { StagedResource } from "../resource_store.ts";
+import { isRefusal } from "../resources/conditions.ts";
+import type { StagedResource } from "../ports/resource_store.ts";
 import type { Change, RolloutFacts } from "./change.ts";
 import { wentWell } from "./history.ts";
 

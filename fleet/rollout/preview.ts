@@ -5,7 +5,7 @@
  */
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import type { Awaited, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
-import { sameJson } from "../same_json.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { defaultSoakMs } from "./attempt.ts";
 import type { RolloutFacts, StartFacts } from "./change.ts";
 import { type Gate, gateOf } from "./gate.ts";

@@ -9,8 +9,8 @@ import type { DeviceStatus } from "../../contracts/membership/device_resource.ts
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import type { StoredMetadata } from "../../contracts/resources/resource.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/tasks/task_run.ts";
-import { usuallyBackByMs } from "../absences.ts";
-import { extraSilenceMs } from "../liveness.ts";
+import { usuallyBackByMs } from "../liveness/absences.ts";
+import { extraSilenceMs } from "../liveness/liveness.ts";
 
 /** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
 export const SOON_AFTER_MS = 3_600_000;

@@ -8,7 +8,7 @@ import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type CellValue, type Field, section, toned } from "../display/blocks.ts";
 import { age, instantWithAge, joined, withDetail } from "../display/format.ts";
-import type { FleetAccess } from "../fleet_access.ts";
+import type { FleetAccess } from "../ports/fleet_access.ts";
 import {
   ageColumn,
   conditionsSection,
@@ -21,9 +21,9 @@ import {
   placementColumns,
   placementFields,
   placementWarnings,
-} from "../kind.ts";
+} from "../resources/kind.ts";
 import { workloadText } from "../tasks/kind.ts";
-import { oldOperatorAdvice } from "../old_operator.ts";
+import { oldOperatorAdvice } from "../resources/old_operator.ts";
 import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 
 /** How long after a tick a missing reaction suggests that no operator is running, in ms: more than one claim. */

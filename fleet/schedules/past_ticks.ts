@@ -12,12 +12,12 @@ import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.
 import { SKIP_REASONS, type TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { decodeEntry, type PastTicks, reportedValue } from "../fleet_access.ts";
-import type { ResourceStore } from "../resource_store.ts";
+import { decodeEntry, type PastTicks, reportedValue } from "../ports/fleet_access.ts";
+import type { ResourceStore } from "../ports/resource_store.ts";
 import { type Column, toned } from "../display/blocks.ts";
 import { withDetail } from "../display/format.ts";
 import { reasonsText } from "../rollout/history.ts";
-import { sameJson } from "../same_json.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { openRunName, planSchedule, type SchedulePlan, type Trigger } from "./schedule_plan.ts";
 
 /** Two tokens, because a key of one token is a run's. */

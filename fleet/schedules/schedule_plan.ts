@@ -10,7 +10,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { StoredMetadata } from "../../contracts/resources/resource.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { SkipReason, TaskSchedule, TaskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
-import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
+import { acceptedCondition, type ConditionInput, nextConditions } from "../resources/conditions.ts";
 import { age } from "../display/format.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { readTicks, type Ticks } from "./ticks.ts";

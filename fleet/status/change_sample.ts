@@ -6,12 +6,12 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { conditionOf } from "../conditions.ts";
+import { conditionOf } from "../resources/conditions.ts";
 import { foundReport, hasCrashed } from "../deployments/reports.ts";
 import { isSilent } from "../devices/health.ts";
 import { DeploymentPasts, type DeviceChange, readRecentChanges } from "../devices/recent_changes.ts";
-import type { DeploymentOnDevice, FleetAccess } from "../fleet_access.ts";
-import type { StagedResource } from "../resource_store.ts";
+import type { DeploymentOnDevice, FleetAccess } from "../ports/fleet_access.ts";
+import type { StagedResource } from "../ports/resource_store.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { isSilentAt, urgentSilence } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";

@@ -6,7 +6,7 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
-import { usuallyBackByMs } from "../absences.ts";
+import { usuallyBackByMs } from "../liveness/absences.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
 import { counted } from "../display/format.ts";
 import type { Standing, Tally } from "../rollout/tally.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import type { Device, DeviceStatus, Liveness } from "../../contracts/membership/device_resource.ts";
-import { USUAL_HOURS_SLACK_MS, usuallyBackByMs } from "../absences.ts";
+import { USUAL_HOURS_SLACK_MS, usuallyBackByMs } from "../liveness/absences.ts";
 import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "../devices/health.ts";
-import { extraSilenceMs } from "../liveness.ts";
+import { extraSilenceMs } from "../liveness/liveness.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { addCount, type Burst, Timeline } from "../rollout/timeline.ts";

@@ -6,7 +6,7 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
-import { LIVENESS_OVERDUE_MS } from "../liveness.ts";
+import { LIVENESS_OVERDUE_MS } from "../liveness/liveness.ts";
 import { age, byteSize, counted, joined, NAMED_DEVICES_MAX, partialList, someNames } from "../display/format.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";

@@ -33,7 +33,7 @@ import {
 } from "../../testing/fleetctl/troubled_fleet.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
-import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../conditions.ts";
+import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../resources/conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
 import { releaseState } from "../releases/kind.ts";

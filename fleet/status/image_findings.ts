@@ -9,7 +9,7 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { shell } from "../../lib/shell_command.ts";
 import { counted, someNames } from "../display/format.ts";
 import { shortDigest } from "../display/images.ts";
-import type { ImageGroup } from "../fleet_access.ts";
+import type { ImageGroup } from "../ports/fleet_access.ts";
 import { type Finding, REASONS_SHOWN_MAX } from "./finding.ts";
 
 interface Use {

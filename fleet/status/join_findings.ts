@@ -6,7 +6,7 @@
  */
 import { FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import { shell } from "../../lib/shell_command.ts";
-import type { ControlPlane, Missing, RefusingToken } from "../alarms.ts";
+import type { ControlPlane, Missing, RefusingToken } from "../ports/alarms.ts";
 import { age, counted, joined, partialList } from "../display/format.ts";
 import { REFUSED_KEYS_MAX } from "../logins/records.ts";
 import { REFUSAL_COUNTS_MS } from "../logins/refusals.ts";

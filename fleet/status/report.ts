@@ -16,7 +16,7 @@ import type { Tone } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";
 import { awaitedBy } from "../display/waiting_text.ts";
 import { releaseState } from "../releases/kind.ts";
-import type { StagedResource } from "../resource_store.ts";
+import type { StagedResource } from "../ports/resource_store.ts";
 import { unprovenState } from "../rollout/conditions.ts";
 import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { installedBeforeMs } from "./change_lines.ts";

@@ -11,7 +11,7 @@ import type { Condition } from "../../contracts/resources/resource.ts";
 import type { TaskRun, TaskRunPhase, TaskRunReason } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { CONDITION_REASONS, conditionOf } from "../conditions.ts";
+import { CONDITION_REASONS, conditionOf } from "../resources/conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
 import { KINDS } from "../kinds/registry.ts";

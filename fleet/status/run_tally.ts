@@ -6,8 +6,8 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import { isHeld } from "../devices/health.ts";
-import { extraSilenceMs } from "../liveness.ts";
-import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
+import { extraSilenceMs } from "../liveness/liveness.ts";
+import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";
 import { type CommonTrait, Tally } from "../rollout/tally.ts";
 import { workloadOf } from "../tasks/registry.ts";
 import { type Absence, absenceOf } from "../tasks/targets.ts";

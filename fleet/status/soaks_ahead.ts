@@ -8,7 +8,7 @@ import type { WaveStatus } from "../../contracts/rollouts/rollout.ts";
 import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { awaitedBy } from "../display/waiting_text.ts";
 import { changeOf, targetCounts } from "../kinds/staged.ts";
-import type { StagedResource } from "../resource_store.ts";
+import type { StagedResource } from "../ports/resource_store.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { defaultSoakMs } from "../rollout/attempt.ts";
 import { soakMsOf } from "../rollout/change.ts";

@@ -24,7 +24,7 @@ import type {
   StoreDelete,
   StoreEvent,
   StoreWrite,
-} from "../resource_store.ts";
+} from "../ports/resource_store.ts";
 import {
   decodeDocument,
   encodeDocument,

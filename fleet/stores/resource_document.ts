@@ -13,7 +13,7 @@ import { instant, labels, resourceName, uuid } from "../../contracts/core/format
 import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { annotations, API_VERSION, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { KINDS } from "../kinds/registry.ts";
-import type { ResourceOf } from "../resource_store.ts";
+import type { ResourceOf } from "../ports/resource_store.ts";
 import { type DocumentParts, malformedError } from "./unreadable.ts";
 
 /** Raised only when older versions must not read the document, so a newer schema is refused. */

@@ -6,7 +6,13 @@
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import { type Source, type SourceEvent, VanishedKeys } from "../../lib/informer.ts";
-import type { ResourceOf, ResourceStore, StoreChange, StoreEvent, UnreadableResource } from "../resource_store.ts";
+import type {
+  ResourceOf,
+  ResourceStore,
+  StoreChange,
+  StoreEvent,
+  UnreadableResource,
+} from "../ports/resource_store.ts";
 
 /** A resource under its name, or why the stored document is malformed. A malformed resource still exists. */
 export type StoreEntry<K extends ResourceKind> =

@@ -15,9 +15,9 @@ import {
   type StoredMetadata,
 } from "../../contracts/resources/resource.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { conditionsSection, type Description, metadataFields } from "../kind.ts";
+import { conditionsSection, type Description, metadataFields } from "../resources/kind.ts";
 import { KINDS, qualifiedName } from "../kinds/registry.ts";
-import type { MalformedChange, ResourceOf, ResourceStore, UnreadableResource } from "../resource_store.ts";
+import type { MalformedChange, ResourceOf, ResourceStore, UnreadableResource } from "../ports/resource_store.ts";
 
 /** The parts of a document before they are encoded; spec and status as they came, unknown members included. */
 export interface DocumentParts<K extends ResourceKind> {

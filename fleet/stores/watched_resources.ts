@@ -7,8 +7,8 @@
 import { Buffer } from "node:buffer";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
-import type { ResourceOf } from "../resource_store.ts";
-import { sameJson } from "../same_json.ts";
+import type { ResourceOf } from "../ports/resource_store.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { decodeDocument, encodeDocument } from "./resource_document.ts";
 import type { DocumentParts } from "./unreadable.ts";
 

@@ -8,9 +8,9 @@ import { canonicalJson } from "../../contracts/core/canonical_json.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { labels as labelsFormat } from "../../contracts/core/formats.ts";
 import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resources/resource.ts";
-import type { Labels } from "../kind.ts";
+import type { Labels } from "../resources/kind.ts";
 import { KINDS } from "../kinds/registry.ts";
-import type { ResourceInput, ResourceOf, SpecMembers } from "../resource_store.ts";
+import type { ResourceInput, ResourceOf, SpecMembers } from "../ports/resource_store.ts";
 import { isUnreadable, type MaybeReadable, readable } from "./unreadable.ts";
 
 /** The validated content of a write. */

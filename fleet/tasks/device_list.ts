@@ -7,7 +7,7 @@ import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { type Column, toned } from "../display/blocks.ts";
 import { ageOf } from "../display/format.ts";
-import { reportedValue, type TaskOnDevices, type TaskPlan, type TaskTargetDocuments } from "../fleet_access.ts";
+import { reportedValue, type TaskOnDevices, type TaskPlan, type TaskTargetDocuments } from "../ports/fleet_access.ts";
 import { lateFromMs } from "./history.ts";
 import { workloadOf } from "./registry.ts";
 import { TASK_TARGET_STATES, type TaskTargetState, taskTargetState } from "./targets.ts";

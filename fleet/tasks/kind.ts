@@ -6,7 +6,7 @@
 import { type LeftOutReason, TASK_RUN_IMMUTABLE, type TaskRun, taskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { conditionOf } from "../conditions.ts";
+import { conditionOf } from "../resources/conditions.ts";
 import {
   type Advice,
   type Cell,
@@ -18,7 +18,7 @@ import {
   toned,
 } from "../display/blocks.ts";
 import { age, counted, instantWithAge, someNames, withDetail } from "../display/format.ts";
-import type { FleetAccess } from "../fleet_access.ts";
+import type { FleetAccess } from "../ports/fleet_access.ts";
 import {
   ageColumn,
   checkPlacementStep,
@@ -33,8 +33,8 @@ import {
   placementColumns,
   placementFields,
   placementWarnings,
-} from "../kind.ts";
-import { oldOperatorAdvice } from "../old_operator.ts";
+} from "../resources/kind.ts";
+import { oldOperatorAdvice } from "../resources/old_operator.ts";
 import { workloadOf } from "./registry.ts";
 import { isRefusedCopy } from "./restored_runs.ts";
 import { absenceOf } from "./targets.ts";

@@ -19,7 +19,7 @@ import {
   type TaskRun,
 } from "../../contracts/tasks/task_run.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
-import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
+import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";
 import { workloadOf } from "./registry.ts";
 import type { RunTargets } from "./targets.ts";
 

@@ -5,7 +5,7 @@ import { FLEET_SIZE_MAX, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from
 import { taskLeftOut, taskPlanManifest } from "../../contracts/tasks/task_run.ts";
 import { runId } from "../../testing/samples/task_documents.ts";
 import { taskRun } from "../../testing/samples/task_samples.ts";
-import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
+import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";
 import { leftOutDevices, leftOutDocuments, type PlanDocuments, planDocuments, PlanReader } from "./plan.ts";
 import { pure } from "../../testing/pure.ts";
 

@@ -15,7 +15,7 @@ import {
   type TaskRunSpec,
   type TaskRunStatus,
 } from "../../contracts/tasks/task_run.ts";
-import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
+import { acceptedCondition, type ConditionInput, nextConditions } from "../resources/conditions.ts";
 
 /** Canaries are released first. */
 export type Wave = "canaries" | "others";

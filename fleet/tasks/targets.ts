@@ -7,7 +7,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { place } from "../../contracts/resources/placement.ts";
 import type { LeftOutReason, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import { whyLeftAlone } from "../devices/holds.ts";
-import type { LeftOutDevice } from "../fleet_access.ts";
+import type { LeftOutDevice } from "../ports/fleet_access.ts";
 import { isCanary } from "../rollout/target.ts";
 import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";

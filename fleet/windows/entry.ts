@@ -26,7 +26,7 @@ import { changedAtMs, entryState, hasAnswered } from "../deployments/reports.ts"
 import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { gateOf } from "../rollout/gate.ts";
-import { sameJson } from "../same_json.ts";
+import { sameJson } from "../resources/same_json.ts";
 import { latestLogins } from "../secrets/device_values.ts";
 import type { Opening } from "../../lib/window_times.ts";
 import { skipsWindowForValues } from "./skipping.ts";

@@ -16,7 +16,7 @@ import { isBroken, type Report, reportedVersion } from "../deployments/reports.t
 import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
 import { contentName, type DeploymentStanding, ranWell, standingOf } from "../deployments/standing.ts";
 import { valuesFor, valuesWith } from "../deployments/values.ts";
-import { wasAbsentDuring } from "../absences.ts";
+import { wasAbsentDuring } from "../liveness/absences.ts";
 import { cohortName, isCanary, SITE_LABEL, type Target } from "../rollout/target.ts";
 import { isTimeZone, type Opening, openingAt, openingBefore } from "../../lib/window_times.ts";
 import { skipsWindowForValues } from "./skipping.ts";

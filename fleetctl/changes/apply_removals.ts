@@ -8,11 +8,11 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { EMPTY_GROUP_DELAY_V1 } from "../../contracts/resources/operator_info.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { counted } from "../../fleet/display/format.ts";
-import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { hasOperatorCapability } from "../../fleet/old_operator.ts";
-import { grantedGroups, isPlacedOn, isSamePlacement } from "../../fleet/placement.ts";
-import { addedGroups, isAccepted, pendingRemoval, removalId } from "../../fleet/removal.ts";
+import { hasOperatorCapability } from "../../fleet/resources/old_operator.ts";
+import { grantedGroups, isPlacedOn, isSamePlacement } from "../../fleet/resources/placement.ts";
+import { addedGroups, isAccepted, pendingRemoval, removalId } from "../../fleet/deployments/removal.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { note } from "../render/terminal.ts";

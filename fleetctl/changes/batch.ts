@@ -5,7 +5,7 @@
  */
 import { isFleetError } from "../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";

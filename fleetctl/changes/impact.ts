@@ -11,7 +11,7 @@ import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
-import { isPlacedOn } from "../../fleet/placement.ts";
+import { isPlacedOn } from "../../fleet/resources/placement.ts";
 import type { DesiredReason } from "../../fleet/releases/attempt.ts";
 import { isAvailable } from "../../fleet/releases/rollout.ts";
 import { isCanary } from "../../fleet/rollout/target.ts";

@@ -9,7 +9,7 @@ import { missingLabel, type Unfitness, whyUnfit } from "../../contracts/deployme
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { DESIRED_ENTRY_SCHEMA, type FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { whyLeftAlone } from "../../fleet/devices/holds.ts";
-import { isPlacedOn, placementSubject } from "../../fleet/placement.ts";
+import { isPlacedOn, placementSubject } from "../../fleet/resources/placement.ts";
 import {
   type AttemptDecision,
   decideAttempt,

@@ -8,7 +8,7 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { isUnreadable } from "../../fleet/stores/unreadable.ts";
 import type { Target } from "../arguments.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";

@@ -1,14 +1,14 @@
 /**
- * Predicts which devices retain a deployment that no longer targets them, by the operator's rule in `fleet/removal.ts`.
+ * Predicts which devices retain a deployment that no longer targets them, by the operator's rule in `fleet/deployments/removal.ts`.
  *
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
-import { isPlacedOn, isSamePlacement, placementSubject } from "../../fleet/placement.ts";
-import { decideRemoval, recordedPlacement, type RemovalVerdict, retains } from "../../fleet/removal.ts";
-import type { UnreadableResource } from "../../fleet/resource_store.ts";
+import { isPlacedOn, isSamePlacement, placementSubject } from "../../fleet/resources/placement.ts";
+import { decideRemoval, recordedPlacement, type RemovalVerdict, retains } from "../../fleet/deployments/removal.ts";
+import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 
 /** Assumes that the devices of the earlier placement run the deployment. */

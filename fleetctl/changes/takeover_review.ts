@@ -6,9 +6,9 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
-import { staleAtMs } from "../../fleet/liveness.ts";
+import { staleAtMs } from "../../fleet/liveness/liveness.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
-import type { FleetAccess, Listing } from "../../fleet/fleet_access.ts";
+import type { FleetAccess, Listing } from "../../fleet/ports/fleet_access.ts";
 import { readAndPlan } from "../../fleet/schedules/past_ticks.ts";
 import { runDeadlineMs } from "../../fleet/tasks/run_state.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";

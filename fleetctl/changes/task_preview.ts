@@ -11,7 +11,7 @@ import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { type CellValue, type Field, toned } from "../../fleet/display/blocks.ts";
 import { age, counted, joined, partialList } from "../../fleet/display/format.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import { grantedGroups } from "../../fleet/placement.ts";
+import { grantedGroups } from "../../fleet/resources/placement.ts";
 import { Ticks, tickText } from "../../fleet/schedules/ticks.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { missingCanaries, TargetCollector } from "../../fleet/tasks/targets.ts";

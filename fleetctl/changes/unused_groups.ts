@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { suggestion } from "../arguments.ts";
 import { groupsOf } from "./misspelled_groups.ts";
 

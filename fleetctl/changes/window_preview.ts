@@ -9,7 +9,7 @@ import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { deploymentChange } from "../../fleet/deployments/rollout.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { openingLines, windowAdvice } from "../../fleet/display/window_text.ts";
-import type { StagedResource } from "../../fleet/resource_store.ts";
+import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
 import { soakMsOf } from "../../fleet/rollout/change.ts";
 import { localTimeText } from "../../lib/window_times.ts";

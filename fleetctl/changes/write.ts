@@ -10,7 +10,7 @@ import {
   type ResourceOf,
   type ResourceStore,
   type SpecMembers,
-} from "../../fleet/resource_store.ts";
+} from "../../fleet/ports/resource_store.ts";
 import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { type ApplyResult, conflictError, planApply } from "./plan.ts";

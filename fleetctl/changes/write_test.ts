@@ -1,6 +1,6 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/core/errors.ts";
-import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../fleet/resource_store.ts";
+import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import type { InputOf } from "../manifest/decode_manifest.ts";
 import { applyInput } from "./write.ts";

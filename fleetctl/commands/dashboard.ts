@@ -6,8 +6,8 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { CommandLine, RunCommand } from "../../dashboard/model/actions.ts";
 import { Dashboard } from "../../dashboard/server.ts";
-import type { FleetAccess } from "../../fleet/fleet_access.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { createLogger } from "../../lib/log.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, plainPaint } from "../render/terminal.ts";

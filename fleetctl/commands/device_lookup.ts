@@ -15,7 +15,7 @@ import { containerName } from "../../contracts/containers/podman_workload.ts";
 import type { RestartTarget } from "../../contracts/history/restart.ts";
 import { hostNameHint, withHostName } from "../../fleet/devices/search.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
-import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { inputError } from "../../lib/program.ts";

@@ -9,7 +9,7 @@ import { accepts } from "../../contracts/core/codec.ts";
 import { labels } from "../../contracts/core/formats.ts";
 import { WORKLOAD_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
-import { procBindWarning } from "../../fleet/proc_bind.ts";
+import { procBindWarning } from "../../fleet/deployments/proc_bind.ts";
 import { type ContainerFile, packFiles } from "../../lib/packed_files.ts";
 import { decodeManifest } from "../manifest/decode_manifest.ts";
 import { environmentOf, type SecretOptions } from "./environment.ts";

@@ -5,8 +5,8 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
-import type { FleetAccess } from "../../fleet/fleet_access.ts";
-import type { OnMalformed } from "../../fleet/resource_store.ts";
+import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
+import type { OnMalformed } from "../../fleet/ports/resource_store.ts";
 import { connectBus } from "../../lib/bus/client/connect.ts";
 import type { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import { NATS_REQUEST_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";

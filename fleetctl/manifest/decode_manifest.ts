@@ -6,8 +6,8 @@
 import type { AgentReleaseSpec } from "../../contracts/releases/agent_release.ts";
 import type { AnnotationEdits } from "../../contracts/resources/annotation_edits.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { Labels } from "../../fleet/kind.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import type { Labels } from "../../fleet/resources/kind.ts";
+import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { checkManifest, type Manifest, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
 
 /** A valid document. The spec lacks those of its kind's `commandFields` that the document omits. */

@@ -15,7 +15,7 @@ import {
 } from "../../contracts/resources/resource.ts";
 import { identityAnnotations, resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
+import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 

@@ -8,7 +8,7 @@ import { randomBytes } from "node:crypto";
 import { accepts } from "../../contracts/core/codec.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
-import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/callout_settings.ts";
+import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/logins/callout_settings.ts";
 import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/admin/callout_keys.ts";
 import { viewerUser } from "../../lib/bus/read_only.ts";
 import { EVICTOR_USER, REGISTRY_USER, USERS } from "./accounts.ts";

@@ -7,7 +7,7 @@ import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { type DeviceInfo, deviceInfo } from "../../contracts/devices/device.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
 import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 

@@ -19,7 +19,7 @@ import {
 import { absolutePath } from "../../contracts/core/formats.ts";
 import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import { isWebSocketUrl, serverUrl } from "../../contracts/devices/server_url.ts";
-import { grantedClaimName, type TokenSettings, zitadelTokenSettings } from "../../fleet/callout_settings.ts";
+import { grantedClaimName, type TokenSettings, zitadelTokenSettings } from "../../fleet/logins/callout_settings.ts";
 import { TOKEN_SCOPES_MAX } from "../../lib/identity/identity_settings.ts";
 import { identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
 

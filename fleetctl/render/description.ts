@@ -5,7 +5,7 @@
  */
 import type { Advice, Block, Count, Field } from "../../fleet/display/blocks.ts";
 import { joined } from "../../fleet/display/format.ts";
-import type { Description } from "../../fleet/kind.ts";
+import type { Description } from "../../fleet/resources/kind.ts";
 import { printable } from "../../lib/printable.ts";
 import { type Layout, printableCell, renderTable } from "./table.ts";
 import type { Paint } from "./terminal.ts";

@@ -9,8 +9,8 @@ import type { DesiredDeployment, FleetDeployment } from "../../contracts/deploym
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { SecretRef } from "../../contracts/history/stored_secret.ts";
 import { foundReport, hasWorkload } from "../../fleet/deployments/reports.ts";
-import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
-import { isPlacedOn } from "../../fleet/placement.ts";
+import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/ports/fleet_access.ts";
+import { isPlacedOn } from "../../fleet/resources/placement.ts";
 import { type KnownSecret, type Recipient, SecretCatalog, secretText } from "../../fleet/secrets/catalog.ts";
 import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
 

@@ -11,8 +11,8 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import type { SecretRef } from "../../contracts/history/stored_secret.ts";
 import { entryState, foundReport } from "../../fleet/deployments/reports.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
-import { type DeploymentOnDevice, type FleetAccess } from "../../fleet/fleet_access.ts";
-import { grantedGroups } from "../../fleet/placement.ts";
+import { type DeploymentOnDevice, type FleetAccess } from "../../fleet/ports/fleet_access.ts";
+import { grantedGroups } from "../../fleet/resources/placement.ts";
 import { type KnownSecret, SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { latestValues, memberOf, namedBy, sourceOf, takesSecrets } from "../../fleet/secrets/device_values.ts";
 import { byName } from "../changes/plan.ts";

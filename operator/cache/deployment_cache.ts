@@ -25,7 +25,7 @@ import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { hasAnswered } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { takenChanges } from "../../fleet/deployments/taken_changes.ts";
-import { type RemovalVerdict, retains } from "../../fleet/removal.ts";
+import { type RemovalVerdict, retains } from "../../fleet/deployments/removal.ts";
 import { addCount } from "../../fleet/rollout/timeline.ts";
 import type { TakenChange } from "../../fleet/rollout/change.ts";
 import type { Clock } from "../../lib/deadline.ts";

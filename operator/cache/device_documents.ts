@@ -13,7 +13,7 @@ import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device
 import { type Beat, bootNumber } from "../../fleet/devices/shared_id.ts";
 import { bootMark, heartbeatFacts, type HeartbeatReport, processNumber } from "../../fleet/devices/vitals.ts";
 import type { IntentFacts } from "../../fleet/releases/attempt.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { type Interner, tryDecode } from "../runtime/documents.ts";
 

@@ -12,9 +12,9 @@ import { type Beat, type BeatHistory, isShared, nextBeatHistory } from "../../fl
 import { nextRestarts } from "../../fleet/devices/vitals.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { isCanary } from "../../fleet/rollout/target.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
 import type { Position } from "../../lib/bus/position.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
@@ -53,7 +53,7 @@ export class FleetCache {
   watchedVersion: string | null = null;
   /** How far that informer has got. */
   readonly deviceWatch: WatchProgress;
-  /** The mark of the last step of the broker's clock; see `fleet/clock_step.ts`. */
+  /** The mark of the last step of the broker's clock; see `fleet/liveness/clock_step.ts`. */
   clockStep: Position | null = null;
   readonly deletions: Deletions;
   /**

@@ -6,7 +6,7 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
-import { isAsRegistered } from "../../fleet/placement.ts";
+import { isAsRegistered } from "../../fleet/resources/placement.ts";
 import type { DeploymentCache } from "./deployment_cache.ts";
 import type { FleetCache } from "./fleet_cache.ts";
 import { deviceSpecGroups, type GroupSource } from "./group_source.ts";

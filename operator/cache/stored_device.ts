@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { type FleetCache, isSameSpec } from "./fleet_cache.ts";
 import type { GroupSource } from "./group_source.ts";
 

@@ -9,7 +9,7 @@ import { type Decoded, object, oneOf, optional } from "../../contracts/core/code
 import { errorText } from "../../contracts/core/errors.ts";
 import { absolutePath } from "../../contracts/core/formats.ts";
 import { described } from "../../contracts/core/schema.ts";
-import { REGISTRY_SETTINGS_FILE, registrySettings, tokenSettings } from "../../fleet/callout_settings.ts";
+import { REGISTRY_SETTINGS_FILE, registrySettings, tokenSettings } from "../../fleet/logins/callout_settings.ts";
 import { EncryptionKey, SigningKey } from "../../lib/bus/admin/callout_keys.ts";
 import { natsSecretFiles, type NatsSettings, natsSettings } from "../../lib/bus/nats_settings.ts";
 import { boundsDecoder } from "../../lib/config/bounds.ts";

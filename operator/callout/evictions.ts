@@ -5,7 +5,7 @@
  * @module
  */
 import { errorText } from "../../contracts/core/errors.ts";
-import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
+import { DEVICES_ACCOUNT } from "../../fleet/logins/callout_settings.ts";
 import { type Eviction, type RevocationRecord, REVOCATIONS } from "../../fleet/logins/records.ts";
 import type { NatsSettings } from "../../lib/bus/nats_settings.ts";
 import { type Connection, type Connections, findConnections, kick } from "../../lib/bus/admin/server_connections.ts";

@@ -7,7 +7,7 @@
 import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from "jose";
 import { dirname } from "node:path";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import type { TokenSettings } from "../../fleet/callout_settings.ts";
+import type { TokenSettings } from "../../fleet/logins/callout_settings.ts";
 import { pause, WakeUp } from "../../lib/async.ts";
 import { MODE_WORLD_WRITABLE, readGuardedFile } from "../../lib/config/read_config.ts";
 import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";

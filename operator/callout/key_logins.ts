@@ -24,7 +24,7 @@ import {
   TOKENS,
 } from "../../fleet/logins/records.ts";
 import { recordRefusal } from "../../fleet/logins/refusals.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import { isSignedBy } from "../../lib/bus/device_key.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";

@@ -9,7 +9,7 @@ import { bounded } from "../../contracts/core/formats.ts";
 import { answerPermissions, type JoinAnswer } from "../../contracts/membership/joining.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { devicePermissions, type SubjectPermissions } from "../../contracts/subjects.ts";
-import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
+import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/logins/callout_settings.ts";
 import type { EncryptionKey, SigningKey } from "../../lib/bus/admin/callout_keys.ts";
 import type { Admission, Verdict } from "./verify_token.ts";
 

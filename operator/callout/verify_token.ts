@@ -7,7 +7,7 @@ import { errors, type JWTPayload, jwtVerify, type JWTVerifyGetKey } from "jose";
 import { accepts } from "../../contracts/core/codec.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
 import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/core/limits.ts";
-import type { TokenSettings } from "../../fleet/callout_settings.ts";
+import type { TokenSettings } from "../../fleet/logins/callout_settings.ts";
 
 /** How far a token's `nbf` may lie ahead, in ms: the issuer's clock may differ from the callout's. */
 const TOKEN_CLOCK_TOLERANCE_MS = 60_000;

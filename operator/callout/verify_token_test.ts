@@ -1,7 +1,7 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { generateKeyPair, SignJWT } from "jose";
 import { FleetError } from "../../contracts/core/errors.ts";
-import { tokenSettings } from "../../fleet/callout_settings.ts";
+import { tokenSettings } from "../../fleet/logins/callout_settings.ts";
 import { verifyToken } from "./verify_token.ts";
 
 const BASE = { issuer: "https://id.example", audience: "fleet" };

@@ -7,7 +7,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import { copyKey, copyValue, isLasting, originalOf } from "../../fleet/heartbeat_copies.ts";
+import { copyKey, copyValue, isLasting, originalOf } from "../../fleet/access/heartbeat_copies.ts";
 import { forEachConcurrently, pause } from "../../lib/async.ts";
 import type { BucketExtent, BucketSpace, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import type { OperatorContext } from "../controller/context.ts";

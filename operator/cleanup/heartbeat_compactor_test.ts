@@ -1,9 +1,9 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { readHeartbeatTimes } from "../../fleet/access/read_buckets.ts";
-import { alarmKey } from "../../fleet/alarms.ts";
-import { CLOCK_STEP_KEY } from "../../fleet/clock_step.ts";
-import { copyKey, copyValue, getHeartbeat, listHeartbeats } from "../../fleet/heartbeat_copies.ts";
+import { alarmKey } from "../../fleet/ports/alarms.ts";
+import { CLOCK_STEP_KEY } from "../../fleet/liveness/clock_step.ts";
+import { copyKey, copyValue, getHeartbeat, listHeartbeats } from "../../fleet/access/heartbeat_copies.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import type { BucketSpace, BusEntry } from "../../lib/bus/port.ts";
 import { silentLogger } from "../../lib/log.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { ALARM_REPEAT_MS } from "../../fleet/alarms.ts";
+import { ALARM_REPEAT_MS } from "../../fleet/ports/alarms.ts";
 import { CALLOUT_HEARTBEAT_KEY, CALLOUT_HEARTBEAT_MS } from "../../fleet/logins/records.ts";
 import { busError, storeError } from "../../lib/bus/bus_error.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";

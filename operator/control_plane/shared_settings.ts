@@ -9,8 +9,8 @@ import { type Decoded, integer, object } from "../../contracts/core/codec.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { shortText } from "../../contracts/core/formats.ts";
 import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
-import type { LivenessBounds } from "../../fleet/liveness.ts";
-import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";
+import type { LivenessBounds } from "../../fleet/liveness/liveness.ts";
+import { decodeEntry, reportedValue } from "../../fleet/ports/fleet_access.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { documentBytes } from "../runtime/documents.ts";
 

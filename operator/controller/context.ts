@@ -5,7 +5,7 @@
  * @module
  */
 import type { BucketName } from "../../contracts/buckets.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import type { BucketSpace, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Entry, Handlers, Source } from "../../lib/informer.ts";

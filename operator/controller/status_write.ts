@@ -4,8 +4,8 @@
  * @module
  */
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import { sameJson } from "../../fleet/same_json.ts";
-import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { OperatorContext } from "./context.ts";
 import { wasObserved } from "../runtime/observe.ts";

@@ -6,8 +6,8 @@
  */
 import { type Condition, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { isTerminalRun, type TaskRunStatus } from "../../contracts/tasks/task_run.ts";
-import { type ConditionInput, isRefusal, nextConditions } from "../../fleet/conditions.ts";
-import type { UnreadableResource } from "../../fleet/resource_store.ts";
+import { type ConditionInput, isRefusal, nextConditions } from "../../fleet/resources/conditions.ts";
+import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { getOrSalvage, isUnreadable, remainsOf } from "../../fleet/stores/unreadable.ts";
 import type { Entry, Source } from "../../lib/informer.ts";

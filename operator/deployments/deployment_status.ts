@@ -6,10 +6,10 @@
 import { defined } from "../../contracts/core/defined.ts";
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { workloadProblems } from "../../contracts/containers/workload_rules.ts";
-import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
+import { type ConditionInput, nextConditions, stalled } from "../../fleet/resources/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { nextOutageSince } from "../../fleet/deployments/health.ts";
-import { removalConditions } from "../../fleet/removal_advice.ts";
+import { removalConditions } from "../../fleet/deployments/removal_advice.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
 /** The inputs of a deployment's status. */

@@ -11,8 +11,8 @@ import { GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.t
 import { deviceId, uuid } from "../../contracts/core/formats.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
-import { wasPlaced } from "../../fleet/removal.ts";
-import type { UnreadableResource } from "../../fleet/resource_store.ts";
+import { wasPlaced } from "../../fleet/deployments/removal.ts";
+import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";

@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../contracts/buckets.ts";
 import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { workloadEntry } from "../../fleet/deployments/entries.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";

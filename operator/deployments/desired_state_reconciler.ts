@@ -32,7 +32,7 @@ import {
 import { entryContent } from "../../fleet/deployments/entries.ts";
 import type { Assignment } from "../../fleet/deployments/assignment.ts";
 import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import { type Recipient, refsFor } from "../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { soonest } from "../../lib/async.ts";

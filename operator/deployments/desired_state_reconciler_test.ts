@@ -8,7 +8,7 @@ import {
 } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";

@@ -16,7 +16,7 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
 import { deploymentChange, type Part, stableVersionOf } from "../../fleet/deployments/rollout.ts";
 import { valuesChange } from "../../fleet/deployments/values.ts";
-import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";
+import { decodeEntry, reportedValue } from "../../fleet/ports/fleet_access.ts";
 import { withPhase } from "../../fleet/rollout/migration.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
 import type { OperatorContext } from "../controller/context.ts";

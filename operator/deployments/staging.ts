@@ -13,8 +13,8 @@ import {
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/history/stable_versions.ts";
-import { receivedByMs } from "../../fleet/clock_step.ts";
-import { getHeartbeat } from "../../fleet/heartbeat_copies.ts";
+import { receivedByMs } from "../../fleet/liveness/clock_step.ts";
+import { getHeartbeat } from "../../fleet/access/heartbeat_copies.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
 import { areValuesHeld, rememberedGeneration } from "../../fleet/deployments/migration.ts";
 import {
@@ -28,14 +28,14 @@ import {
 import { type DeploymentStanding, workloadStanding } from "../../fleet/deployments/standing.ts";
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import { isPlacedOn } from "../../fleet/placement.ts";
+import { isPlacedOn } from "../../fleet/resources/placement.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
 import { hasSucceeded } from "../../fleet/rollout/conditions.ts";
 import type { RolloutOutcome } from "../../fleet/rollout/history.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
 import { isStable } from "../../fleet/rollout/transitions.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import { refsFor } from "../../fleet/secrets/catalog.ts";
 import { sourceOf } from "../../fleet/secrets/device_values.ts";
 import { windowEpoch } from "../../lib/window_times.ts";

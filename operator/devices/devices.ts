@@ -14,7 +14,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { errorText } from "../../contracts/core/errors.ts";
 import { bounded, deviceId } from "../../contracts/core/formats.ts";
-import { steppedAtMs } from "../../fleet/clock_step.ts";
+import { steppedAtMs } from "../../fleet/liveness/clock_step.ts";
 import {
   type DeviceFacts,
   type DevicePlan,
@@ -22,10 +22,10 @@ import {
   planDevice,
 } from "../../fleet/devices/device_plan.ts";
 import { isShared } from "../../fleet/devices/shared_id.ts";
-import type { LivenessBounds } from "../../fleet/liveness.ts";
+import type { LivenessBounds } from "../../fleet/liveness/liveness.ts";
 import { attemptIdOf, type DeviceView } from "../../fleet/releases/rollout.ts";
 import { gateOf } from "../../fleet/rollout/gate.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";

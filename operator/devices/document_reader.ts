@@ -5,7 +5,7 @@
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { getHeartbeat, heartbeatEvents } from "../../fleet/heartbeat_copies.ts";
+import { getHeartbeat, heartbeatEvents } from "../../fleet/access/heartbeat_copies.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Source } from "../../lib/informer.ts";

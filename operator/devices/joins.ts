@@ -7,7 +7,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceSpec, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
-import { ALARM_NAMES_MAX, type AlarmOf, type RefusingToken } from "../../fleet/alarms.ts";
+import { ALARM_NAMES_MAX, type AlarmOf, type RefusingToken } from "../../fleet/ports/alarms.ts";
 import {
   ID_SUFFIX_CHARS,
   type KeyRecord,
@@ -23,7 +23,7 @@ import {
   TOKENS,
 } from "../../fleet/logins/records.ts";
 import { refusedCount } from "../../fleet/logins/refusals.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";

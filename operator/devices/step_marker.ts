@@ -5,7 +5,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { CLOCK_STEP_KEY, steppedAtMs } from "../../fleet/clock_step.ts";
+import { CLOCK_STEP_KEY, steppedAtMs } from "../../fleet/liveness/clock_step.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Position } from "../../lib/bus/position.ts";
 import type { Handlers } from "../../lib/informer.ts";

@@ -6,7 +6,7 @@
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, type Decoding, documentBytes, tryDecode } from "../runtime/documents.ts";

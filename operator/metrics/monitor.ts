@@ -4,7 +4,7 @@
  * @module
  */
 import { BUILD_VERSION } from "../../contracts/core/build_info.ts";
-import type { Alarms } from "../../fleet/alarms.ts";
+import type { Alarms } from "../../fleet/ports/alarms.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { WorkQueue } from "../runtime/work_queue.ts";
 import type { Durations } from "./durations.ts";

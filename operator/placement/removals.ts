@@ -1,13 +1,13 @@
 /**
- * Keeps each deployment's verdict of `fleet/removal.ts` in the cache, where the plans of devices find it.
+ * Keeps each deployment's verdict of `fleet/deployments/removal.ts` in the cache, where the plans of devices find it.
  *
  * @module
  */
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { place, type PlacementSubject } from "../../contracts/resources/placement.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { decideRemoval, recordedPlacement } from "../../fleet/removal.ts";
-import type { UnreadableResource } from "../../fleet/resource_store.ts";
+import { decideRemoval, recordedPlacement } from "../../fleet/deployments/removal.ts";
+import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 

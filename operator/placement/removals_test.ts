@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import { REMOVAL_DELAY_MS } from "../../fleet/removal.ts";
+import { REMOVAL_DELAY_MS } from "../../fleet/deployments/removal.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";

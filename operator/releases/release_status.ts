@@ -5,7 +5,7 @@
  */
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
 import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
-import { type ConditionInput, nextConditions, stalled } from "../../fleet/conditions.ts";
+import { type ConditionInput, nextConditions, stalled } from "../../fleet/resources/conditions.ts";
 import type { TargetCounts, UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { holdInForce, rolloutConditions } from "../../fleet/rollout/conditions.ts";
 

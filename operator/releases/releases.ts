@@ -12,7 +12,7 @@ import {
   STABLE_VERSIONS_PREFIX,
   type StableVersion,
 } from "../../contracts/history/stable_versions.ts";
-import { conditionOf } from "../../fleet/conditions.ts";
+import { conditionOf } from "../../fleet/resources/conditions.ts";
 import { releaseRolloutCounts } from "../../fleet/releases/history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, releaseVersion, targetOf } from "../../fleet/releases/rollout.ts";

@@ -12,7 +12,7 @@ import {
   type RolloutHistoryRecord,
   rolloutHistoryRecord,
 } from "../../contracts/history/history.ts";
-import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
+import type { StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { changeRecords, storedChange } from "../../fleet/history/changes.ts";
 import { withoutWorkload } from "../../fleet/history/workloads.ts";
 import {
@@ -23,7 +23,7 @@ import {
   type RolloutSnapshot,
   type Versioned,
 } from "../../fleet/rollout/history.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";

@@ -18,7 +18,7 @@ import {
 } from "../../contracts/history/stable_versions.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/rollouts/wave_limits.ts";
 import { takenUpgrade } from "../../fleet/releases/rollout.ts";
-import type { StagedResource } from "../../fleet/resource_store.ts";
+import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
 import { retirementText } from "../../fleet/rollout/canaries.ts";
 import type { Change, RolloutFacts, TakenChange } from "../../fleet/rollout/change.ts";
@@ -31,7 +31,7 @@ import { nextStableVersions } from "../../fleet/rollout/stable.ts";
 import { isCanary, silenceOf, type Target, type Targets } from "../../fleet/rollout/target.ts";
 import { isStable, OBSERVATION_MS } from "../../fleet/rollout/transitions.ts";
 import { waitingFor } from "../../fleet/rollout/waiting_for.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import { forEachConcurrently, soonest } from "../../lib/async.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { LOST_RACE_PAUSE_MS, type Priority, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";

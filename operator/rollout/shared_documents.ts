@@ -7,7 +7,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
 import { resourceName } from "../../contracts/core/formats.ts";
 import { ROLLOUT_MAX_BYTES } from "../../contracts/core/limits.ts";
-import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
+import type { StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { BucketRoom } from "../../lib/bus/bucket_room.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";

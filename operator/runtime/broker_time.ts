@@ -8,7 +8,7 @@
  * @module
  */
 import { STALE_AFTER_MS } from "../../contracts/core/limits.ts";
-import { CLOCK_STEP_MIN_MS } from "../../fleet/clock_step.ts";
+import { CLOCK_STEP_MIN_MS } from "../../fleet/liveness/clock_step.ts";
 import { pause } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { CLOCK_STEP_MIN_MS } from "../../fleet/clock_step.ts";
+import { CLOCK_STEP_MIN_MS } from "../../fleet/liveness/clock_step.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { BROKER_CLOCK_POLL_MS, BrokerTime } from "./broker_time.ts";
 

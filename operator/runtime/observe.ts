@@ -9,7 +9,7 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import { GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.ts";
 import { FLEET_SIZE_DEFAULT } from "../../contracts/core/limits.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { aborted } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { redactedJson, withControlsEscaped } from "../../lib/printable.ts";

@@ -9,7 +9,7 @@ import { tickKey } from "../../contracts/history/history.ts";
 import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/core/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
-import { sameJson } from "../../fleet/same_json.ts";
+import { sameJson } from "../../fleet/resources/same_json.ts";
 import { pastTicksIn, readAndPlan, tickRecords } from "../../fleet/schedules/past_ticks.ts";
 import { RUN_CLAIM_MS } from "../../fleet/schedules/schedule_plan.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";

@@ -1,5 +1,5 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { TaskPlan } from "../../fleet/fleet_access.ts";
+import type { TaskPlan } from "../../fleet/ports/fleet_access.ts";
 import { loadPlan } from "../../fleet/tasks/plan.ts";
 import type { InformerOptions } from "../../lib/informer.ts";
 import type { OperatorContext } from "../controller/context.ts";

@@ -8,7 +8,7 @@ import { BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts
 import { deviceInfo } from "../../contracts/devices/device.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import { activeHolds, holdText, holdWaitMs, isOnHold } from "../../fleet/devices/holds.ts";
-import { decodeEntry, reportedValue, type TaskPlan } from "../../fleet/fleet_access.ts";
+import { decodeEntry, reportedValue, type TaskPlan } from "../../fleet/ports/fleet_access.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import type { Wave } from "../../fleet/tasks/run_state.ts";
 import { type AttemptKey, attemptKey } from "../../fleet/tasks/workload.ts";

@@ -13,7 +13,7 @@ import { instant, resourceName, uuid } from "../../contracts/core/formats.ts";
 import { FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/tasks/task_run.ts";
 import { someNames } from "../../fleet/display/format.ts";
-import { decodeEntry, type LeftOutDevice, reportedValue, type TaskPlan } from "../../fleet/fleet_access.ts";
+import { decodeEntry, type LeftOutDevice, reportedValue, type TaskPlan } from "../../fleet/ports/fleet_access.ts";
 import { openRunName } from "../../fleet/schedules/schedule_plan.ts";
 import {
   leftOutDocuments,

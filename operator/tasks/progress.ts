@@ -4,7 +4,7 @@
  * @module
  */
 import { runFilter } from "../../contracts/buckets.ts";
-import type { TaskPlan } from "../../fleet/fleet_access.ts";
+import type { TaskPlan } from "../../fleet/ports/fleet_access.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
 import { Timeline } from "../../fleet/rollout/timeline.ts";
 import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";

@@ -7,7 +7,7 @@ import { assert } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import type { ResourceStore, StoreWrite } from "../../fleet/resource_store.ts";
+import type { ResourceStore, StoreWrite } from "../../fleet/ports/resource_store.ts";
 import { resourceKey } from "../../fleet/stores/resource_document.ts";
 import { type ResourceEvent, watchResources } from "../../fleet/stores/store_source.ts";
 import type { Bus } from "../../lib/bus/port.ts";

@@ -5,7 +5,7 @@
  */
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { ResourceStore, StoreEvent } from "../../fleet/resource_store.ts";
+import type { ResourceStore, StoreEvent } from "../../fleet/ports/resource_store.ts";
 import { sourceEvent } from "../../fleet/stores/store_source.ts";
 import type { WatchEvent } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";

@@ -15,7 +15,7 @@ import { FIRST_HEARTBEAT, systemStatus } from "../scripted/scripted_system.ts";
 import { digest } from "../samples/operator_samples.ts";
 import { RUN_ID, runSpec } from "../samples/task_samples.ts";
 import { rolloutHistoryKey } from "../../contracts/history/history.ts";
-import type { StagedKind } from "../../fleet/resource_store.ts";
+import type { StagedKind } from "../../fleet/ports/resource_store.ts";
 import { recordOf } from "../../fleet/rollout/history.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
 import { release } from "../samples/operator_samples.ts";

@@ -11,7 +11,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus, BusAdmin } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";

@@ -6,7 +6,7 @@
 import { assert } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { SystemUpgradePhase } from "../../contracts/updater/system_upgrade.ts";
-import { alarmKey, type AlarmOf, type AlarmTopic } from "../../fleet/alarms.ts";
+import { alarmKey, type AlarmOf, type AlarmTopic } from "../../fleet/ports/alarms.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { keepAlarm } from "../../operator/control_plane/alarms.ts";

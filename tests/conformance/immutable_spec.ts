@@ -7,7 +7,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { TASK_RUN_IMMUTABLE, type TaskRunSpec, type TaskRunStatus } from "../../contracts/tasks/task_run.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 
 const STATUS: TaskRunStatus = {

@@ -10,7 +10,7 @@ import { SYSTEM_UPGRADE_REASONS } from "../../contracts/updater/system_upgrade.t
 import { TASK_RUN_REASONS } from "../../contracts/tasks/task_run.ts";
 import { UPGRADE_REASONS } from "../../contracts/releases/upgrade_reasons.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
-import { CONDITION_REASONS } from "../../fleet/conditions.ts";
+import { CONDITION_REASONS } from "../../fleet/resources/conditions.ts";
 import { readWirePages } from "./wire_pages.ts";
 
 const ROOT = new URL("../../", import.meta.url);

@@ -6,7 +6,7 @@
 import type { AgentRelease } from "../../../contracts/releases/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
-import type { ResourceStore } from "../../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import type { BusEntry } from "../../../lib/bus/port.ts";
 import type { DeviceBucket } from "../../../operator/cache/device_documents.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";

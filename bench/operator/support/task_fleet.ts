@@ -5,7 +5,7 @@
  */
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
-import type { ResourceStore } from "../../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 
 const DEVICES_AT_ONCE = 256;

@@ -9,7 +9,7 @@
  */
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { KINDS } from "../../kinds/registry.ts";
-import { sameJson } from "../../same_json.ts";
+import { sameJson } from "../../resources/same_json.ts";
 import type { KubeObject } from "./client.ts";
 
 /** `FieldsV1`: a key is `f:` and a member's name, or `.` for the object itself. */

@@ -6,8 +6,8 @@
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
-import type { ResourceOf, StoreChange } from "../../resource_store.ts";
-import { sameJson } from "../../same_json.ts";
+import type { ResourceOf, StoreChange } from "../../ports/resource_store.ts";
+import { sameJson } from "../../resources/same_json.ts";
 import { resourceOfParts } from "../resource_document.ts";
 import { malformedChange, malformedError } from "../unreadable.ts";
 import type { KubeObject } from "./client.ts";

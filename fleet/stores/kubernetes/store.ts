@@ -20,8 +20,8 @@ import {
   type StoreDelete,
   type StoreEvent,
   type StoreWrite,
-} from "../../resource_store.ts";
-import { sameJson } from "../../same_json.ts";
+} from "../../ports/resource_store.ts";
+import { sameJson } from "../../resources/same_json.ts";
 import { type MaybeReadable, readable, remainsOf } from "../unreadable.ts";
 import {
   checkInput,

@@ -6,7 +6,7 @@
 import { type FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { Backoff } from "../../../lib/async.ts";
-import type { StoreEvent } from "../../resource_store.ts";
+import type { StoreEvent } from "../../ports/resource_store.ts";
 import type { KubeClient, KubeEvent, KubeObject, KubePage } from "./client.ts";
 import { DeletionLedger, isContinuous, LEDGER_KINDS, type LedgerOptions } from "./deletion_ledger.ts";
 import { changeOf, collectionPath, pluralOf } from "./objects.ts";

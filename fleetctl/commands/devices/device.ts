@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import type { FleetAccess } from "../../../fleet/fleet_access.ts";
+import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { runBatch } from "../../changes/batch.ts";
 import { retryOnConflict, writeOnce } from "../../changes/write.ts";

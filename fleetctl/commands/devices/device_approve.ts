@@ -9,7 +9,7 @@ import { isFleetError } from "../../../contracts/core/errors.ts";
 import { hostColumn, machineColumns } from "../../../fleet/devices/inventory.ts";
 import type { Column } from "../../../fleet/display/blocks.ts";
 import { ageOf } from "../../../fleet/display/format.ts";
-import type { Labels } from "../../../fleet/kind.ts";
+import type { Labels } from "../../../fleet/resources/kind.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { approve } from "../../../fleet/logins/admission.ts";
 import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../../fleet/logins/records.ts";

@@ -5,7 +5,7 @@
  */
 import { type Command, Option } from "commander";
 import { createHash, createPublicKey, generateKeyPairSync } from "node:crypto";
-import type { TokenSettings } from "../../../fleet/callout_settings.ts";
+import type { TokenSettings } from "../../../fleet/logins/callout_settings.ts";
 import { writtenSecret } from "../../../lib/config/written_text.ts";
 import { ZITADEL_DEVICE_ROLE } from "../../../lib/identity/identity_settings.ts";
 import { parseServiceKey, type ServiceKey } from "../../../lib/identity/token_request.ts";

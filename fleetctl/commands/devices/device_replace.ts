@@ -9,8 +9,8 @@ import { type Device, DEVICE_ID_LABEL } from "../../../contracts/membership/devi
 import { hostNameHint } from "../../../fleet/devices/search.ts";
 import { joined } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
-import { isPlacedOn } from "../../../fleet/placement.ts";
-import type { ResourceStore } from "../../../fleet/resource_store.ts";
+import { isPlacedOn } from "../../../fleet/resources/placement.ts";
+import type { ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { secretText } from "../../../fleet/secrets/catalog.ts";
 import { checkedName } from "../../arguments.ts";
 import { reviewChange } from "../../changes/confirm.ts";

@@ -17,7 +17,7 @@ import { serverUrl } from "../../../contracts/devices/server_url.ts";
 import { API_PREFIX, keySubject, streamName } from "../../../contracts/subjects.ts";
 import type { Column } from "../../../fleet/display/blocks.ts";
 import { ageOf, counted, someNames } from "../../../fleet/display/format.ts";
-import { labelPairs, type Labels } from "../../../fleet/kind.ts";
+import { labelPairs, type Labels } from "../../../fleet/resources/kind.ts";
 import {
   CALLOUT_FILTER,
   idPrefix,

@@ -12,7 +12,7 @@ import { BLOCKED_CAUSES } from "../../../contracts/devices/device_blockers.ts";
 import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { MOVE_AUTHORITIES_MAX, type ServerMove, serverMove } from "../../../contracts/devices/server_move.ts";
 import { counted, joined, someNames } from "../../../fleet/display/format.ts";
-import { decodeEntry, type FleetAccess, reportedValue } from "../../../fleet/fleet_access.ts";
+import { decodeEntry, type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";

@@ -6,11 +6,11 @@
 import { Argument, type Command, type Option } from "commander";
 import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import type { Schema } from "../../../contracts/core/schema.ts";
-import { CONDITION_REASONS } from "../../../fleet/conditions.ts";
-import { labelPairs } from "../../../fleet/kind.ts";
+import { CONDITION_REASONS } from "../../../fleet/resources/conditions.ts";
+import { labelPairs } from "../../../fleet/resources/kind.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { resourceSchema } from "../../../fleet/kinds/resource_schema.ts";
-import type { ResourceOf } from "../../../fleet/resource_store.ts";
+import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";
 import { findKind } from "../../arguments.ts";
 import { EXIT } from "../../errors.ts";
 import { JSONPATH } from "../../render/output.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
-import type { FleetAccess } from "../../../fleet/fleet_access.ts";
+import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";

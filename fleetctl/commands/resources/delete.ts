@@ -8,7 +8,7 @@ import { type Device, DEVICE_ID_LABEL } from "../../../contracts/membership/devi
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
-import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../../fleet/resource_store.ts";
+import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";

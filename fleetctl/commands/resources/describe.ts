@@ -8,7 +8,7 @@ import { accepts } from "../../../contracts/core/codec.ts";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
-import type { FleetAccess } from "../../../fleet/fleet_access.ts";
+import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { describeUnreadable, getOrSalvage, isUnreadable } from "../../../fleet/stores/unreadable.ts";
 import { shell } from "../../../lib/shell_command.ts";

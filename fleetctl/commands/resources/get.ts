@@ -6,9 +6,9 @@
 import { type Command, Option } from "commander";
 import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { type Column, toned } from "../../../fleet/display/blocks.ts";
-import type { ResourceRow } from "../../../fleet/kind.ts";
+import type { ResourceRow } from "../../../fleet/resources/kind.ts";
 import { KINDS, kindsText, qualifiedName } from "../../../fleet/kinds/registry.ts";
-import type { MalformedChange, ResourceOf, UnreadableResource } from "../../../fleet/resource_store.ts";
+import type { MalformedChange, ResourceOf, UnreadableResource } from "../../../fleet/ports/resource_store.ts";
 import { isUnreadable, storedDocument } from "../../../fleet/stores/unreadable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { ofKind } from "../../changes/plan.ts";

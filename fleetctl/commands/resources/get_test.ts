@@ -1,6 +1,6 @@
 import { assertEquals, assertFalse, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { alarmKey } from "../../../fleet/alarms.ts";
+import { alarmKey } from "../../../fleet/ports/alarms.ts";
 import { MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";

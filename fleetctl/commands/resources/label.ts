@@ -7,10 +7,10 @@ import type { Command } from "commander";
 import { FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { labels as labelsFormat } from "../../../contracts/core/formats.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
-import { labelPairs, type Labels } from "../../../fleet/kind.ts";
+import { labelPairs, type Labels } from "../../../fleet/resources/kind.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
-import type { ResourceOf, ResourceStore } from "../../../fleet/resource_store.ts";
-import { sameJson } from "../../../fleet/same_json.ts";
+import type { ResourceOf, ResourceStore } from "../../../fleet/ports/resource_store.ts";
+import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { inputError } from "../../../lib/program.ts";
 import {
   checked,

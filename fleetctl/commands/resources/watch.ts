@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import type { Device } from "../../../contracts/membership/device_resource.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
-import type { ResourceOf, ResourceStore } from "../../../fleet/resource_store.ts";
+import type { ResourceOf, ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { watchResources } from "../../../fleet/stores/store_source.ts";
 import { printableJsonLine } from "../../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import type { Labels } from "../../../fleet/kind.ts";
+import type { Labels } from "../../../fleet/resources/kind.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";

@@ -13,7 +13,7 @@ import {
   isCountedAs,
   targetsOfDeployment,
 } from "../../../fleet/deployments/device_list.ts";
-import { type FleetAccess, reportedValue } from "../../../fleet/fleet_access.ts";
+import { type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_access.ts";
 import { SecretCatalog } from "../../../fleet/secrets/catalog.ts";
 import { namedBy } from "../../../fleet/secrets/device_values.ts";
 import { addDevicesCommand, type DevicesOptions } from "../../arguments.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, generationKey } from "../../../contracts/buckets.ts";
 import type { DeploymentStatus, FleetDeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
-import type { Labels } from "../../../fleet/kind.ts";
+import type { Labels } from "../../../fleet/resources/kind.ts";
 import { readFleetView } from "../../../fleet/status/read_view.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";

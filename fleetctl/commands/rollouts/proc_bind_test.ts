@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
-import { procBindWarning } from "../../../fleet/proc_bind.ts";
+import { procBindWarning } from "../../../fleet/deployments/proc_bind.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";

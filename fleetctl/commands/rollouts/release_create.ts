@@ -11,7 +11,7 @@ import { ociTag } from "../../../contracts/releases/oci_artifact.ts";
 import { type OciReference, ociReferenceText, parseOciReference } from "../../../contracts/releases/oci_reference.ts";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { counted } from "../../../fleet/display/format.ts";
-import type { Labels } from "../../../fleet/kind.ts";
+import type { Labels } from "../../../fleet/resources/kind.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { inputError } from "../../../lib/program.ts";
 import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../../arguments.ts";

@@ -7,7 +7,7 @@ import { DESIRED_REASONS } from "../../../fleet/releases/attempt.ts";
 import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../../fleet/releases/device_list.ts";
 import { ReleaseCounts, TARGET_STATES } from "../../../fleet/releases/release_counts.ts";
 import { rolloutIdentity } from "../../../fleet/releases/rollout.ts";
-import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../../fleet/resource_store.ts";
+import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { heldRollout } from "../../../testing/fleetctl/troubled_fleet.ts";

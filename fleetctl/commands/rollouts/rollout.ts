@@ -9,8 +9,8 @@ import { resourceIdentity } from "../../../contracts/resources/resource_identity
 import { counted } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { progressOf, STAGED, targetCounts } from "../../../fleet/kinds/staged.ts";
-import { pendingRemoval, removalId } from "../../../fleet/removal.ts";
-import type { ResourceStore, StagedKind, StagedResource } from "../../../fleet/resource_store.ts";
+import { pendingRemoval, removalId } from "../../../fleet/deployments/removal.ts";
+import type { ResourceStore, StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { printable, printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../../arguments.ts";

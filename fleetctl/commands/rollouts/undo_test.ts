@@ -6,7 +6,7 @@ import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../../contracts
 import { STABLE_VERSIONS_PREFIX } from "../../../contracts/history/stable_versions.ts";
 import { contentOf, versionOf } from "../../../fleet/history/content.ts";
 import { offersUndo } from "../../../fleet/history/way_back.ts";
-import type { StagedKind, StagedResource } from "../../../fleet/resource_store.ts";
+import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { recordOf } from "../../../fleet/rollout/history.ts";
 import { Tally } from "../../../fleet/rollout/tally.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";

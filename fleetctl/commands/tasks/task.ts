@@ -11,11 +11,11 @@ import { TASK_DEADLINE_MAX_S, TASK_DEADLINE_MIN_S } from "../../../contracts/cor
 import { type TaskHistoryRecord, type TaskRunSpec, taskRunSpec } from "../../../contracts/tasks/task_run.ts";
 import { type Column, numberColumn, optional, toned } from "../../../fleet/display/blocks.ts";
 import { ageOf, counted } from "../../../fleet/display/format.ts";
-import { reportedValue } from "../../../fleet/fleet_access.ts";
+import { reportedValue } from "../../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
-import type { ResourceStore } from "../../../fleet/resource_store.ts";
+import type { ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { reasonsText } from "../../../fleet/rollout/history.ts";
-import { sameJson } from "../../../fleet/same_json.ts";
+import { sameJson } from "../../../fleet/resources/same_json.ts";
 import {
   leftOutOfRun,
   reasonOf,

@@ -8,7 +8,7 @@ import { decodeProtectedHeader, importSPKI, type JWTPayload, jwtVerify } from "j
 import { Buffer } from "node:buffer";
 import { generateKeyPairSync, type KeyObject, sign } from "node:crypto";
 import { errorText } from "../../../contracts/core/errors.ts";
-import { type TokenSettings, zitadelTokenSettings } from "../../../fleet/callout_settings.ts";
+import { type TokenSettings, zitadelTokenSettings } from "../../../fleet/logins/callout_settings.ts";
 import {
   type IdentitySettings,
   ZITADEL_DEVICE_ROLE,

@@ -9,7 +9,7 @@ import type { DeviceStatus } from "../../../contracts/membership/device_resource
 import { tickKey } from "../../../contracts/history/history.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import type { TaskHistoryRecord } from "../../../contracts/tasks/task_run.ts";
-import type { ResourceOf } from "../../../fleet/resource_store.ts";
+import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";
 import { encodeDocument, resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";

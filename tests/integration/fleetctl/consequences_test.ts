@@ -12,8 +12,8 @@ import { STABLE_VERSIONS_PREFIX } from "../../../contracts/history/stable_versio
 import { restartSubject } from "../../../contracts/subjects.ts";
 import { KEYS, REVOCATIONS, tokenRefusal, TOKENS } from "../../../fleet/logins/records.ts";
 import { distrustTokens } from "../../../fleet/logins/tokens.ts";
-import { isPlacedOn } from "../../../fleet/placement.ts";
-import { placementOf, REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
+import { isPlacedOn } from "../../../fleet/resources/placement.ts";
+import { placementOf, REMOVAL_DELAY_MS } from "../../../fleet/deployments/removal.ts";
 import { secretText } from "../../../fleet/secrets/catalog.ts";
 import { SecretStore } from "../../../fleet/secrets/secret_store.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";

@@ -6,7 +6,7 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import type { AlarmOf, AlarmTopic } from "../../../fleet/alarms.ts";
+import type { AlarmOf, AlarmTopic } from "../../../fleet/ports/alarms.ts";
 import { readFleetView } from "../../../fleet/status/read_view.ts";
 import { statusReport } from "../../../fleet/status/report.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { place } from "../../../contracts/resources/placement.ts";
-import { removalId } from "../../../fleet/removal.ts";
+import { removalId } from "../../../fleet/deployments/removal.ts";
 import type { ScriptedWorkloads } from "../../../testing/scripted/scripted_workloads.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import type { SpecMembers } from "../../../fleet/resource_store.ts";
+import type { SpecMembers } from "../../../fleet/ports/resource_store.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";

@@ -3,7 +3,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../../fleet/access/read_buckets.ts";
-import { CLOCK_STEP_KEY } from "../../../fleet/clock_step.ts";
+import { CLOCK_STEP_KEY } from "../../../fleet/liveness/clock_step.ts";
 import { AdminBus } from "../../../lib/bus/admin/admin_bus.ts";
 import { REBUILD_EXCESS, spanLimit } from "../../../operator/cleanup/heartbeat_compactor.ts";
 import { bytes } from "../../../testing/bytes.ts";

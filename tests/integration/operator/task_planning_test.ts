@@ -2,7 +2,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
-import type { StoreEvent } from "../../../fleet/resource_store.ts";
+import type { StoreEvent } from "../../../fleet/ports/resource_store.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { Bus, KvBucket } from "../../../lib/bus/port.ts";
 import { silentLogger } from "../../../lib/log.ts";

@@ -21,7 +21,7 @@ import {
   deviceValues,
   valuesDigest,
 } from "../../../contracts/containers/secrets.ts";
-import { conditionOf } from "../../../fleet/conditions.ts";
+import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";

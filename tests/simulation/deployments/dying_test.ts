@@ -1,5 +1,5 @@
 import { assertEquals, assertMatch } from "@std/assert";
-import { conditionOf } from "../../../fleet/conditions.ts";
+import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import type { ModelDevice } from "../releases/simulated_fleet.ts";
 import { type ContainerFleet, containerTest as test, image } from "./container_fleet.ts";
 

@@ -3,7 +3,7 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { DeviceSpec } from "../../../contracts/membership/device_resource.ts";
 import { defined } from "../../../contracts/core/defined.ts";
-import { conditionOf } from "../../../fleet/conditions.ts";
+import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { type ContainerFleet, containerTest, image } from "./container_fleet.ts";
 

@@ -4,7 +4,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { FleetDeploymentSpec } from "../../../contracts/deployments/fleet_deployment.ts";
 import { EMPTY_GROUP_DELAY_V1, OPERATOR_INFO_KEY } from "../../../contracts/resources/operator_info.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
-import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
+import { REMOVAL_DELAY_MS } from "../../../fleet/deployments/removal.ts";
 import type { StatusReport } from "../../../fleet/status/report.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { resourceKey } from "../../../fleet/stores/resource_document.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { historyFilter } from "../../../contracts/history/history.ts";
 import { versionOf } from "../../../fleet/history/content.ts";
-import { conditionOf } from "../../../fleet/conditions.ts";
+import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { workloadEntry } from "../../../fleet/deployments/entries.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";

@@ -14,7 +14,7 @@ import { plainState } from "../../../agent/workloads/plain_workload.ts";
 import { WorkloadLoop } from "../../../agent/workloads/workload_loop.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import { defined } from "../../../contracts/core/defined.ts";
-import { sameJson } from "../../../fleet/same_json.ts";
+import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { contentIn, type Deployment, DEPLOYMENTS, type Kind, RESOURCES, type Subject } from "./changes.ts";
 import type { Pace } from "./pace.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import type { LivenessBounds } from "../../../fleet/liveness.ts";
+import type { LivenessBounds } from "../../../fleet/liveness/liveness.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../../../fleet/stores/embedded.ts";
 import { pause } from "../../../lib/async.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { assert } from "@std/assert";
-import { REMOVAL_DELAY_MS } from "../../../fleet/removal.ts";
+import { REMOVAL_DELAY_MS } from "../../../fleet/deployments/removal.ts";
 import type { Deployment } from "./changes.ts";
 import type { Machine } from "./machine.ts";
 import type { Truth } from "./truth.ts";

@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { conditionOf } from "../../../fleet/conditions.ts";
+import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
 import { fleetTest as test, type ModelDevice, type SimulatedFleet } from "./simulated_fleet.ts";

@@ -4,7 +4,7 @@ import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { ARTIFACT, digest, release } from "../../../testing/samples/operator_samples.ts";
 import { fleetTest as test, type ModelDevice, NAME, type SimulatedFleet } from "./simulated_fleet.ts";
-import { conditionOf } from "../../../fleet/conditions.ts";
+import { conditionOf } from "../../../fleet/resources/conditions.ts";
 
 const BOTH = { artifacts: [ARTIFACT, { ...ARTIFACT, arch: "aarch64" as const, sha256: digest("c") }] };
 const NEXT = { version: "1.2.0", artifacts: [{ ...ARTIFACT, sha256: digest("b") }] };

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import type { Liveness } from "../contracts/membership/device_resource.ts";
-import { STALE_AFTER_MS } from "../contracts/core/limits.ts";
+import type { Liveness } from "../../contracts/membership/device_resource.ts";
+import { STALE_AFTER_MS } from "../../contracts/core/limits.ts";
 import { judgeLiveness, LIVENESS_OVERDUE_MS, type LivenessFacts, overdueLiveness } from "./liveness.ts";
 
 const BOUNDS = { heartbeatIntervalMs: 30, staleAfterMs: 120, lostAfterMs: 1_000 };

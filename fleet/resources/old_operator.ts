@@ -5,13 +5,13 @@
  *
  * @module
  */
-import type { FleetDeploymentSpec } from "../contracts/deployments/fleet_deployment.ts";
-import { CHANGE_WINDOW_V1 } from "../contracts/resources/operator_info.ts";
-import { REBOOT_V1 } from "../contracts/updater/reboot.ts";
-import type { TaskRun, TaskRunSpec } from "../contracts/tasks/task_run.ts";
-import type { TaskSchedule } from "../contracts/tasks/task_schedule.ts";
-import type { Advice } from "./display/blocks.ts";
-import type { FleetAccess } from "./fleet_access.ts";
+import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import { CHANGE_WINDOW_V1 } from "../../contracts/resources/operator_info.ts";
+import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
+import type { TaskRun, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
+import type { Advice } from "../display/blocks.ts";
+import type { FleetAccess } from "../ports/fleet_access.ts";
 
 type Operator = Pick<FleetAccess, "operatorInfo">;
 

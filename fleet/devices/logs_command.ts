@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { DeploymentReason } from "../contracts/deployments/fleet_deployment.ts";
-import type { HostLogName } from "../contracts/containers/logs.ts";
-import { shell, type ShellCommand } from "../lib/shell_command.ts";
+import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
+import type { HostLogName } from "../../contracts/containers/logs.ts";
+import { shell, type ShellCommand } from "../../lib/shell_command.ts";
 
 /** After any other failure, the program has not run and so has printed nothing. */
 const REASONS_WITH_OUTPUT: readonly string[] = [

@@ -7,8 +7,8 @@
  *
  * @module
  */
-import type { DeviceStatus, Liveness } from "../contracts/membership/device_resource.ts";
-import { HEARTBEAT_INTERVAL_MS, STALE_AFTER_MS } from "../contracts/core/limits.ts";
+import type { DeviceStatus, Liveness } from "../../contracts/membership/device_resource.ts";
+import { HEARTBEAT_INTERVAL_MS, STALE_AFTER_MS } from "../../contracts/core/limits.ts";
 import { isAhead } from "./clock_step.ts";
 
 /** Time that the operator has to judge a device's liveness before `fleetctl` does it by the newest heartbeat, in ms. */

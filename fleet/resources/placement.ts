@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Device } from "../contracts/membership/device_resource.ts";
-import { sha256Hex } from "../contracts/core/digest.ts";
-import { place, type PlacementRule, type PlacementSubject } from "../contracts/resources/placement.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { sha256Hex } from "../../contracts/core/digest.ts";
+import { place, type PlacementRule, type PlacementSubject } from "../../contracts/resources/placement.ts";
 
 /** The groups that `spec.groups` grants. A retired device keeps the list, so that it can be reinstated. */
 export function grantedGroups({ spec }: Pick<Device, "spec">): readonly string[] {

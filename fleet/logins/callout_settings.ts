@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../contracts/core/codec.ts";
-import { absolutePath } from "../contracts/core/formats.ts";
-import { described } from "../contracts/core/schema.ts";
-import { natsSettings } from "../lib/bus/nats_settings.ts";
-import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../lib/identity/identity_settings.ts";
-import { IDENTITY_TEXT_MAX_CHARS, identityWord, issuerUrl } from "../lib/identity/issuer.ts";
+import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../../contracts/core/codec.ts";
+import { absolutePath } from "../../contracts/core/formats.ts";
+import { described } from "../../contracts/core/schema.ts";
+import { natsSettings } from "../../lib/bus/nats_settings.ts";
+import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../../lib/identity/identity_settings.ts";
+import { IDENTITY_TEXT_MAX_CHARS, identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
 
 /** The NATS account to which the callout admits devices. */
 export const DEVICES_ACCOUNT = "DEVICES";

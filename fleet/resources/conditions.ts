@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { bounded } from "../contracts/core/formats.ts";
-import type { PlacementRule } from "../contracts/resources/placement.ts";
-import type { Condition, ResourceKind } from "../contracts/resources/resource.ts";
-import { HOLD_REASONS } from "../contracts/rollouts/rollout.ts";
-import { TASK_RUN_REASONS } from "../contracts/tasks/task_run.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { PlacementRule } from "../../contracts/resources/placement.ts";
+import type { Condition, ResourceKind } from "../../contracts/resources/resource.ts";
+import { HOLD_REASONS } from "../../contracts/rollouts/rollout.ts";
+import { TASK_RUN_REASONS } from "../../contracts/tasks/task_run.ts";
 
 /** Every condition type that the operator writes, with its reasons. The wire reference is tested against this list. */
 export const CONDITION_REASONS = {

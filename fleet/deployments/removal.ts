@@ -8,13 +8,13 @@
  *
  * @module
  */
-import { defined } from "../contracts/core/defined.ts";
-import type { FleetDeployment } from "../contracts/deployments/fleet_deployment.ts";
-import { labelsMatch, place, type PlacementRule, type PlacementSubject } from "../contracts/resources/placement.ts";
-import type { AppliedPlacement, RetainedDevices } from "../contracts/deployments/removal.ts";
-import { resourceIdentity } from "../contracts/resources/resource_identity.ts";
-import { conditionOf, isRefusal } from "./conditions.ts";
-import { isSamePlacement, placementDigest } from "./placement.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { labelsMatch, place, type PlacementRule, type PlacementSubject } from "../../contracts/resources/placement.ts";
+import type { AppliedPlacement, RetainedDevices } from "../../contracts/deployments/removal.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import { conditionOf, isRefusal } from "../resources/conditions.ts";
+import { isSamePlacement, placementDigest } from "../resources/placement.ts";
 
 /** Long enough for a page to reach somebody, and for a revert to pass through a pipeline. In ms. */
 export const REMOVAL_DELAY_MS = 3_600_000;

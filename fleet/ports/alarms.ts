@@ -5,8 +5,17 @@
  *
  * @module
  */
-import { type Decoded, type Decoder, flag, integer, list, object, oneOf, optional } from "../contracts/core/codec.ts";
-import { detail, instant, shortText } from "../contracts/core/formats.ts";
+import {
+  type Decoded,
+  type Decoder,
+  flag,
+  integer,
+  list,
+  object,
+  oneOf,
+  optional,
+} from "../../contracts/core/codec.ts";
+import { detail, instant, shortText } from "../../contracts/core/formats.ts";
 import type { ResourceStore } from "./resource_store.ts";
 
 /** How often an operator repeats an alarm, in ms. */

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { Position } from "../lib/bus/position.ts";
+import type { Position } from "../../lib/bus/position.ts";
 
 /** The mark's key in the heartbeat bucket. No device id contains a dot, so no device can write it. */
 export const CLOCK_STEP_KEY = "_operator.clock-step";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { PodmanV0, WorkloadContainer } from "../contracts/containers/podman_workload.ts";
+import type { PodmanV0, WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 
 /** `/proc` itself, or a process's folder. Others, such as `/proc/meminfo`, lead to no process. */
 const PROCESSES_REGEXP = /^\/+proc(?:\/*$|\/+(?:\d+|self|thread-self)(?:\/|$))/;

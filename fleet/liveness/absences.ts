@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { ABSENCES_MAX, type DeviceStatus } from "../contracts/membership/device_resource.ts";
-import type { Opening } from "../lib/window_times.ts";
+import { ABSENCES_MAX, type DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { Opening } from "../../lib/window_times.ts";
 
 /**
  * The shortest absence that is recorded, in ms. Short ones, such as reboots, would push nightly absences out of the

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import type { FleetDeployment } from "../contracts/deployments/fleet_deployment.ts";
-import type { RetainedDevices } from "../contracts/deployments/removal.ts";
-import { shell } from "../lib/shell_command.ts";
-import { type ConditionInput, stalled } from "./conditions.ts";
-import type { Advice } from "./display/blocks.ts";
-import { counted, someNames } from "./display/format.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { RetainedDevices } from "../../contracts/deployments/removal.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { type ConditionInput, stalled } from "../resources/conditions.ts";
+import type { Advice } from "../display/blocks.ts";
+import { counted, someNames } from "../display/format.ts";
 import { addedGroups, pendingRemoval, removalId } from "./removal.ts";
 
 /** @param targets The number of targets that the deployment has now */

@@ -6,14 +6,14 @@
  *
  * @module
  */
-import type { AgentRelease } from "../contracts/releases/agent_release.ts";
-import type { AnnotationEdits } from "../contracts/resources/annotation_edits.ts";
-import type { Device } from "../contracts/membership/device_resource.ts";
-import type { FleetDeployment } from "../contracts/deployments/fleet_deployment.ts";
-import type { ResourceKind, StoredResource } from "../contracts/resources/resource.ts";
-import type { TaskRun } from "../contracts/tasks/task_run.ts";
-import type { TaskSchedule } from "../contracts/tasks/task_schedule.ts";
-import type { WatchProgress } from "../lib/bus/watch_progress.ts";
+import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
+import type { AnnotationEdits } from "../../contracts/resources/annotation_edits.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { ResourceKind, StoredResource } from "../../contracts/resources/resource.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
+import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
 
 /**
  * Maximum number of times `fleetctl` retries a change after a conflict. Each conflict means that another writer

@@ -3,33 +3,37 @@
  *
  * @module
  */
-import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../contracts/releases/agent_upgrade.ts";
-import type { BucketName } from "../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../contracts/core/codec.ts";
-import type { DeviceInfo, Heartbeat } from "../contracts/devices/device.ts";
-import type { DeviceStatus } from "../contracts/membership/device_resource.ts";
-import { isFleetError } from "../contracts/core/errors.ts";
-import type { DeploymentStatus, DesiredDeployment, DesiredEntry } from "../contracts/deployments/fleet_deployment.ts";
+import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
+import type { BucketName } from "../../contracts/buckets.ts";
+import { decodeBytes, type Decoder } from "../../contracts/core/codec.ts";
+import type { DeviceInfo, Heartbeat } from "../../contracts/devices/device.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import type {
+  DeploymentStatus,
+  DesiredDeployment,
+  DesiredEntry,
+} from "../../contracts/deployments/fleet_deployment.ts";
 import type {
   ChangeRecord,
   DeploymentChangeRecord,
   ReleaseChangeRecord,
   RolloutHistoryRecord,
   TickRecord,
-} from "../contracts/history/history.ts";
-import type { OperatorInfo } from "../contracts/resources/operator_info.ts";
-import type { RestartRecord, RestartScope } from "../contracts/history/restart.ts";
-import type { RolloutRecord } from "../contracts/rollouts/rollout.ts";
-import type { StableVersion } from "../contracts/history/stable_versions.ts";
-import type { TaskAttempt } from "../contracts/updater/reboot.ts";
-import type { SystemUpgradeStatus } from "../contracts/updater/system_upgrade.ts";
-import type { TaskHistoryRecord, TaskPlanManifest } from "../contracts/tasks/task_run.ts";
-import type { BucketUsage, BusEntry } from "../lib/bus/port.ts";
+} from "../../contracts/history/history.ts";
+import type { OperatorInfo } from "../../contracts/resources/operator_info.ts";
+import type { RestartRecord, RestartScope } from "../../contracts/history/restart.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { StableVersion } from "../../contracts/history/stable_versions.ts";
+import type { TaskAttempt } from "../../contracts/updater/reboot.ts";
+import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import type { TaskHistoryRecord, TaskPlanManifest } from "../../contracts/tasks/task_run.ts";
+import type { BucketUsage, BusEntry } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
-import type { DeviceEntry } from "../contracts/deployments/deployment_rollout.ts";
-import type { Heard } from "./liveness.ts";
+import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
+import type { Heard } from "../liveness/liveness.ts";
 import type { ResourceStore, StagedKind, StagedResource } from "./resource_store.ts";
-import type { SecretStore } from "./secrets/secret_store.ts";
+import type { SecretStore } from "../secrets/secret_store.ts";
 
 /** A document in a NATS bucket. `receivedAtMs` is on the broker's clock. */
 export type Reported<T> =

@@ -3,9 +3,9 @@ import type {
   FleetDeployment,
   FleetDeploymentSpec,
   FleetDeploymentStatus,
-} from "../contracts/deployments/fleet_deployment.ts";
-import { place } from "../contracts/resources/placement.ts";
-import { deployment } from "../testing/samples/operator_samples.ts";
+} from "../../contracts/deployments/fleet_deployment.ts";
+import { place } from "../../contracts/resources/placement.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
 import {
   decideRemoval,
   recordedPlacement,

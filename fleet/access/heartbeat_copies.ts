@@ -6,12 +6,12 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { BUCKETS, documentMaxBytes } from "../contracts/buckets.ts";
-import { accepts, integer, object, text } from "../contracts/core/codec.ts";
-import { deviceId } from "../contracts/core/formats.ts";
-import type { BusEntry, KvBucket, WatchEvent } from "../lib/bus/port.ts";
-import { CLOCK_STEP_KEY } from "./clock_step.ts";
-import { decodeEntry, reportedValue } from "./fleet_access.ts";
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { accepts, integer, object, text } from "../../contracts/core/codec.ts";
+import { deviceId } from "../../contracts/core/formats.ts";
+import type { BusEntry, KvBucket, WatchEvent } from "../../lib/bus/port.ts";
+import { CLOCK_STEP_KEY } from "../liveness/clock_step.ts";
+import { decodeEntry, reportedValue } from "../ports/fleet_access.ts";
 
 const COPY_PREFIX = "_operator.copy.";
 const COPY_MAX_BYTES = documentMaxBytes(BUCKETS.deviceHeartbeat);

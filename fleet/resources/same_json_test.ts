@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { canonicalJson } from "../contracts/core/canonical_json.ts";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
 import { sameJson } from "./same_json.ts";
 
 const VALUES: readonly unknown[] = [

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { ABSENCES_MAX, type DeviceStatus } from "../contracts/membership/device_resource.ts";
+import { ABSENCES_MAX, type DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { usuallyBackByMs, wasAbsentDuring, withAbsences } from "./absences.ts";
 
 const HOUR_MS = 3_600_000;

@@ -3,16 +3,16 @@
  *
  * @module
  */
-import type { AgentUpgradeStatus } from "../contracts/releases/agent_upgrade.ts";
-import type { Decoder } from "../contracts/core/codec.ts";
-import { bounded } from "../contracts/core/formats.ts";
-import type { RolloutHistoryRecord } from "../contracts/history/history.ts";
-import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
-import type { PlacementRule } from "../contracts/resources/placement.ts";
-import { type Condition, IDENTITY_ANNOTATION, type StoredMetadata } from "../contracts/resources/resource.ts";
-import type { SystemUpgradeStatus } from "../contracts/updater/system_upgrade.ts";
-import type { KindRules } from "../lib/manifest/kind_rules.ts";
-import { shell, type ShellCommand } from "../lib/shell_command.ts";
+import type { AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
+import type { Decoder } from "../../contracts/core/codec.ts";
+import { bounded } from "../../contracts/core/formats.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
+import type { PlacementRule } from "../../contracts/resources/placement.ts";
+import { type Condition, IDENTITY_ANNOTATION, type StoredMetadata } from "../../contracts/resources/resource.ts";
+import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
+import type { KindRules } from "../../lib/manifest/kind_rules.ts";
+import { shell, type ShellCommand } from "../../lib/shell_command.ts";
 import {
   type Advice,
   type Block,
@@ -23,9 +23,9 @@ import {
   tableBlock,
   type Tone,
   toned,
-} from "./display/blocks.ts";
-import { ageOf, instantWithAge, joined } from "./display/format.ts";
-import type { FleetAccess, ReceivedStatus } from "./fleet_access.ts";
+} from "../display/blocks.ts";
+import { ageOf, instantWithAge, joined } from "../display/format.ts";
+import type { FleetAccess, ReceivedStatus } from "../ports/fleet_access.ts";
 
 export type Labels = Readonly<Record<string, string>>;
 

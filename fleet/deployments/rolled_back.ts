@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { DeploymentStatus, FleetDeploymentStatus } from "../contracts/deployments/fleet_deployment.ts";
+import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 
 /** Whether the error of a failed deployment says that the new containers are gone, and the previous ones are back. */
 export function isRolledBack(error = ""): boolean {
