@@ -61,7 +61,7 @@ testWithRelease(
   async (release) => {
     const { taskRunSpec }: typeof import("../../contracts/tasks/task_run.ts") = await importFrom(
       release,
-      "contracts/tasks/task_run.ts",
+      "contracts/task_run.ts",
     );
     const spec = { allowedGroups: ["edge"], targetSelector: {}, deadlineSeconds: 900, rebootV1: {} };
     assertThrows(() => taskRunSpec(spec, ""), Error, "systemUpgradeV1: is missing");

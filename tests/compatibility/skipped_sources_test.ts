@@ -15,7 +15,7 @@ testWithRelease("its updater and operator take an upgrade that has skipped a sou
   assert(record.run !== null);
   const error = `upgraded without ${SKIPPED_SOURCE}`;
 
-  const updater = await importFrom(release, "contracts/updater/ledger.ts");
+  const updater = await importFrom(release, "contracts/ledger.ts");
   const stored = updater.statusOfRun(updater.ledgerDecoder(record, "").run);
   assertEquals([stored.phase, stored.reason, stored.error], ["failed", "IndexRefreshFailed", error]);
 
