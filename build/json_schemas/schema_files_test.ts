@@ -34,7 +34,7 @@ import {
 
 /**
  * What `fleetctl apply` says about the manifests that only it refuses, by the reason that
- * docs/reference/schemas.md gives. A new rule goes either here or into `rule_keywords.ts`.
+ * docs/reference/library.md gives. A new rule goes either here or into `rule_keywords.ts`.
  */
 const ONLY_APPLY_REFUSES: Readonly<Record<string, RegExp>> = {
   "Two values must differ":
@@ -122,7 +122,7 @@ Deno.test("the schemas refuse no more than fleetctl apply, and less only where t
   assertEquals(unexplained, [], "restate each rule in rule_keywords.ts, or add its message to ONLY_APPLY_REFUSES");
   for (const [reason, messages] of Object.entries(ONLY_APPLY_REFUSES)) {
     assert(missed.some(({ apply = "" }) => messages.test(apply)), `the corpus has no case for: ${reason}`);
-    assertStringIncludes(read("docs/reference/schemas.md"), `| ${reason} |`);
+    assertStringIncludes(read("docs/reference/library.md"), `| ${reason} |`);
   }
 });
 

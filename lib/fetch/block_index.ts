@@ -1,5 +1,5 @@
 /**
- * The block index of a binary, which tells a device which parts it already has (`docs/reference/wire/agent-upgrade.md`).
+ * The block index of a binary, which tells a device which parts it already has (`docs/reference/wire/documents.md#agent-upgrades`).
  *
  * CRC-32 is enough because the index is only a hint: the SHA-256 of the whole decides.
  *
