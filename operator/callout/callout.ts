@@ -99,12 +99,12 @@ export class Callout implements Monitored {
 
   scrape(): string {
     const byResult = (counts: Record<string, number>) =>
-      Object.entries(counts).map(([result, count]) => [{ result }, count] as const);
+      Object.entries(counts).map(([result, count]) => [[result], count] as const);
     const isCurrent = this.#config.registry === null ? undefined : this.#registry?.isCurrent === true;
-    return gauge("callout_ready", "Whether the auth callout is answering logins.", this.notReady() === null) +
-      gauge("callout_registry_current", "Whether the auth callout knows the latest keys and revocations.", isCurrent) +
-      counter("callout_logins_total", "Login requests by result.", byResult(this.counts)) +
-      counter("callout_joins_total", "Requests to join, or for approval, by result.", byResult(this.answers));
+    return gauge("callout_ready", this.notReady() === null) +
+      gauge("callout_registry_current", isCurrent) +
+      counter("callout_logins_total", byResult(this.counts)) +
+      counter("callout_joins_total", byResult(this.answers));
   }
 
   /** Runs until the signal aborts and the waiting requests are answered. @throws {FleetError} `E_BUS_CLOSED`, `E_LISTEN` */

@@ -20,30 +20,16 @@ type Report = Pick<UpgradeStatusReport, "attemptId" | "phase" | "rolledBack"> | 
 export class Durations {
   readonly #time: WatchedTime;
   readonly #clock: Clock;
-  readonly #upgrade = new Histogram(
-    "upgrade_duration_seconds",
-    "Time from the start of an agent upgrade to its end, by the device's clock.",
-    "outcome",
-    [1, 5, 15, 60, 180, 600, 1_800],
-  ).declare("complete", "failed", "rolled_back", "quarantined");
-  readonly #gap = new Histogram(
-    "agent_gap_seconds",
-    "Time from stopping the agent to the end of its upgrade, by the device's clock.",
-    "outcome",
-    [0.5, 1, 2, 5, 15, 60, 300],
-  ).declare("complete", "rolled_back");
-  readonly #systemUpgrade = new Histogram(
-    "system_upgrade_duration_seconds",
-    "Time from the start of a system upgrade to its end, by the device's clock.",
-    "outcome",
-    [30, 120, 300, 900, 1_800, 3_600, 14_400],
-  ).declare("succeeded", "failed");
-  readonly #reconcile = new Histogram(
-    "reconcile_duration_seconds",
-    "Time that this operator took to reconcile one key.",
-    "queue",
-    [0.001, 0.005, 0.025, 0.1, 0.5, 1, 5],
+  readonly #upgrade = new Histogram("upgrade_duration_seconds", [1, 5, 15, 60, 180, 600, 1_800]).declare(
+    "complete",
+    "failed",
+    "rolled_back",
+    "quarantined",
   );
+  readonly #gap = new Histogram("agent_gap_seconds", [0.5, 1, 2, 5, 15, 60, 300]).declare("complete", "rolled_back");
+  readonly #systemUpgrade = new Histogram("system_upgrade_duration_seconds", [30, 120, 300, 900, 1_800, 3_600, 14_400])
+    .declare("succeeded", "failed");
+  readonly #reconcile = new Histogram("reconcile_duration_seconds", [0.001, 0.005, 0.025, 0.1, 0.5, 1, 5]);
 
   constructor(time: WatchedTime, clock: Clock) {
     this.#time = time;

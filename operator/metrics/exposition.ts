@@ -3,37 +3,45 @@
  *
  * @module
  */
+import { CALLOUT_COUNTERS, CALLOUT_GAUGES, FLEET_GAUGES, HISTOGRAMS, OPERATOR_GAUGES } from "./catalog.ts";
 
 const PREFIX = "harmony_fleet_";
+const GAUGES = { ...FLEET_GAUGES, ...OPERATOR_GAUGES, ...CALLOUT_GAUGES };
+const METRICS = { ...GAUGES, ...CALLOUT_COUNTERS, ...HISTOGRAMS };
 
-type Labels = Readonly<Record<string, string>>;
+type Name = keyof typeof METRICS;
+type Texts<Labels> = { readonly [Index in keyof Labels]: string };
 /** A sample without a value is left out. */
-export type Sample = readonly [labels: Labels, value: number | boolean | undefined];
+type Value = number | boolean | undefined;
+/** A text for each of a metric's labels, in the catalog's order, and the value. */
+export type Sample<Labels extends readonly string[]> = readonly [labels: Texts<Labels>, value: Value];
+type Samples<Labels extends readonly string[]> = Labels extends readonly [] ? Value : readonly Sample<Labels>[];
+type SamplesOf<N extends Name> = Samples<(typeof METRICS)[N]["labels"]>;
 
-export function gauge(name: string, help: string, samples: readonly Sample[] | Sample[1]): string {
-  const all = typeof samples === "object" ? samples : [[{}, samples] as const];
-  return header(name, help, "gauge") + all.map((sample) => line(name, sample)).join("");
+export function gauge<N extends keyof typeof GAUGES>(name: N, samples: SamplesOf<N>): string {
+  return family(name, "gauge", samples);
 }
 
-export function counter(name: string, help: string, samples: readonly Sample[]): string {
-  return header(name, help, "counter") + samples.map((sample) => line(name, sample)).join("");
+export function counter<N extends keyof typeof CALLOUT_COUNTERS>(name: N, samples: SamplesOf<N>): string {
+  return family(name, "counter", samples);
+}
+
+function family(name: Name, type: string, samples: readonly Sample<readonly string[]>[] | Value): string {
+  const all = typeof samples === "object" ? samples : [[[], samples] as const];
+  return header(name, type) + all.map((sample) => line(name, METRICS[name].labels, sample)).join("");
 }
 
 /** A histogram of durations, with one label. */
 export class Histogram {
-  readonly #name: string;
-  readonly #help: string;
-  readonly #label: string;
+  readonly #name: keyof typeof HISTOGRAMS;
   readonly #boundsS: readonly number[];
   readonly #series = new Map<
     string,
     { readonly buckets: { readonly boundS: number; count: number }[]; sumS: number }
   >();
 
-  constructor(name: string, help: string, label: string, boundsS: readonly number[]) {
+  constructor(name: keyof typeof HISTOGRAMS, boundsS: readonly number[]) {
     this.#name = name;
-    this.#help = help;
-    this.#label = label;
     this.#boundsS = [...boundsS, Infinity];
   }
 
@@ -56,25 +64,26 @@ export class Histogram {
 
   render(): string {
     const name = this.#name;
-    let text = header(name, this.#help, "histogram");
+    const { labels } = HISTOGRAMS[name];
+    let text = header(name, "histogram");
     for (const [value, { buckets, sumS }] of this.#series) {
-      const labels = { [this.#label]: value };
       for (const { boundS, count } of buckets) {
-        text += line(`${name}_bucket`, [{ ...labels, le: float(boundS) }, count]);
+        text += line(`${name}_bucket`, [...labels, "le"], [[value, float(boundS)], count]);
       }
-      text += line(`${name}_sum`, [labels, sumS]) + line(`${name}_count`, [labels, buckets.at(-1)?.count]);
+      text += line(`${name}_sum`, labels, [[value], sumS]);
+      text += line(`${name}_count`, labels, [[value], buckets.at(-1)?.count]);
     }
     return text;
   }
 }
 
-function header(name: string, help: string, type: string): string {
-  return `# HELP ${PREFIX}${name} ${help}\n# TYPE ${PREFIX}${name} ${type}\n`;
+function header(name: Name, type: string): string {
+  return `# HELP ${PREFIX}${name} ${METRICS[name].help}\n# TYPE ${PREFIX}${name} ${type}\n`;
 }
 
-function line(name: string, [labels, value]: Sample): string {
+function line(name: string, labels: readonly string[], [texts, value]: Sample<readonly string[]>): string {
   if (value === undefined) return "";
-  const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escaped(text)}"`).join();
+  const pairs = texts.map((text, index) => `${labels[index]}="${escaped(text)}"`).join();
   return `${PREFIX}${name}${pairs && `{${pairs}}`} ${float(Number(value))}\n`;
 }
 

@@ -39,6 +39,9 @@ export interface FleetState {
   readonly buckets: ReadonlyMap<BucketName, BucketUsage>;
 }
 
+type OneLabel = Sample<[string]>;
+type TwoLabels = Sample<[string, string]>;
+
 export function fleetGauges(state: FleetState): string[] {
   return [devices, releases, deployments, runs, schedules, buckets, health].flatMap((gauges) => gauges(state));
 }
@@ -46,30 +49,17 @@ export function fleetGauges(state: FleetState): string[] {
 function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[] {
   const { isTotal, recent, scattered } = urgentSilence(counts, nowMs);
   return [
-    gauge(
-      "devices",
-      "Devices by liveness.",
-      Object.entries(counts.byLiveness).map(([liveness, count]) => [{ liveness: liveness.toLowerCase() }, count]),
-    ),
-    gauge(
-      "newly_silent_devices",
-      "Devices that recently fell silent together, beyond those of one site.",
-      Math.max(0, scattered),
-    ),
-    gauge("off_as_usual_devices", "Silent devices that are off at their usual hours.", counts.offAsUsual(nowMs)),
-    gauge("all_devices_silent", "Whether every device has been silent for 10 minutes.", isTotal),
-    gauge("silent_sites", "Sites where most devices recently fell silent together.", recent.length),
+    gauge("devices", Object.entries(counts.byLiveness).map(([liveness, count]) => [[liveness.toLowerCase()], count])),
+    gauge("newly_silent_devices", Math.max(0, scattered)),
+    gauge("off_as_usual_devices", counts.offAsUsual(nowMs)),
+    gauge("all_devices_silent", isTotal),
+    gauge("silent_sites", recent.length),
     gauge(
       "unpatched_devices",
-      "Devices on which no system upgrade has succeeded for this many days.",
-      UNPATCHED_DAYS.map((days) => [{ days: `${days}` }, counts.unpatchedSince(nowMs - days * 86_400_000)]),
+      UNPATCHED_DAYS.map((days) => [[`${days}`], counts.unpatchedSince(nowMs - days * 86_400_000)]),
     ),
-    gauge("never_patched_devices", "Devices without any system upgrade on record.", counts.unpatchedSince(0)),
-    gauge(
-      "credentials_expire_timestamp_seconds",
-      "The earliest expiry of a credential or certificate among online devices.",
-      seconds(counts.credentialsExpireAtMs),
-    ),
+    gauge("never_patched_devices", counts.unpatchedSince(0)),
+    gauge("credentials_expire_timestamp_seconds", seconds(counts.credentialsExpireAtMs)),
   ];
 }
 
@@ -79,16 +69,15 @@ function releases({ fleet, nowMs }: FleetState): string[] {
   // first scrape, which `delta()` would miss.
   const recent = (events: Timeline) => events.countFrom(nowMs - RELEASE_FAILING_WINDOW_MS);
   const active = [...fleet.releases].filter(({ metadata }) => counts.countsOf(metadata.name).targets > 0);
-  const each = (samples: (name: string) => Sample[]) => active.flatMap(({ metadata }) => samples(metadata.name));
+  const each = (samples: (name: string) => TwoLabels[]) => active.flatMap(({ metadata }) => samples(metadata.name));
   return [
     gauge(
       "release_devices",
-      "A release's targets by state.",
       each((release) => {
         const { pending, rolledBack, targets: _, ...others } = counts.countsOf(release);
         const silent = counts.of(release).count("pendingSilent");
         const available = counts.of(release).count("due");
-        return byState({ release }, {
+        return byState(release, {
           ...others,
           rolled_back: rolledBack,
           pending: available,
@@ -99,17 +88,15 @@ function releases({ fleet, nowMs }: FleetState): string[] {
     ),
     gauge(
       "release_recent_devices",
-      "Targets on which a release ended within the last hour.",
       each((release) =>
         (["succeeded", "failed"] as const).map((
           outcome,
-        ) => [{ release, outcome }, recent(counts.of(release)[outcome])])
+        ) => [[release, outcome], recent(counts.of(release)[outcome])])
       ),
     ),
     gauge(
       "newly_quarantined_devices",
-      "Devices quarantined within the last hour, by the release that caused it.",
-      quarantines.keys.map((release) => [{ release }, recent(quarantines.of(release).failed)]),
+      quarantines.keys.map((release) => [[release], recent(quarantines.of(release).failed)]),
     ),
     ...rollouts("release", active),
   ];
@@ -117,25 +104,16 @@ function releases({ fleet, nowMs }: FleetState): string[] {
 
 function rollouts(noun: "release" | "deployment", resources: readonly (AgentRelease | FleetDeployment)[]): string[] {
   const each = (value: (resource: AgentRelease | FleetDeployment) => number | boolean) =>
-    resources.map((resource): Sample => [{ [noun]: resource.metadata.name }, value(resource)]);
+    resources.map((resource): OneLabel => [[resource.metadata.name], value(resource)]);
   return [
-    gauge(`${noun}_paused`, `Whether a ${noun} is paused.`, each(({ spec }) => spec.paused ?? false)),
+    gauge(`${noun}_paused`, each(({ spec }) => spec.paused ?? false)),
     gauge(
       `${noun}_awaiting_canaries`,
-      `Whether a ${noun}'s canaries have yet to pass.`,
       each(({ status }) => status?.rollout !== undefined && status.rollout.openedAt === undefined),
     ),
-    gauge(`${noun}_soaking`, `Whether the first wave of a ${noun} is in its soak.`, each(isSoaking)),
-    gauge(
-      `${noun}_dying_devices`,
-      `Devices that fell silent or keep restarting since they installed a ${noun}, once they are too many for chance.`,
-      each(({ status }) => status?.rollout?.dying ?? 0),
-    ),
-    gauge(
-      `${noun}_held`,
-      `1 for a ${noun} that has stopped by itself.`,
-      resources.flatMap((resource) => withReason({ [noun]: resource.metadata.name }, holdOn(resource))),
-    ),
+    gauge(`${noun}_soaking`, each(isSoaking)),
+    gauge(`${noun}_dying_devices`, each(({ status }) => status?.rollout?.dying ?? 0)),
+    gauge(`${noun}_held`, resources.flatMap((resource) => withReason(resource.metadata.name, holdOn(resource)))),
   ];
 }
 
@@ -147,19 +125,15 @@ function deployments({ deployments: { deployments, surveys } }: FleetState): str
     if (survey === undefined) return [];
     const { counts: { targets, ready, pending }, tally } = survey;
     const states = { ready, failed: tally.count("failed"), rolled_back: tally.count("rolledBack"), pending };
-    return targets === 0 ? [] : byState({ deployment: name }, states);
+    return targets === 0 ? [] : byState(name, states);
   });
-  const unhealthy = known.flatMap(({ name }): Sample[] => {
+  const unhealthy = known.flatMap(({ name }): OneLabel[] => {
     const survey = surveys.get(name);
-    return survey?.counts.targets ? [[{ deployment: name }, survey.unhealthy]] : [];
+    return survey?.counts.targets ? [[[name], survey.unhealthy]] : [];
   });
   return [
-    gauge("deployment_devices", "A deployment's targets by state.", samples),
-    gauge(
-      "deployment_unhealthy_devices",
-      "A deployment's online targets whose containers do not run or fail their checks, whichever workload they have.",
-      unhealthy,
-    ),
+    gauge("deployment_devices", samples),
+    gauge("deployment_unhealthy_devices", unhealthy),
     ...rollouts("deployment", active),
   ];
 }
@@ -171,7 +145,7 @@ function runs({ nowMs, tasks }: FleetState): string[] {
     const { failed, released, succeeded, targets } = status;
     const notBack = tasks.notBack(uid, nowMs);
     const running = Math.max(0, released - succeeded - failed - notBack);
-    return byState({ run: name }, {
+    return byState(name, {
       waiting: targets - released,
       released: running,
       not_back: notBack,
@@ -180,11 +154,11 @@ function runs({ nowMs, tasks }: FleetState): string[] {
     });
   });
   const failures = reported.flatMap(({ metadata, status }) =>
-    status?.phase === "Failed" ? withReason({ run: metadata.name }, status) : []
+    status?.phase === "Failed" ? withReason(metadata.name, status) : []
   );
   return [
-    gauge("run_devices", "An active run's targets by state.", targets),
-    gauge("run_failed", "1 for a run that failed recently, until one for the same devices succeeds.", failures),
+    gauge("run_devices", targets),
+    gauge("run_failed", failures),
   ];
 }
 
@@ -193,32 +167,30 @@ function schedules({ nowMs, schedules }: FleetState): string[] {
   return [
     gauge(
       "schedule_next_tick_timestamp_seconds",
-      "A schedule's first tick that has been neither run nor skipped.",
-      active.map(([schedule, { status }]) => [{ schedule }, seconds(status?.nextTick)]),
+      active.map(([schedule, { status }]) => [[schedule], seconds(status?.nextTick)]),
     ),
     gauge(
       "schedule_skipped",
-      "1 for a schedule that recently skipped a run and has started none since.",
-      active.flatMap(([schedule, { status = {} }]) => withReason({ schedule }, reportedSkip(status, nowMs))),
+      active.flatMap(([schedule, { status = {} }]) => withReason(schedule, reportedSkip(status, nowMs))),
     ),
   ];
 }
 
 function buckets({ buckets }: FleetState): string[] {
   const each = (member: keyof BucketUsage) =>
-    Array.from(buckets, ([bucket, usage]): Sample => [{ bucket }, usage[member]]);
+    Array.from(buckets, ([bucket, usage]): OneLabel => [[bucket], usage[member]]);
   return [
-    gauge("bucket_bytes", "The space that a bucket uses.", each("usedBytes")),
-    gauge("bucket_limit_bytes", "The size at which a bucket refuses writes.", each("maxBytes")),
+    gauge("bucket_bytes", each("usedBytes")),
+    gauge("bucket_limit_bytes", each("maxBytes")),
   ];
 }
 
-function byState(labels: Sample[0], counts: Readonly<Record<string, number>>): Sample[] {
-  return Object.entries(counts).map(([state, count]) => [{ ...labels, state }, count]);
+function byState(name: string, counts: Readonly<Record<string, number>>): TwoLabels[] {
+  return Object.entries(counts).map(([state, count]) => [[name, state], count]);
 }
 
-function withReason(labels: Sample[0], problem: { readonly reason?: string } | undefined): Sample[] {
-  return problem === undefined ? [] : [[{ ...labels, reason: problem.reason ?? "Unknown" }, 1]];
+function withReason(name: string, problem: { readonly reason?: string } | undefined): TwoLabels[] {
+  return problem === undefined ? [] : [[[name, problem.reason ?? "Unknown"], 1]];
 }
 
 function seconds(at: string | number | undefined): number | undefined {
@@ -235,27 +207,26 @@ function health({ deployments, fleet, nowMs, schedules, tasks, unreadable }: Fle
     ...schedules.values(),
     ...runs,
   ];
-  const unhealthy = resources.flatMap((resource): Sample[] => {
+  const unhealthy = resources.flatMap((resource): TwoLabels[] => {
     const finding = resourceProblem(resource)?.code;
     // A run's status does not say which devices it left out, so devices on hold are assumed to be among them.
     const isExcused = finding === "RunLeftOut" && resource.kind === "TaskRun" &&
       (resource.status?.incapable ?? 0) <= counts.held;
-    return finding === undefined || isExcused ? [] : [[{ resource: subjectOf(resource), finding }, 1]];
+    return finding === undefined || isExcused ? [] : [[[subjectOf(resource), finding], 1]];
   });
   const withProblem = (finding: DeviceProblemCode) =>
     counts.withProblem(finding) - (finding === "DevicesSilent" ? counts.offAsUsual(nowMs) : 0);
   return [
-    gauge("unhealthy_devices", "Devices that are not known to be healthy, by the finding that reports them.", [
-      ...DEVICE_PROBLEMS.map((finding): Sample => [{ finding }, withProblem(finding)]),
-      [{ finding: "UpgradesStalled" }, counts.stalledUpgrades(nowMs)],
+    gauge("unhealthy_devices", [
+      ...DEVICE_PROBLEMS.map((finding): OneLabel => [[finding], withProblem(finding)]),
+      [["UpgradesStalled"], counts.stalledUpgrades(nowMs)],
     ]),
-    gauge("unhealthy_resource", "1 for a resource that is not known to be healthy.", unhealthy),
-    gauge("unreadable_resources", "Stored resources that this operator cannot decode.", unreadable),
+    gauge("unhealthy_resource", unhealthy),
+    gauge("unreadable_resources", unreadable),
     gauge(
       "run_unavailable_canaries",
-      "Canaries that an active run waits for, and that are offline, on hold, retired or deleted.",
       runs.filter(({ status }) => status?.phase === "Running")
-        .map(({ metadata: { name, uid } }) => [{ run: name }, tasks.absentCanaries(uid, nowMs)]),
+        .map(({ metadata: { name, uid } }) => [[name], tasks.absentCanaries(uid, nowMs)]),
     ),
   ];
 }

@@ -49,20 +49,12 @@ export class Monitor implements Monitored {
     const state = this.#state?.();
     const queues = [...state?.queues ?? []];
     return [
-      gauge("operator_info", "The operator's version; always 1.", [[{ version: BUILD_VERSION }, 1]]),
-      gauge("operator_ready", "Whether this operator has read the fleet and is following it.", state?.current ?? false),
-      gauge("operator_memory_bytes", "This operator's resident memory.", Deno.memoryUsage().rss),
-      gauge("nats_connected", "Whether this operator can use NATS.", (state ?? this.bus)?.connected ?? false),
-      gauge(
-        "reconcile_waiting",
-        "Keys that are queued or being reconciled.",
-        queues.map(([queue, { size }]) => [{ queue }, size]),
-      ),
-      gauge(
-        "reconcile_failing",
-        "Keys whose last reconciliation failed.",
-        queues.map(([queue, { failing }]) => [{ queue }, failing]),
-      ),
+      gauge("operator_info", [[[BUILD_VERSION], 1]]),
+      gauge("operator_ready", state?.current ?? false),
+      gauge("operator_memory_bytes", Deno.memoryUsage().rss),
+      gauge("nats_connected", (state ?? this.bus)?.connected ?? false),
+      gauge("reconcile_waiting", queues.map(([queue, { size }]) => [[queue], size])),
+      gauge("reconcile_failing", queues.map(([queue, { failing }]) => [[queue], failing])),
       ...this.#controlPlaneGauges(),
       state?.durations.render() ?? "",
       // Partial or outdated counts would spoil those of the other operators in every aggregation.
@@ -75,26 +67,22 @@ export class Monitor implements Monitored {
     const servers = (isOffline: boolean) =>
       replicas?.servers.filter((each) => each.isOffline === isOffline).length ?? 0;
     return [
-      gauge("operator_on_hold", "Whether this operator waits for the end of a restore.", hold !== undefined),
-      gauge("operator_standing_by", "Whether this operator's store or settings are not the fleet's.", !!standby),
-      gauge("lost_resources", "Resources that the store lacks, although nobody deleted them.", [
-        [{ kind: "device" }, lost?.devices.count ?? 0],
-        [{ kind: "deployment" }, lost?.deployments.count ?? 0],
+      gauge("operator_on_hold", hold !== undefined),
+      gauge("operator_standing_by", !!standby),
+      gauge("lost_resources", [
+        [["device"], lost?.devices.count ?? 0],
+        [["deployment"], lost?.deployments.count ?? 0],
       ]),
-      gauge("waiting_devices", "Devices that wait for approval.", [
-        [{ state: "new" }, joins?.waiting.count ?? 0],
-        [{ state: "returning" }, joins?.returning.count ?? 0],
+      gauge("waiting_devices", [
+        [["new"], joins?.waiting.count ?? 0],
+        [["returning"], joins?.returning.count ?? 0],
       ]),
-      gauge("callout_down", "Whether the heartbeats of all auth callouts have stopped.", !!callout?.lastSeenAt),
-      gauge("nats_disk_full", "Whether the NATS server fails to write to its disk.", disk !== undefined),
-      gauge(
-        "nats_certificate_expire_timestamp_seconds",
-        "The earliest expiry of a certificate that a NATS server presents.",
-        atMs && atMs / 1_000,
-      ),
-      gauge("nats_lagging_servers", "Servers whose copy of a bucket is offline or stays behind.", [
-        [{ state: "offline" }, servers(true)],
-        [{ state: "behind" }, servers(false)],
+      gauge("callout_down", !!callout?.lastSeenAt),
+      gauge("nats_disk_full", disk !== undefined),
+      gauge("nats_certificate_expire_timestamp_seconds", atMs && atMs / 1_000),
+      gauge("nats_lagging_servers", [
+        [["offline"], servers(true)],
+        [["behind"], servers(false)],
       ]),
     ];
   }

@@ -4,7 +4,7 @@
  */
 import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert";
 import { Command } from "commander";
-import { leaves, pathOf } from "../../../build/command_reference.ts";
+import { leaves, pathOf } from "../../../build/reference/commands.ts";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey } from "../../../contracts/buckets.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { API_VERSION, RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";

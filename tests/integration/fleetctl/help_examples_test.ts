@@ -5,7 +5,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { Command } from "commander";
 import { dirname } from "node:path";
-import { pathOf } from "../../../build/command_reference.ts";
+import { pathOf } from "../../../build/reference/commands.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resources/resource.ts";

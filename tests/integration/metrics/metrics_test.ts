@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertStringIncludes, assertThrows } from "@std/assert";
+import { assert, assertEquals, assertThrows } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { silentLogger } from "../../../lib/log.ts";
@@ -101,11 +101,9 @@ Deno.test("the metrics of a working fleet", async (t) => {
     });
   });
 
-  await t.step("name no device or site, and are all documented", async () => {
+  await t.step("name no device or site", async () => {
     const scrape = await fleet.scrape();
     assert(!/device-\d|harbour/.test(scrape), scrape);
-    const page = await Deno.readTextFile(new URL("../../../docs/guides/monitoring.md", import.meta.url));
-    for (const [, name] of scrape.matchAll(/^# TYPE harmony_fleet_(\w+)/gm)) assertStringIncludes(page, `\`${name}\``);
   });
 
   await t.step("are the same on an operator that starts later, which times no old upgrade", async () => {

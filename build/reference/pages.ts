@@ -1,0 +1,41 @@
+/**
+ * Fills in the generated blocks of `docs/reference/` from the descriptions in the code: `./dev docs`.
+ *
+ * A block is what stands between the lines `<!-- generated: NAME -->` and `<!-- end -->`. People write the rest of a page.
+ *
+ * @module
+ */
+import { readdirSync } from "node:fs";
+import { commandBlocks } from "./commands.ts";
+import { metricBlocks } from "./metrics.ts";
+
+export const REFERENCE_FOLDER = new URL("../../docs/reference/", import.meta.url);
+
+const BLOCK_REGEXP = /^(<!-- generated: (.+) -->\n)[^]*?^(<!-- end -->)$/gm;
+
+/**
+ * What each page should hold, by its path in {@link REFERENCE_FOLDER}.
+ *
+ * @throws {Error} unless every block is on exactly one page
+ */
+export function referencePages(): Map<string, string> {
+  const unplaced = new Map(Object.entries({ ...commandBlocks(), ...metricBlocks() }));
+  const fill = (_: string, start: string, name: string, end: string) => {
+    const block = unplaced.get(name);
+    if (block === undefined) throw new Error(`Cannot generate the block "${name}": it is unknown, or on two pages`);
+    unplaced.delete(name);
+    return `${start}${block}\n${end}`;
+  };
+  const pages = new Map<string, string>();
+  for (const path of readdirSync(REFERENCE_FOLDER, { recursive: true, encoding: "utf8" })) {
+    if (!path.endsWith(".md")) continue;
+    const page = Deno.readTextFileSync(new URL(path, REFERENCE_FOLDER));
+    pages.set(path, page.replaceAll(BLOCK_REGEXP, fill));
+  }
+  if (unplaced.size > 0) throw new Error(`No page has a place for these blocks: ${[...unplaced.keys()].join(", ")}`);
+  return pages;
+}
+
+if (import.meta.main) {
+  for (const [path, page] of referencePages()) Deno.writeTextFileSync(new URL(path, REFERENCE_FOLDER), page);
+}
