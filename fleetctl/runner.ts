@@ -7,7 +7,7 @@ import { basename } from "node:path";
 import { defined } from "../contracts/core/defined.ts";
 import { FleetError } from "../contracts/core/errors.ts";
 import { bounded } from "../contracts/core/formats.ts";
-import type { ChangeAuthor } from "../contracts/history/history.ts";
+import type { ChangeAuthor } from "../contracts/history/history_records.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import { storeName } from "../fleet/access/open_store.ts";

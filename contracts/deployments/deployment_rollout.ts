@@ -10,7 +10,7 @@ import { canonicalDigest } from "../core/digest.ts";
 import { type DesiredDeployment, desiredDeployment, type FleetDeploymentSpec } from "./fleet_deployment.ts";
 import { sha256Hex, shortText, uuid } from "../core/formats.ts";
 import type { PodmanV0 } from "../containers/podman_workload.ts";
-import type { RolloutRecord } from "../rollouts/rollout.ts";
+import type { RolloutRecord } from "../rollouts/rollout_record.ts";
 import { secretVersion } from "../containers/secrets.ts";
 import { valueChange } from "../rollouts/value_change.ts";
 

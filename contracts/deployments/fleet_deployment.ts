@@ -15,7 +15,7 @@ import { allowedGroups, type TargetSelector, targetSelector } from "../resources
 import { containerName, type PodmanV0, podmanV0, PULL_POLICIES } from "../containers/podman_workload.ts";
 import { type AppliedPlacement, appliedPlacement, type RetainedDevices, retainedDevices } from "./removal.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
-import { type RolloutStatus, rolloutStatus } from "../rollouts/rollout.ts";
+import { type RolloutStatus, rolloutStatus } from "../rollouts/rollout_record.ts";
 import { described } from "../core/schema.ts";
 import { type DeviceValues, deviceValues, registryLogins } from "../containers/secrets.ts";
 import { waitForOffline } from "../resources/spec_fields.ts";

@@ -6,7 +6,7 @@
 import { type Decoder, object, optional, structureOf } from "../core/codec.ts";
 import { type FleetDeploymentSpec, fleetDeploymentSpec } from "../deployments/fleet_deployment.ts";
 import { shortText } from "../core/formats.ts";
-import { type DeploymentChangeRecord, deploymentChangeRecord } from "./history.ts";
+import { type DeploymentChangeRecord, deploymentChangeRecord } from "./history_records.ts";
 
 /**
  * The key of a workload. Clients may write under this prefix, and no reader of changes lists the key.

@@ -7,7 +7,7 @@
 import { type Decoded, flag, integer, list, object, oneOfOr, optional } from "../core/codec.ts";
 import { canonicalDigest } from "../core/digest.ts";
 import { detail, deviceId, instant, resourceName, uuid } from "../core/formats.ts";
-import { changeAuthor } from "./history.ts";
+import { changeAuthor } from "./history_records.ts";
 import { DEPLOYMENT_CONTAINERS_MAX } from "../core/limits.ts";
 import { containerName } from "../containers/podman_workload.ts";
 

@@ -6,7 +6,7 @@
 import { decodeError, type Decoder, flag, integer, list, object, oneOf, optional, refined } from "../core/codec.ts";
 import { canonicalDigest } from "../core/digest.ts";
 import { detail, deviceId, groupName, instant } from "../core/formats.ts";
-import { type ChangeAuthor, changeAuthor } from "./history.ts";
+import { type ChangeAuthor, changeAuthor } from "./history_records.ts";
 import {
   registryHost,
   registryPassword,

@@ -28,7 +28,7 @@ import {
 import { parseOciReference } from "./oci_reference.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "../resources/placement.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
-import { type RolloutStatus, rolloutStatus } from "../rollouts/rollout.ts";
+import { type RolloutStatus, rolloutStatus } from "../rollouts/rollout_record.ts";
 import { described, withRules } from "../core/schema.ts";
 import { waitForOffline } from "../resources/spec_fields.ts";
 

@@ -7,7 +7,7 @@
  * @module
  */
 import { type Decoder, object, refined, structureOf } from "../core/codec.ts";
-import type { FailureReason, ProgressPoint } from "../history/history.ts";
+import type { FailureReason, ProgressPoint } from "../history/history_records.ts";
 import type { TargetSelector } from "../resources/placement.ts";
 import type { StoredResource } from "../resources/resource.ts";
 import {

@@ -17,7 +17,7 @@ import {
   refined,
 } from "../core/codec.ts";
 import { detail, deviceId, instant, reason, resourceName, sha256Hex, shortText, uuid } from "../core/formats.ts";
-import { failureReasons, progressCurve } from "../history/history.ts";
+import { failureReasons, progressCurve } from "../history/history_records.ts";
 import {
   FLEET_SIZE_MAX,
   TASK_DEADLINE_MAX_S,

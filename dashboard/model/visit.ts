@@ -6,7 +6,7 @@
 import { accepts } from "../../contracts/core/codec.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";

@@ -6,7 +6,7 @@
  */
 import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { age } from "../../fleet/display/format.ts";
-import { reasonsText } from "../../fleet/rollout/history.ts";
+import { reasonsText } from "../../fleet/rollout/rollout_history.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { headline, IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";

@@ -6,7 +6,7 @@
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { WaveStatus } from "../../contracts/rollouts/rollout.ts";
+import type { WaveStatus } from "../../contracts/rollouts/rollout_record.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
 import {
   DEPLOYMENT_PHASE_NAMES,
@@ -20,7 +20,7 @@ import { kebab } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/ports/fleet_access.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
 import { releaseOutcome, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
-import { rolloutOf } from "../../fleet/rollout/history.ts";
+import { rolloutOf } from "../../fleet/rollout/rollout_history.ts";
 import { waveText } from "../../fleet/rollout/places.ts";
 import { deploymentActivity, releaseActivity, runActivity } from "../../fleet/status/report.ts";
 import {

@@ -19,7 +19,7 @@ import { KINDS } from "../../fleet/kinds/registry.ts";
 import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
-import { rolloutsSection } from "../../fleet/rollout/history.ts";
+import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
 import { readWayBack } from "../../fleet/history/way_back.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";

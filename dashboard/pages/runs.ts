@@ -6,7 +6,7 @@
 import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { type Column, numberColumn, type Tone, toned } from "../../fleet/display/blocks.ts";
 import { age, joined } from "../../fleet/display/format.ts";
-import { reasonsText } from "../../fleet/rollout/history.ts";
+import { reasonsText } from "../../fleet/rollout/rollout_history.ts";
 import { nextTicks } from "../../fleet/schedules/kind.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { START_RUN } from "../model/actions.ts";

@@ -13,7 +13,7 @@ import {
   OPERATOR_HEARTBEAT_KEY,
   releaseChangeRecord,
   tickRecord,
-} from "../../contracts/history/history.ts";
+} from "../../contracts/history/history_records.ts";
 import { ATTEMPT_MAX_BYTES, DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/resources/operator_info.ts";
 import { NatsBucketSpace } from "../../lib/bus/admin/bucket_space.ts";
@@ -31,7 +31,7 @@ import { brokerClock } from "./broker_clock.ts";
 import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } from "./control_plane.ts";
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
 import { DEPLOYMENT_ROLLOUT_PREFIX, VALUES_ROLLOUT_PREFIX } from "../../contracts/deployments/deployment_rollout.ts";
-import { rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { storedChange } from "../history/changes.ts";
 import { storeWorkload } from "../history/workloads.ts";
 import {

@@ -32,7 +32,7 @@ import {
   historyFilter,
   type RolloutHistoryRecord,
   rolloutHistoryRecord,
-} from "../../contracts/history/history.ts";
+} from "../../contracts/history/history_records.ts";
 import { storedDeploymentChange } from "../../contracts/history/history_workloads.ts";
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,

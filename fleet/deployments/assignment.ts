@@ -31,7 +31,13 @@ import { isFailing, isSuspectUnstable, nextSuspect, suspectOf } from "./blame.ts
 import { entryContent, reportedEntry, workloadEntry } from "./entries.ts";
 import { isUnhealthy } from "./health.ts";
 import { changedAtMs, hasAnswered, reportedVersion, valuesMayFix } from "./reports.ts";
-import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import {
+  deploymentChange,
+  isStableVersion,
+  type Part,
+  type StagedDeployment,
+  type WorkloadView,
+} from "./staged_deployment.ts";
 import { canTakeBack, type DeploymentStanding, isUntaken, ranWell, standingOf } from "./standing.ts";
 import { namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
 

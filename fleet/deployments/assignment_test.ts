@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { DeviceEntry, StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { deployment, deviceWith } from "../../testing/samples/operator_samples.ts";
 import { openRecord } from "../../testing/samples/rollout_samples.ts";
 import { newCohort } from "../rollout/places.ts";
@@ -10,7 +10,7 @@ import { assignEntry } from "./assignment.ts";
 import { entryContent, workloadEntry } from "./entries.ts";
 import { recover } from "./recovery.ts";
 import type { Report } from "./reports.ts";
-import { stableVersionOf, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import { stableVersionOf, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 const workload = (tag: string) => ({ podmanV0: { containers: [{ name: "app", image: `app:${tag}` }] } });
 const RESOURCE = deployment({ name: "web", ...workload("new") });

@@ -11,7 +11,7 @@ import type { DeviceEntry, Suspect } from "../../contracts/deployments/deploymen
 import type { Target } from "../rollout/target.ts";
 import { isStable } from "../rollout/transitions.ts";
 import { hasCrashed, isBroken } from "./reports.ts";
-import { isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import { isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 import { isInRound } from "./values.ts";
 
 export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Suspect {

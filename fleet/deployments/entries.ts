@@ -26,7 +26,7 @@ import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import { isPastWaves, listedIn } from "../rollout/gate.ts";
 import { cohortName } from "../rollout/target.ts";
 import { type Report, reportedVersion } from "./reports.ts";
-import { isStableVersion, presentVersion, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import { isStableVersion, presentVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 import { valuesFor } from "./values.ts";
 
 /** The entry that gives a device this workload, without what belongs to the device. */

@@ -5,16 +5,16 @@
  */
 import type { WindowStatus } from "../../contracts/deployments/change_window.ts";
 import { defined } from "../../contracts/core/defined.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/rollouts/value_change.ts";
-import type { RolloutCount } from "../rollout/history.ts";
+import type { RolloutCount } from "../rollout/rollout_history.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { Tally } from "../rollout/tally.ts";
 import { hasFailedByChange } from "../rollout/target.ts";
 import { addCount } from "../rollout/timeline.ts";
 import { isStable } from "../rollout/transitions.ts";
 import type { DeploymentTargetState } from "./reports.ts";
-import type { Part, StagedDeployment } from "./rollout.ts";
+import type { Part, StagedDeployment } from "./staged_deployment.ts";
 import type { DeploymentStanding } from "./standing.ts";
 
 /** Counts of one deployment. */

@@ -5,7 +5,7 @@
  */
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { StagedDeployment } from "./rollout.ts";
+import type { StagedDeployment } from "./staged_deployment.ts";
 
 /** The generation whose entries hold the last stable workload, for a deployment without a list of those. */
 export function rememberedGeneration({ metadata, status }: FleetDeployment): number | undefined {

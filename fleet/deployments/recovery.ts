@@ -7,7 +7,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import { listedIn } from "../rollout/gate.ts";
 import { entryContent, reportedEntry } from "./entries.ts";
-import { deploymentChange, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import { deploymentChange, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 export function recover(deployment: StagedDeployment, view: WorkloadView): WorkloadView {
   const { device, entry, heartbeatAtMs, isUncounted, report } = view;

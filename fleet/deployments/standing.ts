@@ -43,7 +43,13 @@ import {
   reportedVersion,
   valuesMayFix,
 } from "./reports.ts";
-import { deploymentChange, isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./rollout.ts";
+import {
+  deploymentChange,
+  isStableVersion,
+  type Part,
+  type StagedDeployment,
+  type WorkloadView,
+} from "./staged_deployment.ts";
 import { isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
 
 export interface DeploymentStanding {

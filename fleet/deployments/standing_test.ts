@@ -5,7 +5,7 @@ import { openRecord } from "../../testing/samples/rollout_samples.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { entryContent, workloadEntry } from "./entries.ts";
 import { recover } from "./recovery.ts";
-import { deploymentChange } from "./rollout.ts";
+import { deploymentChange } from "./staged_deployment.ts";
 import { standingOf } from "./standing.ts";
 
 const RESOURCE = deployment({ name: "web" });

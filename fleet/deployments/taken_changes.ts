@@ -6,7 +6,7 @@
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { TakenChange } from "../rollout/change.ts";
 import { changedAtMs, type Report, reportedVersion } from "./reports.ts";
-import { subjectOf } from "./rollout.ts";
+import { subjectOf } from "./staged_deployment.ts";
 
 /** The report names the workload, because a silent device may never have got the entry that replaces it. */
 export function takenChanges(uid: string, entry: DeviceEntry | undefined, report: Report): TakenChange[] {

@@ -17,7 +17,13 @@ import { listedIn } from "../rollout/gate.ts";
 import { isStable } from "../rollout/transitions.ts";
 import { type SecretCatalog, valueChangeText } from "../secrets/catalog.ts";
 import { changesBetween, interimValues, latestValues, namedBy, type ValueSource } from "../secrets/device_values.ts";
-import { deploymentChange, isStableVersion, type StagedDeployment, subjectOf, type WorkloadView } from "./rollout.ts";
+import {
+  deploymentChange,
+  isStableVersion,
+  type StagedDeployment,
+  subjectOf,
+  type WorkloadView,
+} from "./staged_deployment.ts";
 
 /** Every device asks, and a secret may be set for thousands of groups. */
 const setOf = memoized((versions: readonly string[]) => new Set(versions));

@@ -7,7 +7,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { deploymentChange } from "../deployments/rollout.ts";
+import { deploymentChange } from "../deployments/staged_deployment.ts";
 import type { Advice } from "../display/blocks.ts";
 import { isAwaited } from "../display/waiting_text.ts";
 import type { DeploymentOnDevice } from "../ports/fleet_access.ts";

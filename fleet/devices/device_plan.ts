@@ -22,7 +22,7 @@ import {
   type UpgradeFacts,
 } from "../releases/attempt.ts";
 import { type DesiredRelease, releaseTarget, selectRelease } from "../releases/desired_release.ts";
-import { candidateOf } from "../releases/rollout.ts";
+import { candidateOf } from "../releases/staged_release.ts";
 import type { Candidate, Gate } from "../rollout/gate.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { withAbsences } from "../liveness/absences.ts";

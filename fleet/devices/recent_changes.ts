@@ -5,7 +5,7 @@
  * @module
  */
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
-import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import { changedAtMs, foundReport } from "../deployments/reports.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";

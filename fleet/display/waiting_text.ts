@@ -5,7 +5,7 @@
  */
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { Awaited, AwaitedReason } from "../../contracts/rollouts/rollout.ts";
+import type { Awaited, AwaitedReason } from "../../contracts/rollouts/rollout_record.ts";
 import type { Column } from "./blocks.ts";
 import { counted, joined, partialList, withDetail } from "./format.ts";
 

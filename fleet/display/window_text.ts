@@ -6,7 +6,7 @@
 import type { NamedDevices, WindowStatus } from "../../contracts/deployments/change_window.ts";
 import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeploymentStatus, FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { Awaited } from "../../contracts/rollouts/rollout.ts";
+import type { Awaited } from "../../contracts/rollouts/rollout_record.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { localTimeText } from "../../lib/window_times.ts";
 import type { Advice, Field } from "./blocks.ts";

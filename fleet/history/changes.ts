@@ -15,7 +15,7 @@ import {
   type ChangeRecord,
   type DeploymentChangeRecord,
   HISTORY_SCHEMA,
-} from "../../contracts/history/history.ts";
+} from "../../contracts/history/history_records.ts";
 import type { StoredDeploymentChange } from "../../contracts/history/history_workloads.ts";
 import { TASK_HISTORY_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";

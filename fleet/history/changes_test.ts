@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
-import { changeKey, deploymentChangeRecord } from "../../contracts/history/history.ts";
+import { changeKey, deploymentChangeRecord } from "../../contracts/history/history_records.ts";
 import { workloadKey } from "../../contracts/history/history_workloads.ts";
 import { WORKLOAD_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { type FleetAccess, type Listing, reportedValue } from "../ports/fleet_access.ts";
 import type { StagedResource } from "../ports/resource_store.ts";

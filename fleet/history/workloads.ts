@@ -10,7 +10,7 @@ import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
-import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import {
   type SpecReference,
   type StoredDeploymentChange,

@@ -4,16 +4,16 @@
  * @module
  */
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history.ts";
-import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
+import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { deploymentProgress, describeDeploymentProgress } from "../deployments/kind.ts";
-import { deploymentChange } from "../deployments/rollout.ts";
+import { deploymentChange } from "../deployments/staged_deployment.ts";
 import { causeAdvice } from "../devices/workload_advice.ts";
 import type { FleetAccess, History } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
 import { type Description, withoutRepeats } from "../resources/kind.ts";
 import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
-import { releaseChange } from "../releases/rollout.ts";
+import { releaseChange } from "../releases/staged_release.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../ports/resource_store.ts";
 import type { Progress, StagedNoun } from "../rollout/advice.ts";
 import type { Change } from "../rollout/change.ts";

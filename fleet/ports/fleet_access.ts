@@ -20,10 +20,10 @@ import type {
   ReleaseChangeRecord,
   RolloutHistoryRecord,
   TickRecord,
-} from "../../contracts/history/history.ts";
+} from "../../contracts/history/history_records.ts";
 import type { OperatorInfo } from "../../contracts/resources/operator_info.ts";
 import type { RestartRecord, RestartScope } from "../../contracts/history/restart.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import type { TaskAttempt } from "../../contracts/updater/reboot.ts";
 import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";

@@ -58,7 +58,7 @@ import {
   rolloutFields,
 } from "../rollout/advice.ts";
 import { holdInForce, rolloutState } from "../rollout/conditions.ts";
-import { rolloutOf, rolloutsSection } from "../rollout/history.ts";
+import { rolloutOf, rolloutsSection } from "../rollout/rollout_history.ts";
 
 export const RELEASE_KIND: KindDefinition<AgentRelease> = {
   ...KIND_RULES.AgentRelease,

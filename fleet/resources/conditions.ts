@@ -6,7 +6,7 @@
 import { bounded } from "../../contracts/core/formats.ts";
 import type { PlacementRule } from "../../contracts/resources/placement.ts";
 import type { Condition, ResourceKind } from "../../contracts/resources/resource.ts";
-import { HOLD_REASONS } from "../../contracts/rollouts/rollout.ts";
+import { HOLD_REASONS } from "../../contracts/rollouts/rollout_record.ts";
 import { TASK_RUN_REASONS } from "../../contracts/tasks/task_run.ts";
 
 /** Every condition type that the operator writes, with its reasons. The wire reference is tested against this list. */

@@ -6,7 +6,7 @@
 import type { AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import type { Decoder } from "../../contracts/core/codec.ts";
 import { bounded } from "../../contracts/core/formats.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { PlacementRule } from "../../contracts/resources/placement.ts";
 import { type Condition, IDENTITY_ANNOTATION, type StoredMetadata } from "../../contracts/resources/resource.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { HoldReason, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { HoldReason, RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice, Field } from "../display/blocks.ts";
 import type { StagedResource } from "../ports/resource_store.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { WaveStatus } from "../../contracts/rollouts/rollout.ts";
+import type { WaveStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { rolloutFields } from "./advice.ts";
 
 function canariesText(waves: WaveStatus[]) {

@@ -5,7 +5,7 @@
  * @module
  */
 import { instantAt } from "../../contracts/core/formats.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { RolloutFacts } from "./change.ts";
 import { type Crashes, nextCrashes, nextOutageAt, sampleOf } from "./crashes.ts";
 import {

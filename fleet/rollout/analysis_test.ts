@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import {
   CRASHED,

@@ -4,7 +4,7 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import type { Canary } from "../../contracts/rollouts/rollout.ts";
+import type { Canary } from "../../contracts/rollouts/rollout_record.ts";
 import { hasFailedByChange, isOffAsUsual, type Process, type Target } from "./target.ts";
 
 /** Default soak, in heartbeats after the change: one could have been sent at the very start. */

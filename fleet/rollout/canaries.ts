@@ -6,7 +6,12 @@
 import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceSpec } from "../../contracts/membership/device_resource.ts";
 import { ROLLOUT_CANARIES_MAX } from "../../contracts/core/limits.ts";
-import { type Canary, HOLD_REASONS, type HoldReason, type RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import {
+  type Canary,
+  HOLD_REASONS,
+  type HoldReason,
+  type RolloutRecord,
+} from "../../contracts/rollouts/rollout_record.ts";
 import { joined, someNames } from "../display/format.ts";
 import { isLate, judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";
 import { isReturn, type RolloutFacts } from "./change.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
-import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import type { Silence, Targets } from "./target.ts";
 
 /** The fields of a spec that steer its rollout. */

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import {
   acceptedCondition,
   type ConditionInput,

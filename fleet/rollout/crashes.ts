@@ -5,7 +5,7 @@
  * @module
  */
 import { instantAt } from "../../contracts/core/formats.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { hash, type Member } from "./sample.ts";
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { memoized } from "../../lib/memoized.ts";
 import { holdRule } from "./holds.ts";
 import type { Target } from "./target.ts";

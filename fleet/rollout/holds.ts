@@ -5,7 +5,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import { bounded } from "../../contracts/core/formats.ts";
-import type { HoldReason, RolloutHold } from "../../contracts/rollouts/rollout.ts";
+import type { HoldReason, RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import { isTrying, type Targets } from "./target.ts";
 
 export interface HoldRule {

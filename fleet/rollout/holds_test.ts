@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
-import { HOLD_REASONS, type HoldReason, type RolloutHold } from "../../contracts/rollouts/rollout.ts";
+import { HOLD_REASONS, type HoldReason, type RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import { DONE, openRecord, START_MS, targetsOf } from "../../testing/samples/rollout_samples.ts";
 import { gateOf } from "./gate.ts";
 import { HOLD_RULES, holdRule, nextHold } from "./holds.ts";

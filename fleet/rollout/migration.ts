@@ -4,12 +4,12 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { isRefusal } from "../resources/conditions.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import type { Change, RolloutFacts } from "./change.ts";
-import { wentWell } from "./history.ts";
+import { wentWell } from "./rollout_history.ts";
 
 /** The summary in a resource's status; `unguarded` if an operator that knew no rollouts has acted on this spec. */
 export function summaryIn(

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { release } from "../../testing/samples/operator_samples.ts";
-import { recordOf } from "./history.ts";
+import { recordOf } from "./rollout_history.ts";
 import { Tally } from "./tally.ts";
 import { stableFromHistory } from "./migration.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import type { Cohort, RolloutRecord, WaveStatus } from "../../contracts/rollouts/rollout.ts";
+import type { Cohort, RolloutRecord, WaveStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { judgedSinceMs } from "./analysis.ts";
 import { type Attempt, judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
-import type { Awaited, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { Awaited, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { defaultSoakMs } from "./attempt.ts";
 import type { RolloutFacts, StartFacts } from "./change.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import type { RolloutRecord, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord, RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { LOOK_BACK_MS } from "./analysis.ts";
 import { judgedContent, type StartFacts } from "./change.ts";
 import { unguarded, withPhase } from "./migration.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import {
   CHANGE,

@@ -5,7 +5,7 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import { ROLLOUT_SCHEMA, type RolloutRecord, type RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import { ROLLOUT_SCHEMA, type RolloutRecord, type RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { analyze, judgedSinceMs, LOOK_BACK_MS } from "./analysis.ts";
 import { absentCanaries, canaryProblem, judgeCanaries } from "./canaries.ts";
 import { type Change, isReturn, judgedContent, type RolloutFacts, soakMsOf, type StartFacts } from "./change.ts";

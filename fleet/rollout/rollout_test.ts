@@ -8,7 +8,7 @@ import {
   SOAK_MAX_S,
 } from "../../contracts/core/limits.ts";
 import { identityAnnotations } from "../../contracts/resources/resource_identity.ts";
-import { type RolloutRecord, rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { type RolloutRecord, rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
 import {
@@ -25,7 +25,7 @@ import {
   startingRecord,
   target,
 } from "../../testing/samples/rollout_samples.ts";
-import { releaseChange } from "../releases/rollout.ts";
+import { releaseChange } from "../releases/staged_release.ts";
 import { placesOf } from "./gate.ts";
 import { newCohort } from "./places.ts";
 import { nextRollout, rolloutSummary } from "./rollout.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { IN_FLIGHT_MAX } from "../../contracts/core/limits.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { someNames } from "../display/format.ts";
 import { isLate } from "./attempt.ts";
 import type { RolloutFacts } from "./change.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/history/stable_versions.ts";
 import { isBlamed, isStable } from "./transitions.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/history/stable_versions.ts";
 import { ARTIFACT } from "../../testing/samples/operator_samples.ts";
 import { instantAfter, openRecord } from "../../testing/samples/rollout_samples.ts";

@@ -10,7 +10,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/membership/device_resource.ts";
 import { bounded } from "../../contracts/core/formats.ts";
-import type { FailureReason, ProgressPoint } from "../../contracts/history/history.ts";
+import type { FailureReason, ProgressPoint } from "../../contracts/history/history_records.ts";
 import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/core/limits.ts";
 import { addCount, Timeline } from "./timeline.ts";
 

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { failureReasons, progressCurve } from "../../contracts/history/history.ts";
+import { failureReasons, progressCurve } from "../../contracts/history/history_records.ts";
 import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/core/limits.ts";
 import { Tally } from "./tally.ts";
 

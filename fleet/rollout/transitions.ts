@@ -7,7 +7,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import { instantAt } from "../../contracts/core/formats.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/rollouts/wave_limits.ts";
 import { chooseCanaries } from "./canaries.ts";
 import { judgedContent, type RolloutFacts } from "./change.ts";

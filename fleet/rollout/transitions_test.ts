@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { HOLD_REASONS, type RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { HOLD_REASONS, type RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import {
   CANARY,

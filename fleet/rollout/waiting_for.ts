@@ -10,7 +10,7 @@ import {
   AWAITED_REASONS,
   type AwaitedReason,
   type RolloutRecord,
-} from "../../contracts/rollouts/rollout.ts";
+} from "../../contracts/rollouts/rollout_record.ts";
 import { judgeAttempt } from "./attempt.ts";
 import { type RolloutFacts, soakMsOf } from "./change.ts";
 import { gateOf } from "./gate.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import {
   CANARY,
   CHANGE,

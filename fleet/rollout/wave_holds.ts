@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { someNames } from "../display/format.ts";
 import { placesOf } from "./gate.ts";
 import { BRAKE_FAILURES_MIN } from "./groups.ts";

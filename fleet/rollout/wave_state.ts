@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { isLate, type Result } from "./attempt.ts";
 import { isTurnOf, placesOf } from "./gate.ts";

@@ -14,7 +14,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import { instantAt } from "../../contracts/core/formats.ts";
-import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { BRAKE_FAILURES_MIN } from "./groups.ts";
 import { isIdle, newCohort, type WaveFacts } from "./places.ts";

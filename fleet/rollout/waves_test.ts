@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { DEVICE_ID_MAX_CHARS, IN_FLIGHT_MAX, ROLLOUT_MAX_BYTES } from "../../contracts/core/limits.ts";
-import { type Cohort, type RolloutRecord, rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { type Cohort, type RolloutRecord, rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { factsOf, HOUR_MS, OVERDUE_MS, target } from "../../testing/samples/rollout_samples.ts";
-import { releaseChange } from "../releases/rollout.ts";
+import { releaseChange } from "../releases/staged_release.ts";
 import type { Target } from "./target.ts";
 import { placesOf } from "./gate.ts";
 import { isIdle, mustSoak, newCohort } from "./places.ts";

@@ -7,7 +7,7 @@
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { object } from "../../contracts/core/codec.ts";
 import { instant } from "../../contracts/core/formats.ts";
-import { HISTORY_SCHEMA, tickKey, type TickRecord, tickRecord } from "../../contracts/history/history.ts";
+import { HISTORY_SCHEMA, tickKey, type TickRecord, tickRecord } from "../../contracts/history/history_records.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
 import { SKIP_REASONS, type TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
@@ -16,7 +16,7 @@ import { decodeEntry, type PastTicks, reportedValue } from "../ports/fleet_acces
 import type { ResourceStore } from "../ports/resource_store.ts";
 import { type Column, toned } from "../display/blocks.ts";
 import { withDetail } from "../display/format.ts";
-import { reasonsText } from "../rollout/history.ts";
+import { reasonsText } from "../rollout/rollout_history.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { openRunName, planSchedule, type SchedulePlan, type Trigger } from "./schedule_plan.ts";
 

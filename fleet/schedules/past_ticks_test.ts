@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { tickKey, type TickRecord } from "../../contracts/history/history.ts";
+import { tickKey, type TickRecord } from "../../contracts/history/history_records.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { uuidOf } from "../../testing/samples/agent_samples.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";

@@ -13,7 +13,7 @@ import {
   stableSecrets,
   VALUES_ROLLOUT_PREFIX,
 } from "../../contracts/deployments/deployment_rollout.ts";
-import { rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { SECRET_SCHEMA } from "../../contracts/containers/secrets.ts";
 import {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history/history.ts";
+import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history/history_records.ts";
 import { FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { activateStore } from "../access/open_store.ts";
 import { ALARM_VALID_MS, alarmKey, type AlarmOf, type AlarmTopic } from "../ports/alarms.ts";

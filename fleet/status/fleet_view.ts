@@ -8,7 +8,7 @@ import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";

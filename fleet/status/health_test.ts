@@ -12,7 +12,7 @@ import { type DeviceStatus, LIVENESS } from "../../contracts/membership/device_r
 import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { READINESS_STEPS } from "../../contracts/devices/readiness.ts";
 import type { Condition } from "../../contracts/resources/resource.ts";
-import { HOLD_REASONS } from "../../contracts/rollouts/rollout.ts";
+import { HOLD_REASONS } from "../../contracts/rollouts/rollout_record.ts";
 import { TASK_RUN_REASONS } from "../../contracts/tasks/task_run.ts";
 import { SKIP_REASONS, type TaskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
 import { UPGRADE_REASONS } from "../../contracts/releases/upgrade_reasons.ts";

@@ -6,7 +6,7 @@
 import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { HISTORY_DEAD_MAX } from "../../contracts/core/limits.ts";
-import type { RolloutHold } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";

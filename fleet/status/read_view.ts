@@ -18,7 +18,7 @@ import { type FleetAccess } from "../ports/fleet_access.ts";
 import { explainChanges } from "../history/changes.ts";
 import { mayBeAtFault, offersUndo } from "../history/way_back.ts";
 import { STAGED } from "../kinds/staged.ts";
-import { lateFromMs } from "../tasks/history.ts";
+import { lateFromMs } from "../tasks/run_record.ts";
 import { hasOperatorCapability, isUnseenReboot } from "../resources/old_operator.ts";
 import { readChangesOfSample } from "./change_sample.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";

@@ -7,9 +7,9 @@
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { Liveness } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { FailureReason, ProgressPoint } from "../../contracts/history/history.ts";
+import type { FailureReason, ProgressPoint } from "../../contracts/history/history_records.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { Awaited } from "../../contracts/rollouts/rollout.ts";
+import type { Awaited } from "../../contracts/rollouts/rollout_record.ts";
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import type { Tone } from "../display/blocks.ts";

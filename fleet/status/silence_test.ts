@@ -4,8 +4,8 @@ import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../contracts/b
 import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
-import { historyFilter } from "../../contracts/history/history.ts";
-import type { HoldReason } from "../../contracts/rollouts/rollout.ts";
+import { historyFilter } from "../../contracts/history/history_records.ts";
+import type { HoldReason } from "../../contracts/rollouts/rollout_record.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import {

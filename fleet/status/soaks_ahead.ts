@@ -4,7 +4,7 @@
  * @module
  */
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
-import type { WaveStatus } from "../../contracts/rollouts/rollout.ts";
+import type { WaveStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { awaitedBy } from "../display/waiting_text.ts";
 import { changeOf, targetCounts } from "../kinds/staged.ts";

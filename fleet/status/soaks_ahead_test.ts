@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { addDevices, MINUTE_MS, target } from "../../testing/fleetctl/troubled_fleet.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";

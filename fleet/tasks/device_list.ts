@@ -8,7 +8,7 @@ import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { type Column, toned } from "../display/blocks.ts";
 import { ageOf } from "../display/format.ts";
 import { reportedValue, type TaskOnDevices, type TaskPlan, type TaskTargetDocuments } from "../ports/fleet_access.ts";
-import { lateFromMs } from "./history.ts";
+import { lateFromMs } from "./run_record.ts";
 import { workloadOf } from "./registry.ts";
 import { TASK_TARGET_STATES, type TaskTargetState, taskTargetState } from "./targets.ts";
 

@@ -23,7 +23,12 @@ import { assignEntry, type Assignment } from "../deployments/assignment.ts";
 import { isSuspectUnstable, suspectOf } from "../deployments/blame.ts";
 import { entryContent } from "../deployments/entries.ts";
 import { changedAtMs, entryState, hasAnswered } from "../deployments/reports.ts";
-import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
+import {
+  deploymentChange,
+  type Part,
+  type StagedDeployment,
+  type WorkloadView,
+} from "../deployments/staged_deployment.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../resources/same_json.ts";

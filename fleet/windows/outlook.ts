@@ -6,7 +6,7 @@
 import { type NamedDevices, WINDOW_LISTED_MAX, type WindowStatus } from "../../contracts/deployments/change_window.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { openingAt } from "../../lib/window_times.ts";
 import { newCohort } from "../rollout/places.ts";

@@ -5,7 +5,7 @@
  */
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import { valuesDigest } from "../../contracts/containers/secrets.ts";
-import type { StagedDeployment, WorkloadView } from "../deployments/rollout.ts";
+import type { StagedDeployment, WorkloadView } from "../deployments/staged_deployment.ts";
 import { valuesFor } from "../deployments/values.ts";
 import { changesBetween, memberOf, type ValueSource } from "../secrets/device_values.ts";
 

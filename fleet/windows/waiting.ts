@@ -13,7 +13,12 @@ import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import { isBrokenByChange, suspectOf } from "../deployments/blame.ts";
 import { recover } from "../deployments/recovery.ts";
 import { isBroken, type Report, reportedVersion } from "../deployments/reports.ts";
-import { deploymentChange, type Part, type StagedDeployment, type WorkloadView } from "../deployments/rollout.ts";
+import {
+  deploymentChange,
+  type Part,
+  type StagedDeployment,
+  type WorkloadView,
+} from "../deployments/staged_deployment.ts";
 import { contentName, type DeploymentStanding, ranWell, standingOf } from "../deployments/standing.ts";
 import { valuesFor, valuesWith } from "../deployments/values.ts";
 import { wasAbsentDuring } from "../liveness/absences.ts";

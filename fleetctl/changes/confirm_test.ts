@@ -7,7 +7,7 @@ import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_f
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { deleteCommand } from "../commands/resources/delete.ts";
-import { changeRolloutCommand, type RolloutChange } from "../commands/rollouts/rollout.ts";
+import { changeRolloutCommand, type RolloutChange } from "../commands/rollouts/rollout_commands.ts";
 
 interface Asked {
   /** What a person answers; null without a terminal. */

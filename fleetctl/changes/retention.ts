@@ -5,7 +5,7 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import { workloadGenerationOf } from "../../fleet/deployments/staged_deployment.ts";
 import { isPlacedOn, isSamePlacement, placementSubject } from "../../fleet/resources/placement.ts";
 import { decideRemoval, recordedPlacement, type RemovalVerdict, retains } from "../../fleet/deployments/removal.ts";
 import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";

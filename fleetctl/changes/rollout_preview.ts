@@ -5,7 +5,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
-import type { Awaited, RolloutHold } from "../../contracts/rollouts/rollout.ts";
+import type { Awaited, RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import { waitingText } from "../../fleet/display/waiting_text.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";

@@ -1,9 +1,9 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { releaseTarget } from "../../fleet/releases/desired_release.ts";
-import { releaseChange } from "../../fleet/releases/rollout.ts";
+import { releaseChange } from "../../fleet/releases/staged_release.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { currentRollout } from "../../fleet/rollout/recovery.ts";
 import { bytesOf } from "../../testing/bytes.ts";

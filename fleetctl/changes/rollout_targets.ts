@@ -6,7 +6,7 @@
 import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { foundReport } from "../../fleet/deployments/reports.ts";
 import {
@@ -15,7 +15,7 @@ import {
   stableVersionOf,
   type StagedDeployment,
   workloadGenerationOf,
-} from "../../fleet/deployments/rollout.ts";
+} from "../../fleet/deployments/staged_deployment.ts";
 import { valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
@@ -23,7 +23,7 @@ import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../
 import { versionOf } from "../../fleet/history/content.ts";
 import { changeOf, isStaged } from "../../fleet/kinds/staged.ts";
 import { grantedGroups, isPlacedOn } from "../../fleet/resources/placement.ts";
-import { type DeviceView, releaseVersion, targetOf } from "../../fleet/releases/rollout.ts";
+import { type DeviceView, releaseVersion, targetOf } from "../../fleet/releases/staged_release.ts";
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
 import { isRolloutOf } from "../../fleet/rollout/rollout.ts";

@@ -9,7 +9,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import { workloadGenerationOf } from "../../fleet/deployments/staged_deployment.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/ports/fleet_access.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";

@@ -5,8 +5,8 @@
  */
 import type { WindowStatus } from "../../contracts/deployments/change_window.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
-import { deploymentChange } from "../../fleet/deployments/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import { deploymentChange } from "../../fleet/deployments/staged_deployment.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { openingLines, windowAdvice } from "../../fleet/display/window_text.ts";
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";

@@ -6,7 +6,7 @@
  */
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, runKey } from "../../contracts/buckets.ts";
-import { tickKey } from "../../contracts/history/history.ts";
+import { tickKey } from "../../contracts/history/history_records.ts";
 import { restartKey } from "../../contracts/history/restart.ts";
 import { assertFits } from "../../testing/assert/fits.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";

@@ -247,7 +247,7 @@ export {
   tickKey,
   type TickRecord,
   tickRecord,
-} from "../../contracts/history/history.ts";
+} from "../../contracts/history/history_records.ts";
 export {
   ACCESS_TOKEN_MAX_CHARS,
   ARTIFACT_MAX_BYTES,
@@ -502,7 +502,7 @@ export {
   type RolloutStatus,
   rolloutStatus,
   type WaveStatus,
-} from "../../contracts/rollouts/rollout.ts";
+} from "../../contracts/rollouts/rollout_record.ts";
 export type { Inventory } from "../../contracts/devices/inventory.ts";
 export type { DiskUse } from "../../contracts/devices/machine_health.ts";
 export type { DeviceValues } from "../../contracts/containers/secrets.ts";

@@ -23,7 +23,7 @@ import type {
 } from "../../fleet/deployments/desired_plan.ts";
 import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { hasAnswered } from "../../fleet/deployments/reports.ts";
-import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/staged_deployment.ts";
 import { takenChanges } from "../../fleet/deployments/taken_changes.ts";
 import { type RemovalVerdict, retains } from "../../fleet/deployments/removal.ts";
 import { addCount } from "../../fleet/rollout/timeline.ts";

@@ -6,7 +6,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history/history.ts";
+import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history/history_records.ts";
 import { OPERATOR_HEARTBEAT_MS } from "../../contracts/core/limits.ts";
 import { ALARM_REPEAT_MS, alarmKey, type AlarmOf, type Alarms, type AlarmTopic } from "../../fleet/ports/alarms.ts";
 import { pause, WakeUp } from "../../lib/async.ts";

@@ -10,7 +10,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import { GENERATION_TOKEN } from "../../contracts/deployments/fleet_deployment.ts";
 import { deviceId, uuid } from "../../contracts/core/formats.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { roundRecord, versionedDeployment } from "../../fleet/deployments/history.ts";
+import { roundRecord, versionedDeployment } from "../../fleet/deployments/deployment_history.ts";
 import { wasPlaced } from "../../fleet/deployments/removal.ts";
 import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -23,7 +23,7 @@ import { readEntry, readGeneration, readReport } from "../cache/deployment_docum
 import type { Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { Removals } from "../placement/removals.ts";
-import { RolloutHistory } from "../rollout/history.ts";
+import { RolloutHistory } from "../rollout/rollout_recorder.ts";
 import type { RolloutContext } from "../rollout/rollouts.ts";
 import type { Priority } from "../runtime/work_queue.ts";
 import { Secrets } from "../secrets/secrets.ts";

@@ -13,8 +13,8 @@ import {
 } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
-import { deploymentChange, type Part, stableVersionOf } from "../../fleet/deployments/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import { deploymentChange, type Part, stableVersionOf } from "../../fleet/deployments/staged_deployment.ts";
 import { valuesChange } from "../../fleet/deployments/values.ts";
 import { decodeEntry, reportedValue } from "../../fleet/ports/fleet_access.ts";
 import { withPhase } from "../../fleet/rollout/migration.ts";

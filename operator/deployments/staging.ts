@@ -24,14 +24,14 @@ import {
   stableVersionOf,
   type StagedDeployment,
   type WorkloadView,
-} from "../../fleet/deployments/rollout.ts";
+} from "../../fleet/deployments/staged_deployment.ts";
 import { type DeploymentStanding, workloadStanding } from "../../fleet/deployments/standing.ts";
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { isPlacedOn } from "../../fleet/resources/placement.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
 import { hasSucceeded } from "../../fleet/rollout/conditions.ts";
-import type { RolloutOutcome } from "../../fleet/rollout/history.ts";
+import type { RolloutOutcome } from "../../fleet/rollout/rollout_history.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
 import { isStable } from "../../fleet/rollout/transitions.ts";

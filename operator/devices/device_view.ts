@@ -5,7 +5,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
-import type { DeviceView } from "../../fleet/releases/rollout.ts";
+import type { DeviceView } from "../../fleet/releases/staged_release.ts";
 import type { DeviceRecord } from "../cache/fleet_cache.ts";
 
 export function viewOf(documents: DeviceRecord["documents"], device: Device, status: DeviceStatus): DeviceView {

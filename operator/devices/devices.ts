@@ -23,7 +23,7 @@ import {
 } from "../../fleet/devices/device_plan.ts";
 import { isShared } from "../../fleet/devices/shared_id.ts";
 import type { LivenessBounds } from "../../fleet/liveness/liveness.ts";
-import { attemptIdOf, type DeviceView } from "../../fleet/releases/rollout.ts";
+import { attemptIdOf, type DeviceView } from "../../fleet/releases/staged_release.ts";
 import { gateOf } from "../../fleet/rollout/gate.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";

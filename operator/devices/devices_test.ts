@@ -3,7 +3,7 @@ import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { SHARED_ID_ALTERNATIONS } from "../../fleet/devices/shared_id.ts";
 import { releaseTarget } from "../../fleet/releases/desired_release.ts";
-import { releaseChange } from "../../fleet/releases/rollout.ts";
+import { releaseChange } from "../../fleet/releases/staged_release.ts";
 import { currentRollout } from "../../fleet/rollout/recovery.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";

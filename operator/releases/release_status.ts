@@ -4,7 +4,7 @@
  * @module
  */
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
-import type { RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { type ConditionInput, nextConditions, stalled } from "../../fleet/resources/conditions.ts";
 import type { TargetCounts, UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { holdInForce, rolloutConditions } from "../../fleet/rollout/conditions.ts";

@@ -13,9 +13,9 @@ import {
   type StableVersion,
 } from "../../contracts/history/stable_versions.ts";
 import { conditionOf } from "../../fleet/resources/conditions.ts";
-import { releaseRolloutCounts } from "../../fleet/releases/history.ts";
+import { releaseRolloutCounts } from "../../fleet/releases/release_history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
-import { type DeviceView, releaseChange, releaseVersion, targetOf } from "../../fleet/releases/rollout.ts";
+import { type DeviceView, releaseChange, releaseVersion, targetOf } from "../../fleet/releases/staged_release.ts";
 import type { Target, Targets } from "../../fleet/rollout/target.ts";
 import { stableFromHistory } from "../../fleet/rollout/migration.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -23,7 +23,7 @@ import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { targetAfterStep } from "../rollout/after_step.ts";
-import { RolloutHistory } from "../rollout/history.ts";
+import { RolloutHistory } from "../rollout/rollout_recorder.ts";
 import type { TakenChange } from "../../fleet/rollout/change.ts";
 import { type RolloutContext, Rollouts } from "../rollout/rollouts.ts";
 import { Standings } from "../rollout/standings.ts";

@@ -5,7 +5,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/core/defined.ts";
-import type { Canary, RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { Canary, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { isAhead, steppedAtMs } from "../../fleet/liveness/clock_step.ts";
 import type { Target } from "../../fleet/rollout/target.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";

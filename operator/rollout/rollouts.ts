@@ -9,7 +9,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { type RolloutRecord, rolloutRecord, type RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import { type RolloutRecord, rolloutRecord, type RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import {
   STABLE_VERSIONS_SCHEMA,
   type StableVersion,
@@ -17,13 +17,13 @@ import {
   stableVersions,
 } from "../../contracts/history/stable_versions.ts";
 import { FIRST_WAVE_SIZE } from "../../contracts/rollouts/wave_limits.ts";
-import { takenUpgrade } from "../../fleet/releases/rollout.ts";
+import { takenUpgrade } from "../../fleet/releases/staged_release.ts";
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import { defaultSoakMs } from "../../fleet/rollout/attempt.ts";
 import { retirementText } from "../../fleet/rollout/canaries.ts";
 import type { Change, RolloutFacts, TakenChange } from "../../fleet/rollout/change.ts";
 import { listedIn, placesOf } from "../../fleet/rollout/gate.ts";
-import { outcomeOf, type RolloutOutcome } from "../../fleet/rollout/history.ts";
+import { outcomeOf, type RolloutOutcome } from "../../fleet/rollout/rollout_history.ts";
 import { holdRule } from "../../fleet/rollout/holds.ts";
 import { currentRollout } from "../../fleet/rollout/recovery.ts";
 import { isRolloutOf, nextRollout, rolloutSummary } from "../../fleet/rollout/rollout.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { tickKey } from "../../contracts/history/history.ts";
+import { tickKey } from "../../contracts/history/history_records.ts";
 import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/core/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/tasks/task_schedule.ts";

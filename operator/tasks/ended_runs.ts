@@ -7,13 +7,13 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.ts";
-import { historyRecord, lateFromMs } from "../../fleet/tasks/history.ts";
+import { historyRecord, lateFromMs } from "../../fleet/tasks/run_record.ts";
 import { loadManifest } from "../../fleet/tasks/plan.ts";
 import type { AttemptKey, TaskWorkload } from "../../fleet/tasks/workload.ts";
 import { soonest } from "../../lib/async.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import type { RequeueMs, TaskContext } from "./context.ts";
-import { RunHistory } from "./history.ts";
+import { RunHistory } from "./run_recorder.ts";
 import { removeIntent } from "./intents.ts";
 import { RunResults } from "./progress.ts";
 

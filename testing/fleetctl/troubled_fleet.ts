@@ -6,7 +6,7 @@
 import { BUCKETS, runKey, systemUpgradeKey } from "../../contracts/buckets.ts";
 import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import type { Condition } from "../../contracts/resources/resource.ts";
-import type { HoldReason, RolloutStatus } from "../../contracts/rollouts/rollout.ts";
+import type { HoldReason, RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import type { SystemUpgradePhase } from "../../contracts/updater/system_upgrade.ts";
 import type { TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { leftOutDocuments, planDocuments } from "../../fleet/tasks/plan.ts";
@@ -14,9 +14,9 @@ import { ago, FLEET_NOW_MS, type MemoryFleet, sampleDeviceStatus } from "./memor
 import { FIRST_HEARTBEAT, systemStatus } from "../scripted/scripted_system.ts";
 import { digest } from "../samples/operator_samples.ts";
 import { RUN_ID, runSpec } from "../samples/task_samples.ts";
-import { rolloutHistoryKey } from "../../contracts/history/history.ts";
+import { rolloutHistoryKey } from "../../contracts/history/history_records.ts";
 import type { StagedKind } from "../../fleet/ports/resource_store.ts";
-import { recordOf } from "../../fleet/rollout/history.ts";
+import { recordOf } from "../../fleet/rollout/rollout_history.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
 import { release } from "../samples/operator_samples.ts";
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { Change, RolloutFacts } from "../../fleet/rollout/change.ts";
 import { newRollout } from "../../fleet/rollout/rollout.ts";
 import type { Target } from "../../fleet/rollout/target.ts";

@@ -19,7 +19,7 @@ import { JournalStore } from "../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../updater/agent_upgrade/machine.ts";
 import type { Prober } from "../../updater/agent_upgrade/probe.ts";
 import { UpgradeService } from "../../updater/agent_upgrade/upgrade_service.ts";
-import { Mutex } from "../../updater/machine/mutex.ts";
+import { Mutex } from "../../lib/mutex.ts";
 import { replaceDamagedAgent } from "../../updater/repair/damaged_agent.ts";
 import { NO_SYSTEM_UPGRADES } from "../../updater/system_upgrade/system_upgrade_service.ts";
 import { MemoryFileSystem } from "../fakes/memory_file_system.ts";

@@ -8,7 +8,7 @@
 import { type ManagedPaths, managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { Mutex } from "../../updater/machine/mutex.ts";
+import { Mutex } from "../../lib/mutex.ts";
 import type { BootFallback, PackageManager, StepResult, UpgradeHost } from "../../updater/system_upgrade/ports.ts";
 import { openSystemUpgrades, type SystemUpgradeAnswer } from "../../updater/system_upgrade/system_upgrade_service.ts";
 import { sampleSystemAttempt } from "../samples/ledger_samples.ts";

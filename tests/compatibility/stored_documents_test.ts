@@ -13,14 +13,14 @@ import {
   releaseChangeRecord,
   rolloutHistoryRecord,
   tickRecord,
-} from "../../contracts/history/history.ts";
+} from "../../contracts/history/history_records.ts";
 import { storedDeploymentChange, workloadKey } from "../../contracts/history/history_workloads.ts";
 import { podmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/resources/operator_info.ts";
 import { taskAttempt } from "../../contracts/updater/reboot.ts";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
-import { rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/history/stable_versions.ts";
 import { deliveredLogin, deliveredSecret } from "../../contracts/containers/secrets.ts";
 import { serverMove } from "../../contracts/devices/server_move.ts";

@@ -30,7 +30,7 @@ import {
   releaseChangeRecord,
   rolloutHistoryRecord,
   tickRecord,
-} from "../../contracts/history/history.ts";
+} from "../../contracts/history/history_records.ts";
 import { joinFile } from "../../contracts/membership/joining.ts";
 import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { logAnswer, logRequest } from "../../contracts/containers/logs.ts";
@@ -39,7 +39,7 @@ import { READINESS_STEPS } from "../../contracts/devices/readiness.ts";
 import { rebootAttempt } from "../../contracts/updater/reboot.ts";
 import { storedMetadata } from "../../contracts/resources/resource.ts";
 import { restartAnswer, restartRecord, restartRequest } from "../../contracts/history/restart.ts";
-import { rolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { stableVersions } from "../../contracts/history/stable_versions.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
 import {

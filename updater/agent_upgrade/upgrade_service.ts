@@ -16,7 +16,7 @@ import type { SystemUpgradeAttempt } from "../../contracts/updater/system_upgrad
 import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { Mutex } from "../machine/mutex.ts";
+import type { Mutex } from "../../lib/mutex.ts";
 import {
   type Availability,
   refuse,

@@ -29,7 +29,7 @@ import { resolveAccounts, type UpdaterConfig } from "../config.ts";
 import { proxyPasswords } from "../host_logs/entry_lines.ts";
 import { HostLogService } from "../host_logs/host_log_service.ts";
 import type { SystemJournal } from "../host_logs/system_journal.ts";
-import { Mutex } from "../machine/mutex.ts";
+import { Mutex } from "../../lib/mutex.ts";
 import { RebootService } from "../reboot/reboot_service.ts";
 import { replaceDamagedAgent } from "../repair/damaged_agent.ts";
 import { watchForFailingAgent } from "../repair/failing_agent.ts";

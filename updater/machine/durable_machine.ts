@@ -10,7 +10,7 @@
 import { FleetError } from "../../contracts/core/errors.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { Mutex } from "./mutex.ts";
+import { Mutex } from "../../lib/mutex.ts";
 
 /** An event with the time it was observed, in ms since the epoch. Transition tables read no clock. */
 export type Timed<Event> = Event & { readonly atMs: number };

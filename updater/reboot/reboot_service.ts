@@ -11,7 +11,7 @@ import { REBOOT_REQUEST, type RebootRequest } from "../../contracts/updater/rebo
 import type { UpdaterRefusal, UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { Mutex } from "../machine/mutex.ts";
+import type { Mutex } from "../../lib/mutex.ts";
 import { type Availability, refuse, refuseIfUnavailable } from "../machine/refusal.ts";
 import type { UpgradeHost } from "../system_upgrade/ports.ts";
 

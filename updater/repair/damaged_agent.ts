@@ -13,7 +13,7 @@ import type { Logger } from "../../lib/log.ts";
 import { readableDigest, selectedBinary } from "../agent_upgrade/binaries.ts";
 import type { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
 import type { InstallingUpgrade } from "../agent_upgrade/transitions.ts";
-import type { Mutex } from "../machine/mutex.ts";
+import type { Mutex } from "../../lib/mutex.ts";
 import { standInAttempt } from "./replace_records.ts";
 
 interface DamageContext {

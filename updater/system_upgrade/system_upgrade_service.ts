@@ -17,7 +17,7 @@ import {
 } from "../../contracts/updater/system_upgrade.ts";
 import type { UpdaterRefusal } from "../../contracts/updater/updater_protocol.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import type { Mutex } from "../machine/mutex.ts";
+import type { Mutex } from "../../lib/mutex.ts";
 import { refuse } from "../machine/refusal.ts";
 import { admitUpgrade } from "./admission.ts";
 import { LedgerStore } from "./ledger_store.ts";

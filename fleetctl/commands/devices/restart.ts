@@ -8,7 +8,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/core/codec.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import { type ChangeAuthor, HISTORY_SCHEMA } from "../../../contracts/history/history.ts";
+import { type ChangeAuthor, HISTORY_SCHEMA } from "../../../contracts/history/history_records.ts";
 import { CONTAINER_STOP_MAX_S } from "../../../contracts/core/limits.ts";
 import {
   RESTART_ANSWER_MAX_BYTES,

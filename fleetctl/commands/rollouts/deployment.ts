@@ -23,7 +23,7 @@ import { note, withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { addFromCompose } from "./from_compose.ts";
 import { isSelected, notFound, printTargets } from "../listing.ts";
-import { addRolloutCommands } from "./rollout.ts";
+import { addRolloutCommands } from "./rollout_commands.ts";
 import { addSkipWindow } from "./skip_window.ts";
 
 const HELP = `

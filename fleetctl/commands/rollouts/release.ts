@@ -12,7 +12,7 @@ import { withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { notFound, printTargets } from "../listing.ts";
 import { addReleaseCreate } from "./release_create.ts";
-import { addRolloutCommands } from "./rollout.ts";
+import { addRolloutCommands } from "./rollout_commands.ts";
 
 const HELP = `
 Examples:

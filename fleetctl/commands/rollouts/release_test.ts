@@ -6,7 +6,7 @@ import { kebab } from "../../../fleet/display/format.ts";
 import { DESIRED_REASONS } from "../../../fleet/releases/attempt.ts";
 import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../../fleet/releases/device_list.ts";
 import { ReleaseCounts, TARGET_STATES } from "../../../fleet/releases/release_counts.ts";
-import { rolloutIdentity } from "../../../fleet/releases/rollout.ts";
+import { rolloutIdentity } from "../../../fleet/releases/staged_release.ts";
 import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
@@ -14,7 +14,7 @@ import { heldRollout } from "../../../testing/fleetctl/troubled_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
 import { EXIT } from "../../errors.ts";
-import { changeRollout } from "./rollout.ts";
+import { changeRollout } from "./rollout_commands.ts";
 
 /** A store in which somebody else does something before each change, a number of times. */
 function contended(store: ResourceStore, times: number, meanwhile: () => Promise<unknown>): ResourceStore {

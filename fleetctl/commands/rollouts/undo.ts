@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import type { AppliedPlacement } from "../../../contracts/deployments/removal.ts";
 import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
-import { workloadGenerationOf } from "../../../fleet/deployments/rollout.ts";
+import { workloadGenerationOf } from "../../../fleet/deployments/staged_deployment.ts";
 import { fieldChanges } from "../../../fleet/display/field_changes.ts";
 import { counted, joined } from "../../../fleet/display/format.ts";
 import { imagesOf } from "../../../fleet/display/images.ts";
@@ -21,7 +21,7 @@ import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_s
 import { explainChanges } from "../../../fleet/history/changes.ts";
 import { isPlacedOn, isSamePlacement } from "../../../fleet/resources/placement.ts";
 import { ruleOf } from "../../../fleet/deployments/removal.ts";
-import { wentWell } from "../../../fleet/rollout/history.ts";
+import { wentWell } from "../../../fleet/rollout/rollout_history.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { secretText } from "../../../fleet/secrets/catalog.ts";
 import { printable } from "../../../lib/printable.ts";

@@ -24,7 +24,7 @@ import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
 import { previewRun, renderTaskPreview } from "../../changes/task_preview.ts";
 import { changeFields } from "../../changes/write.ts";
-import { addScheduleHistory } from "../history.ts";
+import { addScheduleHistory } from "../history_commands.ts";
 import { notFound } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 

@@ -14,7 +14,7 @@ import { ageOf, counted } from "../../../fleet/display/format.ts";
 import { reportedValue } from "../../../fleet/ports/fleet_access.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import type { ResourceStore } from "../../../fleet/ports/resource_store.ts";
-import { reasonsText } from "../../../fleet/rollout/history.ts";
+import { reasonsText } from "../../../fleet/rollout/rollout_history.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import {
   leftOutOfRun,

@@ -6,7 +6,7 @@
  */
 import { type BucketName, BUCKETS, runKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import type { DeviceStatus } from "../../../contracts/membership/device_resource.ts";
-import { tickKey } from "../../../contracts/history/history.ts";
+import { tickKey } from "../../../contracts/history/history_records.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import type { TaskHistoryRecord } from "../../../contracts/tasks/task_run.ts";
 import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";

@@ -4,7 +4,7 @@
 import { assertEquals } from "@std/assert";
 import { parse } from "yaml";
 import type { Condition, ResourceKind } from "../../../contracts/resources/resource.ts";
-import type { HoldReason, RolloutStatus } from "../../../contracts/rollouts/rollout.ts";
+import type { HoldReason, RolloutStatus } from "../../../contracts/rollouts/rollout_record.ts";
 import { type ConditionInput, CONDITIONS_OF_KIND, nextConditions } from "../../../fleet/resources/conditions.ts";
 import { INITIAL_STATUSES } from "../../../fleet/stores/kubernetes/objects.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../../operator/deployments/deployment_status.ts";

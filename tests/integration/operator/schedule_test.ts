@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { historyFilter } from "../../../contracts/history/history.ts";
+import { historyFilter } from "../../../contracts/history/history_records.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../../contracts/tasks/task_schedule.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";

@@ -16,7 +16,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
-import { Mutex } from "../../../updater/machine/mutex.ts";
+import { Mutex } from "../../../lib/mutex.ts";
 import { keepDeletingOldAgents } from "../../../updater/commands/old_agents.ts";
 import { installedAgents } from "../../../updater/agent_upgrade/binaries.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { historyFilter } from "../../../contracts/history/history.ts";
+import { historyFilter } from "../../../contracts/history/history_records.ts";
 import { versionOf } from "../../../fleet/history/content.ts";
 import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import { workloadEntry } from "../../../fleet/deployments/entries.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { assert } from "@std/assert";
-import type { RolloutHold } from "../../../contracts/rollouts/rollout.ts";
+import type { RolloutHold } from "../../../contracts/rollouts/rollout_record.ts";
 import { FIRST_WAVE_SIZE } from "../../../contracts/rollouts/wave_limits.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
 import { commandFor, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import type { RolloutHold, RolloutStatus } from "../../../contracts/rollouts/rollout.ts";
+import type { RolloutHold, RolloutStatus } from "../../../contracts/rollouts/rollout_record.ts";
 import { resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { type Kind, KINDS, RESOURCES } from "./changes.ts";
 import type { Machine } from "./machine.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import type { Device } from "../../../contracts/membership/device_resource.ts";
-import { deploymentChange } from "../../../fleet/deployments/rollout.ts";
+import { deploymentChange } from "../../../fleet/deployments/staged_deployment.ts";
 import { contentIn, isTypo, type Kind, KINDS, RESOURCES, type Subject, versionOf } from "./changes.ts";
 import type { Machine, Start } from "./machine.ts";
 import type { World } from "./world.ts";

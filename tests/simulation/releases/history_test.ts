@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { historyFilter, type RolloutHistoryRecord } from "../../../contracts/history/history.ts";
+import { historyFilter, type RolloutHistoryRecord } from "../../../contracts/history/history_records.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { ARTIFACT, digest, release } from "../../../testing/samples/operator_samples.ts";

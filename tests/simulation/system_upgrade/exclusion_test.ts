@@ -6,7 +6,7 @@ import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { admit, UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
-import { Mutex } from "../../../updater/machine/mutex.ts";
+import { Mutex } from "../../../lib/mutex.ts";
 import { RebootService } from "../../../updater/reboot/reboot_service.ts";
 import type { StepContext } from "../../../updater/system_upgrade/machine.ts";
 import { SystemUpgradeService } from "../../../updater/system_upgrade/system_upgrade_service.ts";

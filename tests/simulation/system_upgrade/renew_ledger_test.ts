@@ -5,7 +5,7 @@ import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { Mutex } from "../../../updater/machine/mutex.ts";
+import { Mutex } from "../../../lib/mutex.ts";
 import { renewLedgerCommand } from "../../../updater/repair/replace_records.ts";
 import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
 import type { PackageManager, UpgradeHost } from "../../../updater/system_upgrade/ports.ts";

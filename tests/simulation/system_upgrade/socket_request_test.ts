@@ -22,7 +22,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
-import { Mutex } from "../../../updater/machine/mutex.ts";
+import { Mutex } from "../../../lib/mutex.ts";
 import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
 import type { StepResult } from "../../../updater/system_upgrade/ports.ts";
 import { openSystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";

@@ -13,7 +13,7 @@ import { silentLogger } from "../../../lib/log.ts";
 import { FakeSystemDevice, SystemUpgradeLife } from "../../../testing/agent/system_upgrade_loop.ts";
 import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { runUid } from "../../../testing/samples/ledger_samples.ts";
-import { Mutex } from "../../../updater/machine/mutex.ts";
+import { Mutex } from "../../../lib/mutex.ts";
 import { RebootService } from "../../../updater/reboot/reboot_service.ts";
 
 const MINUTE_MS = 60_000;

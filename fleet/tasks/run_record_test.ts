@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { planManifest } from "../../testing/samples/task_documents.ts";
 import { taskRun, waveCounts } from "../../testing/samples/task_samples.ts";
-import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord, lateFromMs } from "./history.ts";
+import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord, lateFromMs } from "./run_record.ts";
 import { nextRunStatus } from "./run_state.ts";
 import { pure } from "../../testing/pure.ts";
 

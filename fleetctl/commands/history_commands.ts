@@ -5,7 +5,7 @@
  */
 import type { Command } from "commander";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import type { History } from "../../fleet/ports/fleet_access.ts";
 import { STAGED } from "../../fleet/kinds/staged.ts";
@@ -14,7 +14,7 @@ import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { contentText, isSameVersion } from "../../fleet/history/content.ts";
 import { restartsSection } from "../../fleet/history/restarts.ts";
 import { readWayBack } from "../../fleet/history/way_back.ts";
-import { rolloutsSection } from "../../fleet/rollout/history.ts";
+import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { checkedName, outputOption, type OutputOptions } from "../arguments.ts";

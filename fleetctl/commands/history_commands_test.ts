@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { historyFilter, rolloutHistoryKey } from "../../contracts/history/history.ts";
-import { recordOf } from "../../fleet/rollout/history.ts";
+import { historyFilter, rolloutHistoryKey } from "../../contracts/history/history_records.ts";
+import { recordOf } from "../../fleet/rollout/rollout_history.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";

@@ -5,7 +5,7 @@
  */
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
-import type { RolloutCount } from "../rollout/history.ts";
+import type { RolloutCount } from "../rollout/rollout_history.ts";
 import { Tally } from "../rollout/tally.ts";
 import { type ReleaseTarget, releaseTarget } from "./desired_release.ts";
 import { type ReleaseCount, releaseStanding, targetState } from "./release_counts.ts";

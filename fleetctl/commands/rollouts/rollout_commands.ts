@@ -31,7 +31,7 @@ import { indentedLines, renderDescription } from "../../render/description.ts";
 import { yamlStream } from "../../render/output.ts";
 import { note, say } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { addRolloutHistory } from "../history.ts";
+import { addRolloutHistory } from "../history_commands.ts";
 import { notFound } from "../listing.ts";
 import { addUndo } from "./undo.ts";
 

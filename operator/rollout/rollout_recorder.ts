@@ -11,7 +11,7 @@ import {
   rolloutHistoryKey,
   type RolloutHistoryRecord,
   rolloutHistoryRecord,
-} from "../../contracts/history/history.ts";
+} from "../../contracts/history/history_records.ts";
 import type { StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { changeRecords, storedChange } from "../../fleet/history/changes.ts";
 import { withoutWorkload } from "../../fleet/history/workloads.ts";
@@ -22,7 +22,7 @@ import {
   type RolloutOutcome,
   type RolloutSnapshot,
   type Versioned,
-} from "../../fleet/rollout/history.ts";
+} from "../../fleet/rollout/rollout_history.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";

@@ -8,7 +8,7 @@ import { type DeviceEntry, workloadIdentity, workloadVersion } from "../../contr
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { DesiredDeployment, FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { memoized } from "../../lib/memoized.ts";
 import type { Change } from "../rollout/change.ts";

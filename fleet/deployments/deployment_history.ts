@@ -6,8 +6,8 @@
 import { defined } from "../../contracts/core/defined.ts";
 import { type ValueRound, workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import { type DeploymentChangeRecord, HISTORY_SCHEMA, historyFilter } from "../../contracts/history/history.ts";
-import type { Versioned } from "../rollout/history.ts";
+import { type DeploymentChangeRecord, HISTORY_SCHEMA, historyFilter } from "../../contracts/history/history_records.ts";
+import type { Versioned } from "../rollout/rollout_history.ts";
 import type { SecretCatalog } from "../secrets/catalog.ts";
 
 export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 } }: FleetDeployment): Versioned {

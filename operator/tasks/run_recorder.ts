@@ -13,7 +13,7 @@ import {
   historyRecord,
   isNewerRecord,
   withOutcomes,
-} from "../../fleet/tasks/history.ts";
+} from "../../fleet/tasks/run_record.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { WriteThrottle } from "../controller/status_write.ts";
 import { type StoredRecord, storedRecord, writeRecord } from "../history/records.ts";

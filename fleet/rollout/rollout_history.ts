@@ -7,11 +7,15 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import { type FailureReason, HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import {
+  type FailureReason,
+  HISTORY_SCHEMA,
+  type RolloutHistoryRecord,
+} from "../../contracts/history/history_records.ts";
 import { HISTORY_DEAD_MAX } from "../../contracts/core/limits.ts";
 import type { StoredMetadata } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout.ts";
+import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { type Block, imagesCell, numberColumn, optional, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
 import { imagesOf } from "../display/images.ts";

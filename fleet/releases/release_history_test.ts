@@ -1,11 +1,11 @@
 import { assertEquals } from "@std/assert";
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history/history.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { deviceWith, release } from "../../testing/samples/operator_samples.ts";
-import { nextRollouts } from "../rollout/history.ts";
-import { releaseRolloutCounts } from "./history.ts";
+import { nextRollouts } from "../rollout/rollout_history.ts";
+import { releaseRolloutCounts } from "./release_history.ts";
 
 function edited(generation: number, version: string): AgentRelease {
   const sample = release({ name: "agent", version });
