@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { LAB_VARIABLE } from "../tests/lab/lab_machine.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
+import { omissionLines, runsByDefault } from "./default_tests.ts";
 import { sourcePaths } from "./source_tree.ts";
 import {
   addResults,
@@ -22,10 +23,15 @@ import {
 } from "./test_report.ts";
 import { inStartOrder, isDocumented, type Shard, type TestSuite, testSuites } from "./test_suites.ts";
 
-const USAGE = `usage: ./dev test [--quick | --outside | SUITE...] [--jobs=N] [--list] [-- ARGUMENTS OF deno test]
+const USAGE =
+  `usage: ./dev test [--all | --quick | --outside | SUITE...] [--jobs=N] [--list] [-- ARGUMENTS OF deno test]
 
-  --quick     only the suites of ./dev ok
-  --outside   only the other ones
+Without a choice of suites, it leaves out the tests that take longest or need large programs, and names them.
+
+  --all       run every test
+  --quick     run the suites of ./dev ok
+  --outside   run all the other suites
+  SUITE...    run these suites, with all their tests
   --jobs=N    run N processes at a time, not as many as keep the processors busy; with 1, show each test as it runs
   --list      name the suites and run none
 `;
@@ -47,15 +53,23 @@ const GO_SETTINGS = { GOMAXPROCS: "1", GOGC: "400" };
  */
 const OWN_AUTHORITIES_REGEXP = /^tests\/(?:conformance|integration|e2e\/(?:dashboard|demo|upgrade))\b/;
 
+/** The files of the repository, as {@link testSuites} takes them. */
+interface Tree {
+  readonly paths: readonly string[];
+  readonly withExamples: readonly string[];
+}
+
 interface Selection {
   readonly suites: readonly TestSuite[];
+  /** Whether the arguments choose no tests, so that the suites have only those of the default run. */
+  readonly isDefault: boolean;
   readonly denoArgs: readonly string[];
   readonly jobs: number | undefined;
   readonly listOnly: boolean;
 }
 
 /** Picks the suites that the arguments ask for; a text is what is wrong with them. */
-export function selectSuites(all: readonly TestSuite[], args: readonly string[]): Selection | string {
+export function selectSuites({ paths, withExamples }: Tree, args: readonly string[]): Selection | string {
   const separator = args.indexOf("--");
   const own = separator < 0 ? args : args.slice(0, separator);
   const denoArgs = separator < 0 ? [] : args.slice(separator + 1);
@@ -64,8 +78,10 @@ export function selectSuites(all: readonly TestSuite[], args: readonly string[])
   const flags = own.filter((arg) => arg.startsWith("-") && !isJobs(arg));
   const jobs = own.filter(isJobs).map((arg) => Number(arg.split("=")[1])).at(-1);
   if (jobs !== undefined && (!Number.isInteger(jobs) || jobs < 1)) return "--jobs must be a whole number of at least 1";
-  const unknownFlag = flags.find((flag) => !["--quick", "--outside", "--list"].includes(flag));
+  const unknownFlag = flags.find((flag) => !["--all", "--quick", "--outside", "--list"].includes(flag));
   if (unknownFlag !== undefined) return `unknown option: ${unknownFlag}`;
+  const isDefault = names.length === 0 && flags.length === 0;
+  const all = testSuites(isDefault ? paths.filter(runsByDefault) : paths, withExamples);
   const unknownName = names.find((name) => !all.some((suite) => suite.name === name));
   if (unknownName !== undefined) {
     return `no suite "${unknownName}"; there are: ${all.map((suite) => suite.name).join(", ")}`;
@@ -74,7 +90,7 @@ export function selectSuites(all: readonly TestSuite[], args: readonly string[])
     (names.length === 0 || names.includes(suite.name)) &&
     (!flags.includes("--quick") || suite.quick) && (!flags.includes("--outside") || !suite.quick)
   );
-  return { suites, denoArgs, jobs, listOnly: flags.includes("--list") };
+  return { suites, isDefault, denoArgs, jobs, listOnly: flags.includes("--list") };
 }
 
 interface Load {
@@ -159,18 +175,18 @@ async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: 
   return { ...results, failed: Math.max(results.failed, 1) };
 }
 
-async function suitesOfTree(): Promise<TestSuite[]> {
+async function readTree(): Promise<Tree> {
   const paths = await sourcePaths(REPOSITORY_ROOT);
   const withExamples: string[] = [];
   for (const path of paths.filter(isDocumented)) {
     if ((await Deno.readTextFile(join(REPOSITORY_ROOT, path))).includes("```")) withExamples.push(path);
   }
-  return testSuites(paths, withExamples);
+  return { paths, withExamples };
 }
 
 async function main(args: readonly string[]): Promise<number> {
   if (args.includes("--help")) return write(USAGE), 0;
-  const selection = selectSuites(await suitesOfTree(), args);
+  const selection = selectSuites(await readTree(), args);
   if (typeof selection === "string") return write(`${selection}\n${USAGE}`), 64;
   if (selection.listOnly) return write(selection.suites.map((suite) => suite.name).join("\n")), 0;
 
@@ -199,6 +215,7 @@ async function main(args: readonly string[]): Promise<number> {
   const total = sum(shards);
   write("");
   for (const line of skippedLines(total)) write(line);
+  if (selection.isDefault) write(omissionLines().join("\n"));
   if (folders.has("lab")) write(`not run: ${notRunOfLab()}`);
   for (const shard of shards) if (sum([shard]).failed > 0) write(`failed: ${shard.name}`);
   write(summaryLine(total));

@@ -40,7 +40,7 @@ const SLOW_SUITES: Readonly<Record<string, readonly string[]>> = {
  * Files and folders with tests that take half a minute or more, longest first. Each file has a process of its own, and
  * they start first. A file that keeps an API server between its tests belongs here, or the next file would see leaks.
  */
-const LONG_TESTS: readonly string[] = [
+export const LONG_TESTS: readonly string[] = [
   "tests/e2e/demo/pages/",
   "tests/e2e/package/package_test.ts",
   "tests/integration/kubernetes/with_policy_test.ts",

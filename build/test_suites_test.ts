@@ -1,4 +1,5 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { WHOLE_UPGRADE_TEST } from "./default_tests.ts";
 import { mayStartShard, selectSuites } from "./run_tests.ts";
 import { inStartOrder, testSuites } from "./test_suites.ts";
 
@@ -53,7 +54,7 @@ Deno.test("testSuites() leaves out suites without tests", () => {
 
 Deno.test("selectSuites() picks by name and by kind, and passes the rest on", () => {
   const names = (...args: string[]) => {
-    const selection = selectSuites(testSuites(TREE, EXAMPLES), args);
+    const selection = selectSuites({ paths: TREE, withExamples: EXAMPLES }, args);
     return typeof selection === "string" ? selection : selection.suites.map((suite) => suite.name);
   };
   assertEquals(names(), ["unit", "doc", "simulation"]);
@@ -64,6 +65,17 @@ Deno.test("selectSuites() picks by name and by kind, and passes the rest on", ()
   assertEquals(names("--jobs=1", "doc"), ["doc"]);
   assertStringIncludes(String(names("--jobs=0")), "at least 1");
   assertStringIncludes(String(names("--fast")), "unknown option: --fast");
+});
+
+Deno.test("selectSuites() leaves tests out only if the arguments choose none", () => {
+  const omitted = "tests/e2e/upgrade/kill_test.ts";
+  const filesOf = (...args: string[]) => {
+    const selection = selectSuites({ paths: [WHOLE_UPGRADE_TEST, omitted], withExamples: [] }, args);
+    assert(typeof selection !== "string");
+    return inStartOrder(selection.suites).flatMap(({ files }) => files).toSorted();
+  };
+  for (const args of [[], ["--jobs=1"], ["--", "--filter", "x"]]) assertEquals(filesOf(...args), [WHOLE_UPGRADE_TEST]);
+  for (const arg of ["--all", "--outside", "--list", "e2e"]) assertEquals(filesOf(arg), [WHOLE_UPGRADE_TEST, omitted]);
 });
 
 Deno.test("mayStartShard() fills idle processors, up to a cap, unless --jobs is given", () => {

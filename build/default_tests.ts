@@ -1,0 +1,52 @@
+/**
+ * Decides which tests `./dev test` runs unless it is given `--all` or the name of a suite.
+ *
+ * @module
+ */
+
+interface Omission {
+  /** What the run calls these tests. */
+  readonly what: string;
+  /** The suite that runs these tests. */
+  readonly suite: string;
+  /** Files, and folders with their final slash. */
+  readonly paths: readonly string[];
+}
+
+/** The default run has every test that is not listed here, so a new test is in it until somebody decides otherwise. */
+export const OMISSIONS: readonly Omission[] = [
+  {
+    what: "the integration tests with Kubernetes, Podman or Docker Compose",
+    suite: "integration",
+    paths: [
+      "tests/integration/kubernetes/with_policy_test.ts",
+      "tests/integration/kubernetes/without_policy_test.ts",
+      "tests/integration/kubernetes/image_test.ts",
+      "tests/integration/podman/",
+      "tests/integration/fleetctl/compose_differential_test.ts",
+    ],
+  },
+  {
+    what: "the builds, installer, dashboard, demo, manual's examples and failing upgrades",
+    suite: "e2e",
+    paths: ["tests/e2e/"],
+  },
+  { what: "the tests with earlier releases", suite: "compatibility", paths: ["tests/compatibility/"] },
+  { what: "the tests of the lab", suite: "lab", paths: ["tests/lab/", "tests/vm/"] },
+];
+
+/** The default run has this one test of the `e2e` suite, to show that the real programs work together. */
+export const WHOLE_UPGRADE_TEST = "tests/e2e/upgrade/good_upgrade_test.ts";
+
+export function runsByDefault(path: string): boolean {
+  const isOmitted = OMISSIONS.some(({ paths }) => paths.some((omitted) => path.startsWith(omitted)));
+  return !isOmitted || path === WHOLE_UPGRADE_TEST;
+}
+
+/** What the default run says about the tests that it has left out. */
+export function omissionLines(): string[] {
+  return [
+    "left out, and run by ./dev test --all:",
+    ...OMISSIONS.map(({ suite, what }) => `  ${what} (./dev test ${suite})`),
+  ];
+}
